@@ -64,7 +64,7 @@ struct Receipts(Mutex<BTreeMap<(Place, RecordKey), bool>>);
 impl Attachment for Receipts {}
 
 impl JobContext {
-    /// Returns whether the effect with this name is still to be done for this job, and if so, notes in `tx` that it is done. For
+    /// Returns whether the effect with this name is still to be done for this job, and if so, stores a receipt in `tx`. For
     /// one job and name, at most one transaction that got `true` commits, however often the job is delivered.
     ///
     /// ```
@@ -79,14 +79,14 @@ impl JobContext {
     /// ```
     ///
     /// `tx` is a transaction of any [client](crate::transaction) on the database of the queue, or on that of `state.url`. While
-    /// another transaction that got `true` is open, the call waits for its end. The note is kept while the job waits or is a dead
+    /// another transaction that got `true` is open, the call waits for its end. The receipt is kept while the job waits or is a dead
     /// letter, and for 30 days after it has ended. If one run gets `true` and then `false` for the same name, it logs a warning.
     ///
     /// # Locks
-    /// The transaction locks its note and no job, so workers go on while it is open. There are two exceptions:
+    /// The transaction locks its receipt and no job, so workers go on while it is open. There are two exceptions:
     ///
     /// - SQLite has one writer at a time. Workers wait for any transaction that has written.
-    /// - On MySQL and MariaDB, a transaction that has waited for a note which was then rolled back holds a gap lock. Writes of
+    /// - On MySQL and MariaDB, a transaction that has waited for a receipt which was then rolled back holds a gap lock. Writes of
     ///   neighbouring rows of the table wait until it ends.
     ///
     /// At `REPEATABLE READ` and `SERIALIZABLE`, PostgreSQL may fail a transaction that has waited for another one.

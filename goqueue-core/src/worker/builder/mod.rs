@@ -129,6 +129,8 @@ impl WorkerBuilder {
     /// free in the expected time, or the worker stops, they return to the front of their queue. A crash costs them no attempt,
     /// but counts towards their `max_lost_workers`.
     ///
+    /// A worker takes at most 1,500 jobs ahead, and about 2 MB of them. It asks for more bytes only to fill its free slots.
+    ///
     /// A worker reserves nothing ahead on SQS, with one slot, with a `max_lost_workers` below 3, or while it serves a queue with a limit.
     pub fn reserve_ahead(mut self, is_on: bool) -> Self {
         self.settings.reserve_ahead = is_on;
