@@ -99,10 +99,7 @@ fn the_recipes_of_the_guide_are_those_that_are_tested() {
             .map(|file| fs::read_to_string(file.path()).unwrap())
             .collect()
     };
-    assert_eq!(
-        shown("sql-clients.md"),
-        tested(&[("src", "with_")])
-    );
+    assert_eq!(shown("sql-clients.md"), tested(&[("src", "with_")]));
     assert_eq!(
         shown("existing-applications.md"),
         tested(&[

@@ -1,4 +1,4 @@
-//! Finds what needs an operator. The first page, `goqueue doctor` and `goqueue queues` all show the result of [`find`].
+//! Finds what needs an operator. The first page, `goqueue doctor` and `goqueue queues` all show the result of `find`.
 //!
 //! Nothing here keeps state between two calls, so a command that runs once finds the same as a dashboard that has been watching.
 
