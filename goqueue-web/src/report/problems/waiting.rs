@@ -95,10 +95,10 @@ async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) -> Res
             )),
         }
     }
-    // A job without a handler is put off again and again, so it counts as scheduled.
-    let has_scheduled = seen.lines.iter().any(|line| line.scheduled > 0);
+    // A job without a handler is claimed and put off again and again, so the counts may have it in any of these states.
+    let has_jobs = (seen.lines.iter()).any(|line| line.scheduled + line.ready + line.running > 0);
     // Without a state store, workers do not report.
-    if (suspects.is_empty() && !has_scheduled) || queue.state_store().is_none() {
+    if !has_jobs || queue.state_store().is_none() {
         return Ok(());
     }
     let search = Search {

@@ -262,9 +262,12 @@ async fn jobs_without_a_handler_are_named_until_a_worker_has_one() {
     enqueue(&browser.queue, Mail::Taking(0), 3).await;
     pass(30).await;
     assert!(browser.kinds().await.is_empty());
-    // Not at a whole second, when the jobs are being put off again.
-    tokio::time::sleep(Duration::from_millis(60_500)).await;
-    assert_eq!(browser.kinds().await, ["no_worker"]);
+    pass(60).await;
+    // The jobs come back once a second, so some of these looks find them ready or running.
+    for _ in 0..40 {
+        assert_eq!(browser.kinds().await, ["no_worker"]);
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
     has(
         &browser.see("?").await,
         &["No worker has a handler for mail.welcome"],
