@@ -1,8 +1,8 @@
 //! Jobs that wait: for a time, for a signal, for a message, or for a child job.
 //!
 //! **A handler does what it would do if it had never been stopped, if every effect is a [step](crate::JobContext::step), and so is
-//! every await that decides what it does next.** While it only waits, the job is in its queue and holds no slot. Then the handler starts again from the top, and its steps and waits
-//! return their stored results in the same order.
+//! every await that decides what it does next.** While it only waits, the job is in its queue and holds no slot. Then the handler
+//! starts again from the top, and its steps and waits return their stored results in the same order.
 //!
 //! ```
 //! # use {goqueue_core::{Job, JobContext, JobResult, Queue}, std::time::Duration};
