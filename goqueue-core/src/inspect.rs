@@ -14,6 +14,7 @@ use crate::{
     ending::{self, Cause},
     error::{Error, Result},
     job::{JobId, QueueName},
+    journal::end_pauses,
     outcome::dead::note_letters,
     queue::{Inner, Queue},
     step::history,
@@ -154,6 +155,7 @@ impl Inspect for Inner {
                 history.step_retry = None;
             };
             history::edit(store, ids, make_due).await?;
+            end_pauses(store, ids).await?;
         }
         inspect.run_now(queue, ids).await
     }

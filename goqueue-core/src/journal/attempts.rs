@@ -1,6 +1,6 @@
 //! A step with a timeout and attempts of its own.
 
-use std::{panic::AssertUnwindSafe, time::Duration};
+use std::{iter, panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
@@ -14,14 +14,25 @@ use super::{
 };
 use crate::{
     context::JobContext,
-    job::{JobError, JobErrorKind},
+    driver::{Record, RecordKey},
+    error::Result,
+    job::{JobError, JobErrorKind, JobId},
     retry::RetryPolicy,
-    step::MAX_STEPS,
+    sorted::set_of,
+    step::{
+        KEEP, MAX_STEPS,
+        index::{Index, index_key},
+        shown,
+    },
+    store::{Store, Write, decode},
+    wait::record::{On, START, Start, start_key},
     worker::panic_message,
 };
 
 /// The most attempts of one step. The pause after each counts as a step of the job.
 const MAX_ATTEMPTS: u32 = MAX_STEPS as u32 / 10;
+/// Begins the name of the sleep between two attempts. The name of the step, `#` and the number of the attempt follow.
+const PAUSE: &str = "retry:";
 
 tokio::task_local! {
     static HAS_TIMEOUT: bool;
@@ -84,7 +95,7 @@ impl StepBuilder<'_> {
         self
     }
 
-    /// Sets the pauses between the attempts. Default: those of the job.
+    /// Sets the pauses between the attempts. [`Queue::run_now`](crate::Queue::run_now) ends a pause early. Default: those of the job.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = Some(policy);
         self
@@ -129,7 +140,7 @@ impl StepBuilder<'_> {
             let journal = Journal::of(cx);
             journal.lock().log.note_kept(&error, Kept::UntilNextAttempt);
             // The start of a wait makes the failure final, so a later run skips this attempt.
-            let sleep = format!("retry:{name}#{attempt}");
+            let sleep = format!("{PAUSE}{name}#{attempt}");
             let sleep = Open::internal(cx, &sleep, Goal::Sleep(pause))?;
             sleep.ending().await?;
         }
@@ -152,6 +163,37 @@ impl StepBuilder<'_> {
         policy.check().map_err(JobError::permanent)?;
         Ok((attempts, policy))
     }
+}
+
+/// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their deadlines to the present.
+pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
+    let jobs = set_of(jobs.iter().copied());
+    let indexes = Vec::from_iter(jobs.iter().copied().map(index_key));
+    let mut starts = Vec::new();
+    for (job, index) in iter::zip(jobs, store.get_all::<Index>(&indexes).await?) {
+        let names = index.iter().flat_map(|index| &index.names);
+        let waits = names.filter_map(|name| name.strip_suffix(START));
+        let pauses = waits.filter(|name| is_pause(shown(name)));
+        starts.extend(pauses.map(|name| start_key(job, name)));
+    }
+    if starts.is_empty() {
+        return Ok(());
+    }
+    let now = store.now().await?;
+    let end = |key: &RecordKey, stored: Option<&Record>| {
+        let is_ahead = |start: &Start| matches!(start.on, On::Time { until } if until > now);
+        let ahead = decode::<Start>(key, stored)?.filter(is_ahead);
+        Ok(ahead.map(|mut start| {
+            start.on = On::Time { until: now };
+            Write::replace(key.clone(), stored, &start).expires_in(KEEP)
+        }))
+    };
+    store.update_all(&mut starts, RecordKey::clone, end).await
+}
+
+fn is_pause(name: &str) -> bool {
+    let parts = name.rsplit_once('#').filter(|_| name.starts_with(PAUSE));
+    parts.is_some_and(|(_, attempt)| attempt.parse::<u32>().is_ok())
 }
 
 /// Runs one attempt. The error of the last one is permanent.

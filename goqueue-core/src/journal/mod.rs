@@ -78,8 +78,8 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 pub use self::attempts::StepBuilder;
+pub(crate) use self::{attempts::end_pauses, hooks::Journals, summary::steps_of};
 use self::{conduct::Wakes, state::State};
-pub(crate) use self::{hooks::Journals, summary::steps_of};
 use crate::{
     context::{Attachment, Conductor, HandlerFuture, JobContext},
     job::JobResult,

@@ -12,7 +12,8 @@ impl Queue {
     /// running or gone.
     ///
     /// Only the due time changes. A job keeps its attempts, and still waits for the jobs that are ready, for earlier ones
-    /// with its ordering key, and for the end of a pause.
+    /// with its ordering key, and for its queue to be resumed. A step that waits for its next attempt makes it now, but a
+    /// [wait](crate::wait) of the handler goes on.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend. Some

@@ -75,6 +75,47 @@ async fn a_step_without_attempts_left_ends_its_job_whose_retry_has_one_more() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn run_now_ends_the_pauses_of_steps_and_no_wait_of_the_handler() {
+    for name in ["", "restarts"] {
+        let stage = Stage::new(async |run: Run| {
+            if run.role == "restarts" {
+                return run.cx.restart_with(role(""));
+            }
+            let tries = |name| {
+                let step = run.cx.step_with(name).retry(RetryPolicy::constant(DAY));
+                let run = &run;
+                step.attempts(9).run(move || attempt(run, name))
+            };
+            let sleep = async {
+                run.cx.sleep("retry:later", HOUR).await?;
+                run.step("awake").await
+            };
+            tokio::try_join!(tries("a"), tries("b"), sleep).map(drop)
+        });
+        let id = stage.start(name).await;
+        let has_tried = async || {
+            stage.after(Duration::ZERO).await;
+            let mut notes = stage.notes();
+            notes.sort();
+            assert_eq!(notes, ["a", "b"], "{name}");
+        };
+        has_tried().await;
+        assert!(stage.queue.job("default", id).run_now().await.unwrap());
+        has_tried().await;
+        assert_eq!(stage.queue.run_now("default", &[id, id]).await.unwrap(), 1);
+        has_tried().await;
+        let retrying = stage
+            .queue
+            .jobs()
+            .state(goqueue_core::select::State::Retrying);
+        assert_eq!(retrying.run_now().await.unwrap().done, 1);
+        has_tried().await;
+        stage.after(HOUR).await;
+        assert_eq!(stage.notes(), ["awake"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_attempts_are_refused_before_the_step_runs() {
     let stage = Stage::new(async |run: Run| {
         let step = run.cx.step_with("a").attempts(run.role.parse()?);

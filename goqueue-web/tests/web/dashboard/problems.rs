@@ -98,8 +98,13 @@ async fn an_outage_is_also_named_if_steps_have_the_retries() {
     assert_eq!(browser.kinds().await, ["failing"]);
     has(&browser.see("?").await, &["50 jobs", "connection refused"]);
     server.fix();
-    pass(120).await;
+    has(
+        &browser.click("?", "run-now-all").await,
+        &["50 jobs made due now"],
+    );
+    pass(1).await;
     assert_eq!(server.sent(), 50);
+    pass(20).await;
     assert!(browser.kinds().await.is_empty());
 }
 
