@@ -11,7 +11,7 @@ use futures_util::{
     stream,
 };
 use goqueue_core::{
-    Handler, Job, JobContext, JobError, JobId, JobOutcome, JobResult, RetryPolicy, WorkerBuilder,
+    Handler, Job, JobContext, JobError, JobId, JobOutcome, JobResult, WorkerBuilder,
     driver::{Driver, InspectCapability, RecordKey, Selection, UniqueCapability},
     middleware::{Next, from_fn},
     wait::{ChildEnd, ChildError, StepKind},
@@ -48,8 +48,6 @@ enum Waiter {
     Streams,
     /// Notes the messages with this key, up to a zero.
     Reads(String),
-    /// Has a step whose first attempt fails, and a long pause before its second.
-    Pauses,
     /// Dies with its child.
     Fails,
 }
@@ -129,15 +127,6 @@ impl Handler for Waiter {
                 }
                 notes.add(format!("read {numbers:?}"));
             }
-            Self::Pauses => {
-                let attempt = || async {
-                    notes.add("attempt");
-                    (notes.count("attempt") > 1).then_some(()).ok_or("down")
-                };
-                let step = cx.step_with("send").retry(RetryPolicy::constant(FAR));
-                step.attempts(2).run(attempt).await?;
-                note("after").await?;
-            }
             Self::Fails => {
                 note("before").await?;
                 cx.call::<()>("child", Part::Broken).await?;
@@ -189,7 +178,7 @@ pub(super) async fn parts(h: &dyn Harness) -> Option<Parts<'_>> {
     None
 }
 
-async fn until_suspended(p: &Parts<'_>, worker: &TestWorker, id: JobId) {
+pub(super) async fn until_suspended(p: &Parts<'_>, worker: &TestWorker, id: JobId) {
     p.b.until("the job waits", async || {
         let mut runs = worker.metrics().into_iter();
         runs.any(|run| run.id == id && matches!(run.outcome, JobOutcome::Snoozed(_)))
@@ -237,25 +226,6 @@ pub(crate) async fn sleeping_jobs_hold_no_slot_and_spend_no_attempt(h: &dyn Harn
         .await;
     let steps = ["before", "after"].map(|step| p.notes.count(step));
     promise!(steps == [count + 1, count], "each step runs once"; "{steps:?} runs");
-}
-
-pub(crate) async fn run_now_ends_the_pause_of_a_step(h: &dyn Harness) {
-    let Some(p) = parts(h).await else { return };
-    if !super::c05_run_now::is_supported(&p.b).await {
-        return;
-    }
-    let worker = worker(&p);
-    let id = enqueue(&p, Waiter::Pauses).await;
-    until_suspended(&p, &worker, id).await;
-    // The worker may still be putting the job back.
-    p.b.until("the job becomes due", async || {
-        let is_due = p.queue.job(QUEUE, id).run_now().await;
-        is_due.expect("the job can be run now")
-    })
-    .await;
-    p.until_noted("after").await;
-    let attempts = p.notes.count("attempt");
-    promise!(attempts == 2, "the step has two attempts"; "it had {attempts}");
 }
 
 pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {

@@ -43,6 +43,7 @@ pub(crate) mod c22_limits;
 pub(crate) mod c23_groups;
 pub(crate) mod c23_held_groups;
 pub(crate) mod c24_priorities;
+pub(crate) mod c26_attempts;
 pub(crate) mod c26_generated;
 pub(crate) mod c26_restarts;
 pub(crate) mod c26_waits;

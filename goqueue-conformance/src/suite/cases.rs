@@ -370,9 +370,11 @@ macro_rules! for_each_case {
             State c26_restarts {
                 a_job_that_starts_afresh_keeps_its_id_and_its_place,
             }
+            State c26_attempts {
+                run_now_ends_the_pause_of_a_step,
+            }
             State c26_waits {
                 sleeping_jobs_hold_no_slot_and_spend_no_attempt,
-                run_now_ends_the_pause_of_a_step,
                 a_signal_is_received_whenever_it_is_sent,
                 a_signal_survives_a_crash_of_its_sender,
                 a_signal_survives_a_crash_of_the_worker,

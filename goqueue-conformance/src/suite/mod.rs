@@ -124,6 +124,7 @@ macro_rules! if_selected {
     ([only_the_driver] c21_workflows $item:item) => {};
     ([only_the_driver] c22_limits $item:item) => {};
     ([only_the_driver] c26_generated $item:item) => {};
+    ([only_the_driver] c26_attempts $item:item) => {};
     ([only_the_driver] c26_restarts $item:item) => {};
     ([only_the_driver] c26_waits $item:item) => {};
     ([only_the_driver] c27_endings $item:item) => {};
