@@ -11,9 +11,9 @@ impl Queue {
     /// Makes jobs due now that wait for their time or for a retry, and returns their number. Ignores jobs that are ready,
     /// running or gone.
     ///
-    /// Only the due time changes. A job keeps its attempts, and still waits for the jobs that are ready, for earlier ones
-    /// with its ordering key, and for its queue to be resumed. A step that waits for its next attempt makes it now, but a
-    /// [wait](crate::wait) of the handler goes on.
+    /// A job keeps its attempts. It still waits for the jobs that are ready, for earlier ones with its ordering key, and while its
+    /// queue is paused. The delay between two attempts of a [step](crate::JobContext::step_with) ends too, but the handler's own
+    /// [waits](crate::wait) keep their deadlines.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend. Some

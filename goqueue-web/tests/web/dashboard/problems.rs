@@ -268,7 +268,7 @@ async fn jobs_without_a_handler_are_named_until_a_worker_has_one() {
     pass(30).await;
     assert!(browser.kinds().await.is_empty());
     pass(60).await;
-    // The jobs come back once a second, so some of these looks find them ready or running.
+    // The jobs come back once a second, so some of these requests find them ready or running.
     for _ in 0..40 {
         assert_eq!(browser.kinds().await, ["no_worker"]);
         tokio::time::sleep(Duration::from_millis(250)).await;
