@@ -110,6 +110,24 @@ async fn slots_stay_busy_unless_that_is_turned_off() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slots_stay_busy_when_a_call_takes_longer_than_a_job() {
+    for (slots, millis, call) in [(100, 10, 30), (32, 10, 25), (10, 2, 20), (4, 20, 60)] {
+        let scene = Scene::with(vec![millis; slots * 4_000 / millis as usize]).await;
+        for op in [Op::Claim, Op::Settle] {
+            scene.rig.faults.slow(op, Duration::from_millis(call));
+        }
+        let worker = scene.start(|worker| worker.concurrency(slots));
+        pass(2).await;
+        let before = scene.started().len();
+        pass(1).await;
+        let share = (scene.started().len() - before) * millis as usize / slots / 10;
+        assert!(share >= 99, "{slots} slots: {share} % busy");
+        assert_eq!(worker.stats().released, 0);
+        worker.shutdown();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_of_a_second_are_never_reserved_ahead() {
     let scene = Scene::with(vec![1_000; 12_000]).await;
     let worker = scene.start(|worker| worker.concurrency(1_000));

@@ -259,8 +259,9 @@ impl<'a> Fetcher<'a> {
             shared.settle.reached.notify_waiters();
         }
         self.last = plan.outcome(jobs);
+        let waiting = (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len());
         match self.last {
-            Last::Full => self.pace.note(jobs, *asked, shared.slots.size()),
+            Last::Full => self.pace.note(jobs, *asked, shared.slots.size(), waiting),
             _ => self.pace.reset(),
         }
         if !jobs.is_empty() {

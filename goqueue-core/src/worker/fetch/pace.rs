@@ -26,10 +26,10 @@ pub(crate) const MOST_BYTES: usize = 2 << 20;
 const LONG: Duration = Duration::from_secs(1);
 /// The shortest and the longest time after which a job without a slot is released.
 const PATIENCE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
-/// A period of measurement ends when it has this many jobs for each slot.
+/// A new period of measurement begins when this many jobs for each slot have started in the current one.
 const JOBS_PER_SLOT: usize = 4;
 
-/// The jobs that were claimed since a time.
+/// The jobs that were waiting for a slot at some time, and those that were claimed since then.
 #[derive(Clone, Copy, Debug)]
 struct Period {
     began: Instant,
@@ -39,6 +39,7 @@ struct Period {
 /// The speed of a worker in its current backlog.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
+    /// The estimate comes from this period, which includes the current one.
     previous: Option<Period>,
     current: Option<Period>,
     /// How long the last two claims took.
@@ -59,17 +60,21 @@ pub(super) struct Ahead {
 }
 
 impl Pace {
-    /// Records a claim that has returned all the jobs that it asked for.
-    pub(super) fn note(&mut self, jobs: &[Reserved], asked: Instant, slots: usize) {
+    /// Records a claim that has returned all the jobs that it asked for. After it, `waiting` jobs have no slot.
+    pub(super) fn note(&mut self, jobs: &[Reserved], asked: Instant, slots: usize, waiting: usize) {
         let began = Instant::now();
         self.claims = [self.claims[1], began - asked];
         let sizes = || jobs.iter().map(|job| job.body.len());
         self.mean_job = sizes().sum::<usize>() / jobs.len().max(1);
         self.largest_job = sizes().max().unwrap_or(0);
+        if let Some(previous) = &mut self.previous {
+            previous.jobs += jobs.len();
+        }
         let current = self.current.get_or_insert(Period { began, jobs: 0 });
         current.jobs += jobs.len();
-        if current.jobs >= slots * JOBS_PER_SLOT {
-            self.previous = self.current.replace(Period { began, jobs: 0 });
+        if current.jobs >= slots * JOBS_PER_SLOT + waiting {
+            let jobs = waiting;
+            self.previous = self.current.replace(Period { began, jobs });
         }
     }
 
@@ -80,14 +85,14 @@ impl Pace {
 
     /// Returns the estimate for this moment. `waiting` jobs are reserved ahead already.
     pub(super) fn ahead(&self, shared: &Shared, slots: usize, waiting: usize) -> Ahead {
-        let Some((previous, current)) = self.previous.zip(self.current) else {
+        let Some(previous) = self.previous else {
             return Ahead::default();
         };
         // One slot runs its jobs in order. Later jobs would overtake those that it had reserved and could not start.
         if slots == 1 {
             return Ahead::default();
         }
-        let ended = (previous.jobs + current.jobs).saturating_sub(slots + waiting);
+        let ended = previous.jobs.saturating_sub(slots + waiting);
         let rate = ended as f64 / previous.began.elapsed().as_secs_f64().max(1e-6);
         if rate * LONG.as_secs_f64() <= slots as f64 || super::rationing(shared).is_some() {
             return Ahead::default();
