@@ -128,6 +128,26 @@ async fn slots_stay_busy_when_a_call_takes_longer_than_a_job() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slots_stay_busy_when_ordering_keys_keep_a_claim_from_being_full() {
+    let scene = Scene::with([]).await;
+    for op in [Op::Claim, Op::Settle] {
+        scene.rig.faults.slow(op, Duration::from_millis(30));
+    }
+    for n in 0..5_000 {
+        let job = Timed(n, 10 + n as u64 % 21, String::new());
+        let job = scene.rig.queue.enqueue(job);
+        job.ordering_key((n % 200).to_string()).await.unwrap();
+    }
+    scene.start(|worker| worker.concurrency(32));
+    pass(1).await;
+    let before = scene.started().len();
+    pass(1).await;
+    // A job takes 20 ms on average.
+    let share = (scene.started().len() - before) * 20 / 32 / 10;
+    assert!(share >= 99, "{share} % busy");
+}
+
+#[tokio::test(start_paused = true)]
 async fn jobs_of_a_second_are_never_reserved_ahead() {
     let scene = Scene::with(vec![1_000; 12_000]).await;
     let worker = scene.start(|worker| worker.concurrency(1_000));

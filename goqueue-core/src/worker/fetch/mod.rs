@@ -260,9 +260,10 @@ impl<'a> Fetcher<'a> {
         }
         self.last = plan.outcome(jobs);
         let waiting = (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len());
-        match self.last {
-            Last::Full => self.pace.note(jobs, *asked, shared.slots.size(), waiting),
-            _ => self.pace.reset(),
+        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog.
+        match self.last == Last::Full || (!jobs.is_empty() && waiting > 0) {
+            true => self.pace.note(jobs, *asked, shared.slots.size(), waiting),
+            false => self.pace.reset(),
         }
         if !jobs.is_empty() {
             self.last_job = Some(Instant::now());

@@ -29,7 +29,7 @@ const PATIENCE: (Duration, Duration) = (Duration::from_millis(10), Duration::fro
 /// A new period of measurement begins when this many jobs for each slot have started in the current one.
 const JOBS_PER_SLOT: usize = 4;
 
-/// The jobs that were waiting for a slot at some time, and those that were claimed since then.
+/// Counts the jobs that were waiting for a slot at `began`, and those that were claimed since then.
 #[derive(Clone, Copy, Debug)]
 struct Period {
     began: Instant,
@@ -39,7 +39,7 @@ struct Period {
 /// The speed of a worker in its current backlog.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// The estimate comes from this period, which includes the current one.
+    /// Began before `current`, and keeps counting. The estimate comes from it.
     previous: Option<Period>,
     current: Option<Period>,
     /// How long the last two claims took.
@@ -60,7 +60,7 @@ pub(super) struct Ahead {
 }
 
 impl Pace {
-    /// Records a claim that has returned all the jobs that it asked for. After it, `waiting` jobs have no slot.
+    /// Records a claim that has found a backlog. After it, `waiting` jobs have no slot.
     pub(super) fn note(&mut self, jobs: &[Reserved], asked: Instant, slots: usize, waiting: usize) {
         let began = Instant::now();
         self.claims = [self.claims[1], began - asked];
