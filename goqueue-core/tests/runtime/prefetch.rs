@@ -46,11 +46,14 @@ async fn short_jobs_need_few_claims() {
         .queue
         .with_config(Config::from_toml("worker.prefetch = 100").unwrap());
     rig.queue.enqueue_all(tasks(500, "job", 0)).await.unwrap();
+    // The memory driver wakes a waiting claim whenever a job ends. If claims took no time, each of those would count.
+    rig.faults.slow(Op::Claim, Duration::from_millis(1));
     rig.start(|worker| worker.concurrency(4));
     pass(1).await;
     assert_eq!((rig.runs("job"), rig.repeated()), (500, 0));
     let claims = rig.faults.calls(Op::Claim);
-    assert!((5..15).contains(&claims), "{claims}");
+    // Four claims measure the rate. Each later one replaces half of the prefetched jobs, and the last three find none.
+    assert!((5..=4 + 500 / 50 + 3).contains(&claims), "{claims}");
 }
 
 #[tokio::test(start_paused = true)]
