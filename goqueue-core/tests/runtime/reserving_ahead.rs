@@ -38,11 +38,15 @@ impl Scene {
         let jobs = millis.into_iter().enumerate();
         let jobs = jobs.map(|(n, millis)| Timed(n, millis, String::new()));
         rig.queue.enqueue_all(jobs).max_attempts(1).await.unwrap();
-        for op in [Op::Claim, Op::Settle] {
-            rig.faults.slow(op, CALL);
-        }
         let starts = Arc::default();
-        Self { rig, starts }
+        Self { rig, starts }.with_calls_of(CALL)
+    }
+
+    fn with_calls_of(self, time: Duration) -> Self {
+        for op in [Op::Claim, Op::Settle] {
+            self.rig.faults.slow(op, time);
+        }
+        self
     }
 
     fn start(&self, set: impl FnOnce(WorkerBuilder) -> WorkerBuilder) -> WorkerHandle {
@@ -69,6 +73,13 @@ impl Scene {
 
     fn started(&self) -> Vec<usize> {
         Vec::from_iter(self.starts.lock().iter().map(|(number, _)| *number))
+    }
+
+    /// Returns for how many percent of the next second the slots are busy, if a job takes `millis` on average.
+    async fn busy_percent(&self, slots: usize, millis: u64) -> usize {
+        let before = self.started().len();
+        pass(1).await;
+        (self.started().len() - before) * millis as usize / slots / 10
     }
 
     /// Returns how many of 21 runs had the numbers 0, 1 and 2.
@@ -99,9 +110,7 @@ async fn slots_stay_busy_unless_that_is_turned_off() {
             let scene = Scene::with(vec![millis; slots * 3_100 / millis as usize]).await;
             let worker = scene.start(|worker| worker.concurrency(slots).reserve_ahead(is_on));
             pass(2).await;
-            let before = scene.started().len();
-            pass(1).await;
-            shares.push((scene.started().len() - before) * millis as usize / slots / 10);
+            shares.push(scene.busy_percent(slots, millis).await);
             assert_eq!(worker.stats().released, 0);
             worker.shutdown();
         }
@@ -113,14 +122,10 @@ async fn slots_stay_busy_unless_that_is_turned_off() {
 async fn slots_stay_busy_when_a_call_takes_longer_than_a_job() {
     for (slots, millis, call) in [(100, 10, 30), (32, 10, 25), (10, 2, 20), (4, 20, 60)] {
         let scene = Scene::with(vec![millis; slots * 4_000 / millis as usize]).await;
-        for op in [Op::Claim, Op::Settle] {
-            scene.rig.faults.slow(op, Duration::from_millis(call));
-        }
+        let scene = scene.with_calls_of(Duration::from_millis(call));
         let worker = scene.start(|worker| worker.concurrency(slots));
         pass(2).await;
-        let before = scene.started().len();
-        pass(1).await;
-        let share = (scene.started().len() - before) * millis as usize / slots / 10;
+        let share = scene.busy_percent(slots, millis).await;
         assert!(share >= 99, "{slots} slots: {share} % busy");
         assert_eq!(worker.stats().released, 0);
         worker.shutdown();
@@ -130,9 +135,7 @@ async fn slots_stay_busy_when_a_call_takes_longer_than_a_job() {
 #[tokio::test(start_paused = true)]
 async fn slots_stay_busy_when_ordering_keys_keep_a_claim_from_being_full() {
     let scene = Scene::with([]).await;
-    for op in [Op::Claim, Op::Settle] {
-        scene.rig.faults.slow(op, Duration::from_millis(30));
-    }
+    let scene = scene.with_calls_of(Duration::from_millis(30));
     for n in 0..5_000 {
         let job = Timed(n, 10 + n as u64 % 21, String::new());
         let job = scene.rig.queue.enqueue(job);
@@ -140,10 +143,7 @@ async fn slots_stay_busy_when_ordering_keys_keep_a_claim_from_being_full() {
     }
     scene.start(|worker| worker.concurrency(32));
     pass(1).await;
-    let before = scene.started().len();
-    pass(1).await;
-    // A job takes 20 ms on average.
-    let share = (scene.started().len() - before) * 20 / 32 / 10;
+    let share = scene.busy_percent(32, 20).await;
     assert!(share >= 99, "{share} % busy");
 }
 
