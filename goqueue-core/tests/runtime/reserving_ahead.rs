@@ -178,6 +178,22 @@ async fn large_jobs_are_reserved_ahead_up_to_two_megabytes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn large_jobs_behind_small_ones_get_all_slots() {
+    let scene = Scene::with(vec![0; 1_000]).await;
+    let scene = scene.with_calls_of(Duration::from_millis(5));
+    for n in 0..64 {
+        let job = Timed(n, 20, "x".repeat(900_000));
+        scene.rig.queue.enqueue(job).await.unwrap();
+    }
+    scene.start(|worker| worker.concurrency(32));
+    pass(1).await;
+    let starts = scene.starts.lock();
+    // Two rounds of the slots need less than the time of three jobs. One claim for each job would take 315 ms.
+    let took = starts[1_063].1 - starts[1_000].1;
+    assert!(took < Duration::from_millis(60), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_urgent_job_waits_for_a_few_calls() {
     for millis in [0, 10, 50] {
         let scene = Scene::with(vec![millis; if millis == 0 { 60_000 } else { 6_000 }]).await;

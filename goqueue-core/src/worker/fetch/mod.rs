@@ -151,6 +151,11 @@ impl<'a> Fetcher<'a> {
             let size = shared.slots.size();
             let ahead = self.pace.ahead(shared, size, self.prefetch.len());
             debug_assert!(size > 1 || ahead.jobs == 0, "worker rule 3");
+            // How many jobs may still wait when the claim begins. If all can start now, they do, so that it also fills the other slots.
+            let left = match shared.slots.free() > self.prefetch.len() {
+                true => 0,
+                false => ahead.jobs / 2,
+            };
             let slots = match (self.prefetch.len(), ahead.jobs) {
                 _ if shared.stop.is_cancelled() => return None,
                 (0, 0) => tokio::select! {
@@ -160,9 +165,9 @@ impl<'a> Fetcher<'a> {
                 },
                 (0, _) => shared.slots.take_free_now(),
                 // The next free slots are for the jobs that wait.
-                (waiting, most) if waiting <= most / 2 => shared.slots.take_none(),
-                (_, most) => {
-                    if self.prefetch.feed_or_release(shared, most / 2).await {
+                (waiting, _) if waiting <= left => shared.slots.take_none(),
+                _ => {
+                    if self.prefetch.feed_or_release(shared, left).await {
                         self.pace.reset();
                     }
                     continue;

@@ -55,6 +55,11 @@ impl Slots {
         self.1.wanted.load(Relaxed)
     }
 
+    /// Returns the number of free slots.
+    pub(super) fn free(&self) -> usize {
+        self.0.available_permits()
+    }
+
     /// Changes the number of slots. Running jobs keep theirs.
     pub(crate) fn resize(&self, wanted: usize) {
         let before = self.1.wanted.swap(wanted, Relaxed);
