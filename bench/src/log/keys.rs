@@ -22,13 +22,16 @@ const NEW_KEYS: u64 = 10;
 /// Drains `keys` messages with a key each, in turns with as many in 8 partitions.
 pub(super) async fn backlog(url: &str, keys: usize, rounds: usize) -> Outcome {
     let (mut runs, mut memory) = ([Runs::default(), Runs::default()], None);
-    for _ in 0..rounds {
+    for round in 1..=rounds {
         for (partitions, runs) in [keys, 8].into_iter().zip(&mut runs) {
-            let place = Place::new(url).await?;
+            let (start, place) = (Instant::now(), Place::new(url).await?);
             publish(&place.log, 0..keys, 1_000, partitions).await?;
             runs.add_rate(keys, consume(&place, keys, 1).await?);
             memory = memory.or_else(process::peak_resident_mb);
             place.drop().await?;
+            // `compare` ends a step that prints nothing for minutes.
+            let took = start.elapsed();
+            println!("round {round}, {} keys: {took:.1?}", count(partitions));
         }
     }
     let ([many, few], name) = (runs, format!("backlog of {}", count(keys)));
