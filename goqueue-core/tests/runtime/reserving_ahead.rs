@@ -194,6 +194,31 @@ async fn large_jobs_behind_small_ones_get_all_slots() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_backlog_a_busy_worker_leaves_new_jobs_to_the_others() {
+    const CALL: Duration = Duration::from_millis(10);
+    let scene = Scene::with(vec![5; 400]).await.with_calls_of(CALL);
+    let processes = [(); 4].map(|()| scene.rig.process());
+    for process in &processes {
+        scene.start_on(process, |worker| worker.concurrency(4));
+    }
+    let mut enqueued = vec![Instant::now(); 400];
+    for n in 400..2_000 {
+        let millis = if n % 300 < 6 { 300 } else { 5 };
+        let job = Timed(n, millis, String::new());
+        scene.rig.queue.enqueue(job).await.unwrap();
+        enqueued.push(Instant::now());
+        sleep(Duration::from_millis(2)).await;
+    }
+    pass(1).await;
+    let starts = scene.starts.lock();
+    let late = starts.iter().filter(|(n, _)| *n >= 1_000);
+    let waits = Vec::from_iter(late.map(|(n, start)| *start - enqueued[*n]));
+    assert_eq!(waits.len(), 1_000);
+    let longest = waits.iter().max().unwrap();
+    assert!(*longest <= CALL * 2, "{longest:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_urgent_job_waits_for_a_few_calls() {
     for millis in [0, 10, 50] {
         let scene = Scene::with(vec![millis; if millis == 0 { 60_000 } else { 6_000 }]).await;

@@ -151,7 +151,8 @@ impl<'a> Fetcher<'a> {
             let size = shared.slots.size();
             let ahead = self.pace.ahead(shared, size, self.prefetch.len());
             debug_assert!(size > 1 || ahead.jobs == 0, "worker rule 3");
-            // How many jobs may still wait when the claim begins. If all can start now, they do, so that it also fills the other slots.
+            // How many jobs may still wait when the claim begins. If there are more free slots than waiting jobs, all those jobs start
+            // first, so that the claim can take the remaining slots.
             let left = match shared.slots.free() > self.prefetch.len() {
                 true => 0,
                 false => ahead.jobs / 2,
@@ -265,9 +266,11 @@ impl<'a> Fetcher<'a> {
         }
         self.last = plan.outcome(jobs);
         let waiting = (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len());
-        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog.
-        match self.last == Last::Full || (!jobs.is_empty() && waiting > 0) {
-            true => self.pace.note(jobs, *asked, shared.slots.size(), waiting),
+        let slots = shared.slots.size();
+        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog. So it also counts as a backlog if
+        // a job waits for each slot. Fewer jobs may have just arrived, and another worker could start the next ones sooner.
+        match self.last == Last::Full || (!jobs.is_empty() && waiting >= slots) {
+            true => self.pace.note(jobs, *asked, slots, waiting),
             false => self.pace.reset(),
         }
         if !jobs.is_empty() {
