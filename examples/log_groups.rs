@@ -36,8 +36,8 @@ use tokio::{runtime::Runtime, sync::Notify, time::sleep};
 
 const TOPIC: &str = "orders";
 const GROUPS: [(&str, Duration); 2] = [
-    ("billing", Duration::from_millis(20)),
-    ("mail", Duration::from_millis(8)),
+    ("billing", Duration::from_millis(40)),
+    ("mail", Duration::from_millis(16)),
 ];
 const CONSUMERS: usize = 3;
 const ORDERS: usize = 12;
@@ -131,21 +131,23 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
     let begun = Arc::new(AtomicUsize::new(0));
     let kill = Arc::new(Notify::new());
     let killed = Arc::clone(&kill);
-    let own_name = name.to_owned();
+    let log = connect(url).await?;
+    let (own_name, own_log) = (name.to_owned(), log.clone());
     let handler = async move |event: Event, cx: MessageContext| {
         if cx.attempt() > 1 {
             let order = &cx.message().partition;
             println!("{own_name} gets {order}, event {} again", event.number);
         }
         let is_killed = (&*own_name, begun.fetch_add(1, Ordering::Relaxed)) == VICTIM;
-        sleep(work * 2).await;
+        sleep(work).await;
         if is_killed {
+            until_attempt_is_stored(&own_log, &cx).await?;
             kill.notify_one();
             std::future::pending::<()>().await;
         }
         JobResult::Ok(())
     };
-    let consumer = Consumer::builder(&connect(url).await?, TOPIC, group)
+    let consumer = Consumer::builder(&log, TOPIC, group)
         .handle(handler)
         .concurrency(2)
         .configure(|config| {
@@ -166,6 +168,19 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
     // As in a crash, it gives back neither its messages nor its partitions before its runtime ends.
     std::mem::forget(running);
     Ok(())
+}
+
+/// A consumer stores an attempt shortly after its handler has begun. If it were killed before that, the
+/// message would come again as a first attempt, and the next consumer would not print it.
+async fn until_attempt_is_stored(log: &Log, cx: &MessageContext) -> Result<()> {
+    loop {
+        let found = log.admin().message(cx.topic(), &cx.message().id).await?;
+        let mut open = found.iter().flat_map(|details| &details.open);
+        if open.any(|(group, state)| group == cx.group() && state.attempt >= cx.attempt()) {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(10)).await;
+    }
 }
 
 async fn connect(url: &str) -> Result<Log> {
