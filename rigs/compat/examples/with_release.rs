@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use goqueue::Queue;
 use goqueue_compat::{
     Backend, Store, log_side_by_side,
-    scenario::{self, Result, features, journals, restarts, suspended},
+    scenario::{self, Result, features, journals, restarts, stops, suspended},
     side_by_side,
 };
 use tokio::task::spawn_blocking;
@@ -60,7 +60,13 @@ async fn record(backend: Backend, release: &str, program: &str) -> Result {
     }
     let store = Store::with_state(backend).await?;
     run(program, "write-restarts", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/restarts")).await
+    store.save(&format!("{release}/restarts")).await?;
+    if release == "41cc11cd" {
+        return Ok(());
+    }
+    let store = Store::with_state(backend).await?;
+    run(program, "write-stops", &(store.settings() + short)).await?;
+    store.save(&format!("{release}/stops")).await
 }
 
 /// Lets the release run its own data after this version has migrated it, and data of this version. Also lets both
@@ -112,6 +118,15 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         read_migrated(&format!("{release}/restarts"), "read-restarts").await?;
         run(program, "read-restarts", &written.settings()).await
     };
+    let stops = async {
+        if backend == Backend::SqsFifo {
+            return Ok(());
+        }
+        let written = Store::with_state(backend).await?;
+        stops::write(&written.settings()).await?;
+        read_migrated(&format!("{release}/stops"), "read-stops").await?;
+        run(program, "read-stops", &written.settings()).await
+    };
     let shared = async {
         if backend == Backend::Mysql {
             log_side_by_side(&Store::new(backend).await?.settings(), program).await?;
@@ -119,12 +134,13 @@ async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
         let shared = Store::with_state(backend).await?;
         side_by_side(&shared.settings(), program).await
     };
-    let (migrated, written, journals, restarts, shared): (Result, _, _, _, _) =
-        tokio::join!(migrated, written, journals, restarts, shared);
+    let (migrated, written, journals, restarts, stops, shared): (Result, _, _, _, _, _) =
+        tokio::join!(migrated, written, journals, restarts, stops, shared);
     migrated
         .and(written)
         .and(journals)
         .and(restarts)
+        .and(stops)
         .and(shared)
 }
 

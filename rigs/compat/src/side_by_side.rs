@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 use crate::scenario::{
     PATIENCE, Result, config,
     mixed::{
-        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, SUCCESSOR, WAITS, create,
-        enqueue_parents, job, run_steps, side, worker,
+        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, STOPS, SUCCESSOR, WAITS,
+        create, enqueue_hanging, enqueue_parents, job, run_steps, side, worker,
     },
 };
 
@@ -61,6 +61,8 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
             enqueue_parents(&queue).await?;
             jobs.extend(WAITS.iter().flat_map(|kind| [job(kind, 0), job(kind, 1)]));
         }
+        enqueue_hanging(&queue).await?;
+        jobs.extend(STOPS.iter().flat_map(|kind| [job(kind, 0), job(kind, 1)]));
         create(&queue, side(false)).await?;
         jobs.extend(enqueue(&queue).await?);
         jobs.extend([job(STEPS, 0), job(STEPS, 1)]);

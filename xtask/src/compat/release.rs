@@ -83,6 +83,21 @@ pub(super) const RELEASES: &[Release] = &[
         scenario: &["state", "batches", "waits", "journals", "restarts"],
         outdated: &[],
     },
+    Release {
+        commit: "78cbc5f9",
+        features: &[
+            "compression",
+            "encryption",
+            "mysql",
+            "postgres",
+            "redis",
+            "serve",
+            "sqlite",
+            "sqs",
+        ],
+        scenario: &["state", "batches", "waits", "journals", "restarts", "stops"],
+        outdated: &[],
+    },
 ];
 pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
 
@@ -113,14 +128,18 @@ async fn main() -> scenario::Result {
         "write-restarts" => scenario::restarts::write(&args[2]).await,
         #[cfg(feature = "restarts")]
         "read-restarts" => scenario::restarts::read(&args[2]).await,
-        #[cfg(feature = "restarts")]
+        #[cfg(feature = "stops")]
+        "write-stops" => scenario::stops::write(&args[2]).await,
+        #[cfg(feature = "stops")]
+        "read-stops" => scenario::stops::read(&args[2]).await,
+        #[cfg(feature = "stops")]
         "publish" => scenario::mixed_log::publish(&args[2], args[3].parse()?, true).await,
-        #[cfg(feature = "restarts")]
+        #[cfg(feature = "stops")]
         "subscribe" => {
             let stop = scenario::mixed::input_closed();
             scenario::mixed_log::subscribe(&args[2], args[3].as_ref(), true, stop).await
         }
-        #[cfg(feature = "restarts")]
+        #[cfg(feature = "stops")]
         "serve" => scenario::mixed::serve(&args[2], args[3].as_ref()).await,
         step => Err(format!("this release has no step `{step}`").into()),
     }

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{driver::InspectCapability, prelude::*};
+use goqueue::{JobId, StopReason, driver::InspectCapability, prelude::*};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::spawn_blocking,
@@ -33,6 +33,11 @@ pub(crate) const WAITS: [&str; 3] = [PARENT, CHILD, SENDER];
 const PARENT: &str = "parent";
 const CHILD: &str = "child";
 const SENDER: &str = "sender";
+/// The kinds of a job that hangs, and of the job on the other worker that stops its run. Each
+/// worker runs one of each.
+pub(crate) const STOPS: [&str; 2] = [HANGING, STOPPER];
+const HANGING: &str = "hanging";
+const STOPPER: &str = "stopper";
 /// A job of this kind is unique until started, and enqueues the next one with its key while it runs.
 pub(crate) const SUCCESSOR: &str = "ordered by a unique key";
 /// The number of jobs in a batch or workflow.
@@ -60,6 +65,7 @@ pub(crate) struct Mixed {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) job: Mixed,
+    id: JobId,
     pub(crate) queue: String,
     pub(crate) attempt: u32,
     pub(crate) is_start: bool,
@@ -77,6 +83,7 @@ impl Ledger {
     fn append(&self, job: &Mixed, cx: &JobContext, is_start: bool) -> io::Result<()> {
         let mut line = serde_json::to_vec(&Entry {
             job: job.clone(),
+            id: cx.id(),
             queue: cx.queue().into(),
             attempt: cx.attempt(),
             is_start,
@@ -136,6 +143,28 @@ impl Mixed {
         Ok(ledger.append(self, cx, false)?)
     }
 
+    /// Has the other worker stop this run, and then succeeds.
+    async fn hang(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
+        let stopper = cx.queue_handle().enqueue(job(STOPPER, self.number));
+        stopper.queue(side(!ledger.is_old_worker)).await?;
+
+        match cx.stopping().await {
+            StopReason::Stopped => Ok(ledger.append(self, cx, false)?),
+            other => Err(JobError::permanent(format!("stopped by {other:?}"))),
+        }
+    }
+
+    /// Stops the run of the job that has enqueued this one.
+    async fn stop(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
+        let hanging = job(HANGING, self.number);
+        let start = ledger.read()?.into_iter().find(|one| one.job == hanging);
+        let start = start.ok_or("the job that hangs is not in the ledger")?;
+
+        let hanging = cx.queue_handle().job(start.queue, start.id);
+        hanging.stop_run().await?;
+        Ok(())
+    }
+
     /// Lets one step fail and gives up another on the first worker. Both would succeed if the second worker ran them again.
     async fn fail_and_give_up(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
         let is_first = self.number == usize::from(ledger.is_old_worker);
@@ -186,6 +215,9 @@ impl Handler for Mixed {
             return Ok(ledger.append(&self, &cx, false)?);
         }
         ledger.append(&self, &cx, true)?;
+        if self.kind == HANGING {
+            return self.hang(&cx, ledger).await;
+        }
         let mut pause = Duration::from_millis(10);
         if self.kind.starts_with(MEETING) {
             let of_other = |entry: &Entry| {
@@ -204,6 +236,8 @@ impl Handler for Mixed {
                 return Err(JobError::permanent("wrong output of the previous job"));
             }
             cx.output(&self.number)?;
+        } else if self.kind == STOPPER {
+            self.stop(&cx, ledger).await?;
         } else if self.kind == CHILD {
             cx.output(&self.number)?;
         } else if self.kind == SENDER {
@@ -280,6 +314,15 @@ pub(crate) async fn enqueue_parents(queue: &Queue) -> Result {
     for is_old_worker in [true, false] {
         let parent = queue.enqueue(job(PARENT, is_old_worker.into()));
         parent.queue(side(is_old_worker)).await?;
+    }
+    Ok(())
+}
+
+/// Gives each of the two workers a job that hangs.
+pub(crate) async fn enqueue_hanging(queue: &Queue) -> Result {
+    for is_old_worker in [true, false] {
+        let hanging = queue.enqueue(job(HANGING, is_old_worker.into()));
+        hanging.queue(side(is_old_worker)).await?;
     }
     Ok(())
 }

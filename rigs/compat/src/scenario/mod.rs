@@ -13,16 +13,20 @@ pub mod journals;
 #[cfg(feature = "journals")]
 mod kept_log;
 mod log;
-#[cfg(feature = "restarts")]
+#[cfg(feature = "stops")]
 pub mod mixed;
-#[cfg(feature = "restarts")]
+#[cfg(feature = "stops")]
 pub mod mixed_log;
 #[cfg(feature = "restarts")]
 mod moved_and_extra;
+#[cfg(feature = "stops")]
+mod requeued_log;
 #[cfg(feature = "restarts")]
 pub mod restarts;
 #[cfg(feature = "state")]
 mod state;
+#[cfg(feature = "stops")]
+pub mod stops;
 #[cfg(feature = "waits")]
 pub mod suspended;
 #[cfg(feature = "batches")]

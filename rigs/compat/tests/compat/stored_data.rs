@@ -70,6 +70,16 @@ fixtures! {
     sqs_fifo_of_41cc11cd: SqsFifo,
 }
 
+fixtures! {
+    "78cbc5f9", has_state: true,
+    redis_of_78cbc5f9: Redis,
+    mysql_of_78cbc5f9: Mysql,
+    postgres_of_78cbc5f9: Postgres,
+    sqlite_of_78cbc5f9: Sqlite,
+    sqs_of_78cbc5f9: Sqs,
+    sqs_fifo_of_78cbc5f9: SqsFifo,
+}
+
 macro_rules! features {
     ($dir:literal, $scenario:ident, $($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
@@ -175,4 +185,51 @@ features! {
     postgres_restarts_of_41cc11cd: Postgres,
     sqlite_restarts_of_41cc11cd: Sqlite,
     sqs_restarts_of_41cc11cd: Sqs,
+}
+
+features! {
+    "78cbc5f9/features", features,
+    redis_features_of_78cbc5f9: Redis,
+    mysql_features_of_78cbc5f9: Mysql,
+    postgres_features_of_78cbc5f9: Postgres,
+    sqlite_features_of_78cbc5f9: Sqlite,
+    sqs_features_of_78cbc5f9: Sqs,
+    sqs_fifo_features_of_78cbc5f9: SqsFifo,
+}
+
+features! {
+    "78cbc5f9/suspended", suspended,
+    redis_suspended_of_78cbc5f9: Redis,
+    mysql_suspended_of_78cbc5f9: Mysql,
+    postgres_suspended_of_78cbc5f9: Postgres,
+    sqlite_suspended_of_78cbc5f9: Sqlite,
+    sqs_suspended_of_78cbc5f9: Sqs,
+    sqs_fifo_suspended_of_78cbc5f9: SqsFifo,
+}
+
+features! {
+    "78cbc5f9/journals", journals,
+    redis_journals_of_78cbc5f9: Redis,
+    mysql_journals_of_78cbc5f9: Mysql,
+    postgres_journals_of_78cbc5f9: Postgres,
+    sqlite_journals_of_78cbc5f9: Sqlite,
+    sqs_journals_of_78cbc5f9: Sqs,
+}
+
+features! {
+    "78cbc5f9/restarts", restarts,
+    redis_restarts_of_78cbc5f9: Redis,
+    mysql_restarts_of_78cbc5f9: Mysql,
+    postgres_restarts_of_78cbc5f9: Postgres,
+    sqlite_restarts_of_78cbc5f9: Sqlite,
+    sqs_restarts_of_78cbc5f9: Sqs,
+}
+
+features! {
+    "78cbc5f9/stops", stops,
+    redis_stops_of_78cbc5f9: Redis,
+    mysql_stops_of_78cbc5f9: Mysql,
+    postgres_stops_of_78cbc5f9: Postgres,
+    sqlite_stops_of_78cbc5f9: Sqlite,
+    sqs_stops_of_78cbc5f9: Sqs,
 }

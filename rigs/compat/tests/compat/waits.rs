@@ -94,3 +94,13 @@ async fn a_workflow_of_41cc11cd_waits_for_a_delay_of_30_days_on_redis() -> Resul
 async fn a_half_made_workflow_of_41cc11cd_never_starts_on_redis() -> Result {
     never_starts("41cc11cd", &["stored"]).await
 }
+
+#[tokio::test]
+async fn a_workflow_of_78cbc5f9_waits_for_a_delay_of_30_days_on_redis() -> Result {
+    waits_for_its_delay("78cbc5f9").await
+}
+
+#[tokio::test]
+async fn a_half_made_workflow_of_78cbc5f9_never_starts_on_redis() -> Result {
+    never_starts("78cbc5f9", &["stored"]).await
+}
