@@ -91,7 +91,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    let worker = Worker::builder(&queue).state(pool.clone()).build()?;
+    // Fewer slots than the pool's 10 connections, so that a backlog leaves some for new orders.
+    let worker = Worker::builder(&queue).concurrency(8);
+    let worker = worker.state(pool.clone()).build()?;
     let report = worker.drain().await?;
     let orders: Vec<(u64, bool)> =
         sqlx::query_as("SELECT id, shipped FROM example_orders ORDER BY id")

@@ -43,18 +43,24 @@ async fn post_user(State((pool, queue)): State<(Pool, Queue)>, email: String) ->
     }
 }
 
+/// How many jobs run at once. Each may hold a connection of the pool, so the pool has one for
+/// each slot and more for requests. Otherwise, a backlog of jobs makes the requests wait.
+const SLOTS: u32 = 8;
+const CONNECTIONS: u32 = SLOTS + 8;
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt().init(); // without this, failed jobs print nothing
 
     let url = env::var("DATABASE_URL").map_err(|_| "set DATABASE_URL")?;
-    let pool = Pool::connect(&url).await?;
+    let pool: Pool = sqlx::pool::PoolOptions::new().max_connections(CONNECTIONS).connect(&url).await?;
     let users = "CREATE TABLE IF NOT EXISTS users (email VARCHAR(255) PRIMARY KEY)";
     sqlx::query(users).execute(&pool).await?; // stands for your migrations
     let config = Config::load()?; // goqueue.toml, then the variables GOQUEUE_*
     let queue = Queue::new(Driver::with_pool(pool.clone(), &config).await?);
 
-    let worker = default_stack(Worker::builder(&queue)).state(Mailer::default()).build()?;
+    let worker = default_stack(Worker::builder(&queue)).concurrency(SLOTS as usize);
+    let worker = worker.state(Mailer::default()).state(pool.clone()).build()?;
     let routes = Router::new()
         .route("/users", post(post_user))
         .nest_service("/jobs", Dashboard::new(&queue, Access::local()))

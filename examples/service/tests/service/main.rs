@@ -5,7 +5,12 @@
 
 use std::{process::Stdio, time::Duration};
 
-use goqueue::postgres::sqlx::{AssertSqlSafe, Connection, MySqlConnection, PgConnection, raw_sql};
+use goqueue::{
+    Queue,
+    postgres::sqlx::{
+        AssertSqlSafe, Connection, MySqlConnection, PgConnection, query_scalar, raw_sql,
+    },
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -14,7 +19,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
     process::{Child, ChildStdout, Command},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -27,12 +32,13 @@ struct Service {
 }
 
 impl Service {
-    async fn start(program: &str, url: &str) -> Self {
+    async fn start(program: &str, url: &str, settings: &[(&str, &str)]) -> Self {
         let mut child = Command::new(program)
             .current_dir(env!("CARGO_TARGET_TMPDIR"))
             .env_clear()
             .envs([("DATABASE_URL", url), ("LISTEN", "127.0.0.1:0")])
-            .envs([("NO_COLOR", "1"), ("GOQUEUE_WORKER__CONCURRENCY", "3")])
+            .env("NO_COLOR", "1")
+            .envs(settings.iter().copied())
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
@@ -92,7 +98,8 @@ impl Service {
 }
 
 async fn welcomes_each_user_once(program: &str, url: &str) {
-    let mut service = Service::start(program, url).await;
+    let settings = [("GOQUEUE_WORKER__QUEUES", "mail,spare")];
+    let mut service = Service::start(program, url, &settings).await;
     for (email, status) in [("a@example.com", "201"), ("a@example.com", "500")] {
         let reply = service.send("POST /users", email).await;
         assert!(reply.starts_with(status), "{reply}");
@@ -106,7 +113,7 @@ async fn welcomes_each_user_once(program: &str, url: &str) {
     let count = |text| log.iter().filter(|line| line.contains(text)).count();
     let counts = [
         "welcome mail sent",
-        "concurrency=3",
+        "spare",
         "a second signal",
         " WARN ",
         " ERROR ",
@@ -116,17 +123,17 @@ async fn welcomes_each_user_once(program: &str, url: &str) {
 }
 
 /// Returns the URL in a variable, the name of a new database on that server, and the URL of that database.
-fn places(variable: &str) -> (String, String, String) {
+fn places(variable: &str, test: &str) -> (String, String, String) {
     let url = std::env::var(variable)
         .unwrap_or_else(|_| panic!("{variable} is not set: `cargo xtask test` starts the server"));
-    let name = format!("goqueue_service_{}", std::process::id());
+    let name = format!("goqueue_service_{test}_{}", std::process::id());
     let own = format!("{}/{name}", url.rsplit_once('/').unwrap().0);
     (url, name, own)
 }
 
 #[tokio::test]
 async fn the_real_service_runs_on_postgres() {
-    let (url, name, own) = places("GOQUEUE_TEST_POSTGRES_URL");
+    let (url, name, own) = places("GOQUEUE_TEST_POSTGRES_URL", "runs");
     let mut server = PgConnection::connect(&url).await.unwrap();
     let statement = |verb| raw_sql(AssertSqlSafe(format!("{verb} DATABASE {name}")));
     statement("CREATE").execute(&mut server).await.unwrap();
@@ -136,11 +143,59 @@ async fn the_real_service_runs_on_postgres() {
 
 #[tokio::test]
 async fn the_real_service_runs_on_mysql() {
-    let (url, name, own) = places("GOQUEUE_TEST_MYSQL_URL");
+    let (url, name, own) = places("GOQUEUE_TEST_MYSQL_URL", "runs");
     let mut server = MySqlConnection::connect(&url).await.unwrap();
     let statement = |verb| raw_sql(AssertSqlSafe(format!("{verb} DATABASE {name}")));
     statement("CREATE").execute(&mut server).await.unwrap();
     welcomes_each_user_once(env!("CARGO_BIN_EXE_service-mysql"), &own).await;
+    statement("DROP").execute(&mut server).await.unwrap();
+}
+
+/// Waits until this many handlers hold a connection and wait for the table `orders`.
+async fn until_blocked(database: &mut PgConnection, handlers: i64) {
+    let count = "SELECT count(*) FROM pg_locks WHERE relation = 'orders'::regclass AND NOT granted \
+                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+    loop {
+        let blocked: i64 = query_scalar(count).fetch_one(&mut *database).await.unwrap();
+        if blocked == handlers {
+            return;
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_request_gets_a_connection_while_a_backlog_holds_one_in_each_slot() {
+    let (url, name, own) = places("GOQUEUE_TEST_POSTGRES_URL", "backlog");
+    let mut server = PgConnection::connect(&url).await.unwrap();
+    let statement = |verb| raw_sql(AssertSqlSafe(format!("{verb} DATABASE {name}")));
+    statement("CREATE").execute(&mut server).await.unwrap();
+
+    // No job can end before the commit, so the request cannot get a job's connection.
+    let mut database = PgConnection::connect(&own).await.unwrap();
+    for sql in ["CREATE TABLE orders (id INT)", "BEGIN", "LOCK TABLE orders"] {
+        raw_sql(sql).execute(&mut database).await.unwrap();
+    }
+    let queue = Queue::connect_url(&own).await.unwrap();
+    for _ in 0..100 {
+        queue.enqueue_raw("orders.report", "null").await.unwrap();
+    }
+    queue.close().await.unwrap();
+
+    let mut service = Service::start(env!("CARGO_BIN_EXE_service-grown"), &own, &[]).await;
+    let started = service.logs("worker started").await;
+    let slots = started.split_once("concurrency=").unwrap().1;
+    let blocked = until_blocked(&mut database, slots.parse().unwrap());
+    timeout(PATIENCE, blocked)
+        .await
+        .expect("the pool has no connection for each slot");
+
+    let reply = service.send("POST /users", "a@example.com").await;
+    assert!(reply.starts_with("201"), "{reply}");
+
+    raw_sql("COMMIT").execute(&mut database).await.unwrap();
+    database.close().await.unwrap();
+    service.stop().await;
     statement("DROP").execute(&mut server).await.unwrap();
 }
 
