@@ -40,7 +40,7 @@ use crate::{
         Children, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
     },
-    worker::{Presence, Worker, WorkerBuilder, hooks::Hooks},
+    worker::{Presence, UnservedQueues, Worker, WorkerBuilder, hooks::Hooks},
 };
 
 impl RecordKind {
@@ -222,6 +222,7 @@ impl WorkerBuilder {
                 batches,
                 attempts,
                 Arc::new(Presence),
+                Arc::new(UnservedQueues),
                 history,
             ],
         };

@@ -210,6 +210,9 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 
     /// Runs one bounded maintenance pass over `queues`: promotion, recovery and retention.
     ///
+    /// Workers pass their own queues, and now and then those of [`Inspect::queues`] that no worker
+    /// serves.
+    ///
     /// # Errors
     /// If the backend cannot be reached.
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance>;

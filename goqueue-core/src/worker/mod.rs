@@ -50,6 +50,7 @@ mod settings;
 mod settle;
 mod shared;
 mod signal;
+mod unserved;
 mod upkeep;
 
 use std::{future::Future, sync::Arc, time::Duration};
@@ -104,6 +105,7 @@ pub(crate) use self::{
     shared::Shared,
 };
 pub(crate) use run::suspects::SUSPECT;
+pub(crate) use unserved::UnservedQueues;
 
 /// How long a cancelled handler may continue before its future is dropped.
 pub const CANCEL_GRACE: Duration = Duration::from_millis(500);

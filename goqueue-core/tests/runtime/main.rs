@@ -63,6 +63,7 @@ mod slow_backend;
 mod starting;
 mod stopped_runs;
 mod suspects;
+mod unserved;
 mod waits;
 mod warnings;
 mod watching;

@@ -1,0 +1,160 @@
+//! Maintains the queues that no worker serves, so that their dead letters and held keys expire too.
+//!
+//! Services with different retentions may share a backend, and the workers of one may be away for
+//! days. So a queue without a worker does not tell which retention applies, and the longest one
+//! does. One record has it, and expires with the last dead letter that may need it. Only a worker
+//! with that retention sweeps, and the same record makes these workers take turns.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use super::{Mode, Shared, hooks::Background};
+use crate::{
+    driver::Driver,
+    error::Result,
+    job::QueueName,
+    sorted::set_of,
+    store::{Entry, Store, UNTIL_DELETED, WORKER, millis},
+};
+
+/// A worker that ends sooner takes no turn, since it would probably not finish the sweep.
+const FIRST_AFTER: Duration = Duration::from_secs(600);
+/// The time between two sweeps of a backend, and the most that one may take.
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// How long a queue has to be without a worker. Workers of 0.1.6 do not record their retention, so
+/// only this protects their queues while they restart.
+const RESTART: Duration = Duration::from_secs(300);
+/// The most queues in one pass of the driver.
+const QUEUES_PER_PASS: usize = 100;
+/// Leaves the backend to the jobs between two passes.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// The record of the sweeps. Times are in milliseconds.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Sweeps {
+    /// The longest `dead_letter.retention` of any worker. Workers only raise it.
+    retention: u64,
+    /// When the next sweep is due, by the clock of the store. Set by the worker that takes a turn.
+    due_at: u64,
+}
+
+/// Sweeps the queues that no worker serves.
+pub(crate) struct UnservedQueues;
+
+impl Background for UnservedQueues {
+    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            // SQS expires messages by itself, and bills each request.
+            let store = shared.patient.optional_store();
+            let Some(store) = store.filter(|_| shared.queue.can_look_up()) else {
+                return;
+            };
+            let retention = shared.queue.config().dead_letter.retention;
+
+            let mut is_recorded = false;
+            let rounds = async {
+                sleep(FIRST_AFTER).await;
+                loop {
+                    let turn = take_turn(store, retention).await;
+                    is_recorded |= turn.is_ok();
+
+                    let swept = match turn {
+                        // The next sweep does what this one has no time for.
+                        Ok(true) => timeout(INTERVAL, sweep(shared)).await.unwrap_or(Ok(())),
+                        other => other.map(drop),
+                    };
+                    if let Err(error) = swept {
+                        tracing::debug!(%error, "failed to maintain the queues without a worker");
+                    }
+                    shared.rest(INTERVAL).await;
+                }
+            };
+            shared.until_settled(rounds).await;
+
+            // A worker that a timer starts may never live until its first round.
+            if !is_recorded && shared.stats.read(0).dead > 0 {
+                shared.unless_aborted(record(store, retention)).await;
+            }
+        })
+    }
+}
+
+/// Records the retention of this worker, and returns whether it has to sweep now.
+async fn take_turn(store: Store<'_>, retention: Duration) -> Result<bool> {
+    let now = store.clock().estimate(store).await?;
+    update(store, retention, |sweeps| {
+        let is_due = sweeps.due_at <= now || sweeps.retention < millis(retention);
+        is_due.then_some(now + millis(INTERVAL))
+    })
+    .await
+}
+
+/// Records the retention of this worker, and leaves the next sweep to others.
+async fn record(store: Store<'_>, retention: Duration) -> Result<bool> {
+    update(store, retention, |sweeps| Some(sweeps.due_at)).await
+}
+
+/// Stores the retention with the time of the next sweep, unless `due_at` returns none or the record
+/// has a longer retention. Returns whether it has done so.
+async fn update(
+    store: Store<'_>,
+    retention: Duration,
+    due_at: impl Fn(&Sweeps) -> Option<u64>,
+) -> Result<bool> {
+    // Jobs also die between two writes, which are up to two intervals apart.
+    let keep = retention.min(UNTIL_DELETED) + 2 * INTERVAL;
+    let retention = millis(retention);
+    let due_at = &due_at;
+
+    let change = |mut entry: Entry<Sweeps>| async move {
+        let is_longest = entry.value.retention <= retention;
+        let Some(due_at) = due_at(&entry.value).filter(|_| is_longest) else {
+            return Ok((None, false));
+        };
+        entry.value = Sweeps { retention, due_at };
+        Ok((Some(entry.write().expires_in(keep)), true))
+    };
+    store.update(WORKER.key("sweeps"), change).await
+}
+
+async fn sweep(shared: &Shared) -> Result<()> {
+    let own = set_of(shared.settings.queue_names());
+    let mut queues = shared.queue.inspect()?.queues().await?;
+    queues.retain(|queue| !own.contains(queue));
+
+    drop_served(shared, &mut queues).await?;
+    if queues.is_empty() {
+        return Ok(());
+    }
+    sleep(RESTART).await;
+    drop_served(shared, &mut queues).await?;
+
+    for queues in queues.chunks(QUEUES_PER_PASS) {
+        maintain(shared.driver(), queues).await?;
+    }
+    Ok(())
+}
+
+/// Removes the queues that a running worker has reported.
+async fn drop_served(shared: &Shared, queues: &mut Vec<QueueName>) -> Result<()> {
+    if !queues.is_empty() {
+        let workers = shared.patient.workers().await?;
+        let served = set_of(workers.iter().flat_map(|worker| &worker.queues));
+        queues.retain(|queue| !served.contains(queue));
+    }
+    Ok(())
+}
+
+/// Makes passes until the driver has no work left.
+async fn maintain(driver: &dyn Driver, queues: &[QueueName]) -> Result<()> {
+    loop {
+        let done = driver.maintain(queues).await?;
+        sleep(PAUSE).await;
+        if !done.next.is_zero() {
+            return Ok(());
+        }
+    }
+}
