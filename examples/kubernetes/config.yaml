@@ -9,7 +9,6 @@ data:
 
     [worker]
     concurrency = 32
-    shutdown_grace = "30s"
     timeout = "10m"
 
     [serve]

@@ -70,8 +70,11 @@ pub const MIN_LEASE: Duration = Duration::from_millis(100);
 /// take longer, since its lease is extended while it runs.
 pub const MAX_LEASE: Duration = Duration::from_secs(12 * 3600);
 /// The default number of workers that may be lost with a job. One loss is ordinary. After the
-/// second, the job runs alone, so that the third is not the fault of another job.
+/// second, the job starts alone, so that the third is not the fault of another job.
 pub const DEFAULT_MAX_LOST_WORKERS: u32 = 3;
+/// The default time for which running jobs may continue after the signal to stop. Releasing the
+/// others takes up to six seconds more, and Kubernetes kills a process after 30.
+pub const DEFAULT_SHUTDOWN_GRACE: Duration = Duration::from_secs(20);
 /// The longest hold of a limit.
 pub const MAX_HOLD: Duration = rate::LONGEST;
 /// The range of `worker.idle_poll`.
@@ -216,7 +219,7 @@ impl Default for WorkerConfig {
             concurrency: 32,
             queue_concurrency: BTreeMap::new(),
             lease: Duration::from_secs(60),
-            shutdown_grace: Duration::from_secs(30),
+            shutdown_grace: DEFAULT_SHUTDOWN_GRACE,
             timeout: None,
             max_lost_workers: DEFAULT_MAX_LOST_WORKERS,
             unknown_job_timeout: Duration::from_secs(24 * 3600),

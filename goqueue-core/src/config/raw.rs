@@ -20,7 +20,7 @@ use crate::{
     dead_letter::DeadLetterMode,
     driver::DriverUrl,
     job::QueueName,
-    retry::{DEFAULT_MAX_ATTEMPTS, LONGEST_DELAY, RetryPolicy},
+    retry::{DEFAULT_MAX_ATTEMPTS, RetryPolicy},
 };
 
 #[derive(Deserialize)]
@@ -89,7 +89,7 @@ struct RawWorker {
     #[serde(deserialize_with = "duration::deserialize")]
     lease: Duration,
     /// How long running jobs may continue after the worker is [told to stop](timeouts.md#graceful-shutdown). Then they
-    /// are cancelled and return to their queues. Default: `"30s"`.
+    /// are cancelled and return to their queues. Default: `"20s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     shutdown_grace: Duration,
     /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes before it becomes a dead
@@ -116,16 +116,22 @@ struct RawRetry {
     /// How often a job may run, including the first run. Default: `25`.
     max_attempts: u32,
     /// The delay after the first failure. Default: `"2s"`.
-    #[serde(deserialize_with = "duration::deserialize")]
-    initial_delay: Duration,
+    #[serde(deserialize_with = "given_duration")]
+    initial_delay: Option<Duration>,
     /// The factor from one delay to the next: at least 1.0, which makes all delays equal. Default: `2.0`.
-    multiplier: f64,
+    multiplier: Option<f64>,
     /// The longest delay. Default: `"6h"`.
-    #[serde(deserialize_with = "duration::deserialize")]
-    max_delay: Duration,
+    #[serde(deserialize_with = "given_duration")]
+    max_delay: Option<Duration>,
     /// Shortens each delay by a random share of up to this value, so that jobs which failed together are not retried
-    /// together: 0.0 to 1.0. Default: `0.0`.
-    jitter: f64,
+    /// together: 0.0 to 1.0. If you set one of the delays or the multiplier, there is none unless you set it too. Default: `0.2`.
+    jitter: Option<f64>,
+}
+
+fn given_duration<'de, D: serde::Deserializer<'de>>(
+    input: D,
+) -> Result<Option<Duration>, D::Error> {
+    duration::deserialize(input).map(Some)
 }
 
 #[derive(Deserialize)]
@@ -195,10 +201,10 @@ impl Default for RawRetry {
     fn default() -> Self {
         Self {
             max_attempts: DEFAULT_MAX_ATTEMPTS,
-            initial_delay: Duration::from_secs(2),
-            multiplier: 2.0,
-            max_delay: LONGEST_DELAY,
-            jitter: 0.0,
+            initial_delay: None,
+            multiplier: None,
+            max_delay: None,
+            jitter: None,
         }
     }
 }
@@ -303,21 +309,28 @@ impl TryFrom<RawRetry> for RetryPolicy {
         if raw.max_attempts == 0 {
             return refuse("max_attempts", &0, "at least 1 (the first run counts)");
         }
-        if !(raw.multiplier >= 1.0 && raw.multiplier.is_finite()) {
-            return refuse(
-                "multiplier",
-                &raw.multiplier,
-                "a finite number of at least 1.0",
-            );
+
+        // Each setter of a delay also removes the default jitter.
+        let mut policy = raw
+            .initial_delay
+            .map_or_else(Self::default, Self::exponential);
+        if let Some(multiplier) = raw.multiplier {
+            if !(multiplier >= 1.0 && multiplier.is_finite()) {
+                return refuse("multiplier", &multiplier, "a finite number of at least 1.0");
+            }
+            policy = policy.multiplier(multiplier);
         }
-        if !(0.0..=1.0).contains(&raw.jitter) {
-            return refuse("jitter", &raw.jitter, "0.0 to 1.0");
+        if let Some(max_delay) = raw.max_delay {
+            policy = policy.max_delay(max_delay);
         }
-        Ok(Self::exponential(raw.initial_delay)
-            .multiplier(raw.multiplier)
-            .max_delay(raw.max_delay)
-            .jitter(raw.jitter)
-            .max_attempts(raw.max_attempts))
+        if let Some(jitter) = raw.jitter {
+            if !(0.0..=1.0).contains(&jitter) {
+                return refuse("jitter", &jitter, "0.0 to 1.0");
+            }
+            policy = policy.jitter(jitter);
+        }
+
+        Ok(policy.max_attempts(raw.max_attempts))
     }
 }
 

@@ -26,7 +26,7 @@ use crate::{
     },
     store::{Store, Write, decode},
     wait::record::{On, START, Start, start_key},
-    worker::panic_message,
+    worker::{Shared, panic_message},
 };
 
 /// The most attempts of one step. The pause after each counts as a step of the job.
@@ -161,6 +161,9 @@ impl StepBuilder<'_> {
         }
         let policy = self.retry.unwrap_or(self.cx.plan().retry);
         policy.check().map_err(JobError::permanent)?;
+
+        let worker = Shared::of(self.cx);
+        let policy = worker.map_or(policy, |worker| worker.settings.as_applied(policy));
         Ok((attempts, policy))
     }
 }

@@ -1,6 +1,7 @@
 //! How often a failed job is retried, and after which delays.
 //!
-//! By default a job gets 25 attempts, with delays that double from two seconds up to six hours. Change that for all
+//! By default a job gets 25 attempts, with delays that double from two seconds up to six hours. Each is up to a
+//! fifth shorter, so that jobs which failed together are not retried together. Change that for all
 //! jobs with `[retry]` in the configuration, for a type with the attributes of `#[derive(Job)]`, or for one job with a
 //! [`RetryPolicy`]:
 //!
@@ -33,12 +34,20 @@ pub(crate) use jitter::jitter;
 pub(crate) use millis::{millis_opt, whole_millis};
 pub use transient::TransientBackoff;
 
-/// The default maximum number of attempts. With the default delays, the last attempt is 69 hours
+/// The default maximum number of attempts. With the default delays, the last attempt is up to 69 hours
 /// after the first, so that jobs survive an outage over a weekend.
 pub const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
+/// The default delay after the first failure.
+const FIRST_DELAY: Duration = Duration::from_secs(2);
+
 /// The default maximum delay.
 pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);
+
+/// The jitter of the default policy.
+const DEFAULT_JITTER: f64 = 0.2;
+/// The most that it takes off a delay, so that the attempts still last for a weekend.
+const LONGEST_DEFAULT_JITTER: Duration = Duration::from_secs(600);
 
 /// The retry policy of a job.
 ///
@@ -63,6 +72,9 @@ pub struct RetryPolicy {
     max_delay: Duration,
     #[serde(default)]
     jitter: f64,
+    /// Whether `jitter` is that of the default policy, and so goes when the program sets a delay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_default_jitter: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_attempts: Option<u32>,
 }
@@ -77,6 +89,7 @@ impl RetryPolicy {
             multiplier: 2.0,
             max_delay: LONGEST_DELAY,
             jitter: 0.0,
+            has_default_jitter: false,
             max_attempts: None,
         }
     }
@@ -89,6 +102,7 @@ impl RetryPolicy {
             multiplier: 1.0,
             max_delay: Duration::MAX,
             jitter: 0.0,
+            has_default_jitter: false,
             max_attempts: None,
         }
     }
@@ -98,21 +112,31 @@ impl RetryPolicy {
     #[must_use]
     pub const fn multiplier(mut self, multiplier: f64) -> Self {
         self.multiplier = multiplier;
-        self
+        self.without_default_jitter()
     }
 
     /// Sets the maximum delay.
     #[must_use]
     pub const fn max_delay(mut self, max_delay: Duration) -> Self {
         self.max_delay = max_delay;
-        self
+        self.without_default_jitter()
     }
 
     /// Spreads each delay `d` evenly over `d * (1 - jitter) ..= d`. Clamped to 0 to 1.
     #[must_use]
     pub const fn jitter(mut self, jitter: f64) -> Self {
         self.jitter = if jitter >= 0.0 { jitter.min(1.0) } else { 0.0 };
+        self.has_default_jitter = false;
         self
+    }
+
+    /// Removes the jitter, unless the program has set it.
+    pub(crate) const fn without_default_jitter(self) -> Self {
+        if self.has_default_jitter {
+            self.jitter(0.0)
+        } else {
+            self
+        }
     }
 
     /// Sets the maximum number of attempts, including the first run. 0 means 1. Runs that were
@@ -145,8 +169,14 @@ impl RetryPolicy {
     /// Returns the delay after the failure of attempt `attempt`, starting at 1.
     #[must_use]
     pub fn delay_after(&self, attempt: u32, job: JobId) -> Duration {
-        let kept = 1.0 - self.jitter * unit_interval(job, attempt);
-        from_millis(self.planned(attempt) * kept)
+        let planned = self.planned(attempt);
+        let jitter = if self.has_default_jitter {
+            self.jitter.min(millis_of(LONGEST_DEFAULT_JITTER) / planned)
+        } else {
+            self.jitter
+        };
+
+        from_millis(planned * (1.0 - jitter * unit_interval(job, attempt)))
     }
 
     fn planned(&self, attempt: u32) -> f64 {
@@ -160,10 +190,17 @@ impl RetryPolicy {
 }
 
 impl Default for RetryPolicy {
-    /// Returns the default policy: 2 s doubling up to 6 h, no jitter, [`DEFAULT_MAX_ATTEMPTS`].
-    /// Takes 69 hours in total.
+    /// Returns the default policy: 2 s doubling up to 6 h, and [`DEFAULT_MAX_ATTEMPTS`]. A jitter
+    /// of 0.2 shortens each delay, by ten minutes at most. Takes 66 to 69 hours in total.
+    ///
+    /// The jitter does not apply after a call of [`multiplier`](Self::multiplier) or
+    /// [`max_delay`](Self::max_delay), or in a `TestQueue`.
     fn default() -> Self {
-        Self::exponential(Duration::from_secs(2)).max_attempts(DEFAULT_MAX_ATTEMPTS)
+        Self {
+            jitter: DEFAULT_JITTER,
+            has_default_jitter: true,
+            ..Self::exponential(FIRST_DELAY).max_attempts(DEFAULT_MAX_ATTEMPTS)
+        }
     }
 }
 

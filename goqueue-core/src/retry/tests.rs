@@ -27,7 +27,7 @@ fn a_constant_schedule_ignores_the_attempt() {
 
 #[test]
 fn the_default_is_the_documented_one() {
-    let policy = RetryPolicy::default();
+    let policy = RetryPolicy::default().without_default_jitter();
     assert_eq!(seconds(policy, 1..=5), [2, 4, 8, 16, 32]);
     assert_eq!(seconds(policy, 14..=16), [16_384, 21_600, 21_600]);
     assert_eq!(policy.attempts(), Some(25));

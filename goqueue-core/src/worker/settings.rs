@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     /// Whether this is one of many drains between which a test moves the clock. It then waits for no limit, and judges the waiting
     /// time of a job by its age.
     pub(crate) skips_time: bool,
+    /// Whether the queue is that of a `TestQueue`, whose test expects exact delays.
+    pub(crate) has_test_clock: bool,
     /// Whether a drain waits for the jobs that it has put off for the rate of their group.
     pub(crate) waits_for_groups: bool,
 }
@@ -42,11 +44,20 @@ impl Settings {
         policy: Option<RetryPolicy>,
         max_attempts: Option<u32>,
     ) -> (RetryPolicy, u32) {
-        let policy_of_job = policy.unwrap_or(self.retry);
+        let policy_of_job = self.as_applied(policy.unwrap_or(self.retry));
         let max_attempts = max_attempts
             .or(self.retry.attempts())
             .unwrap_or(DEFAULT_MAX_ATTEMPTS);
         (policy_of_job, max_attempts.max(1))
+    }
+
+    /// Returns a retry policy as this worker applies it.
+    pub(crate) fn as_applied(&self, policy: RetryPolicy) -> RetryPolicy {
+        if self.has_test_clock {
+            policy.without_default_jitter()
+        } else {
+            policy
+        }
     }
 
     pub(crate) fn queue_names(&self) -> Vec<QueueName> {

@@ -49,7 +49,7 @@ impl ConsumerBuilder {
             layers: Vec::new(),
             concurrency: 32,
             timeout: None,
-            shutdown_grace: Duration::from_secs(30),
+            shutdown_grace: goqueue_core::config::DEFAULT_SHUTDOWN_GRACE,
         }
     }
 
@@ -96,7 +96,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets how long running handlers may continue after the signal to stop. Default: 30 s.
+    /// Sets how long running handlers may continue after the signal to stop. Default: 20 s.
     pub fn shutdown_grace(mut self, grace: Duration) -> Self {
         self.shutdown_grace = grace;
         self

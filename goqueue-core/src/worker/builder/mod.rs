@@ -77,6 +77,7 @@ impl WorkerBuilder {
             dead_letter: config.dead_letter.mode,
             times_runs: false,
             skips_time: false,
+            has_test_clock: queue.driver().test_time().is_some(),
             waits_for_groups: true,
         };
         Self {
@@ -192,28 +193,31 @@ impl WorkerBuilder {
 
     /// Sets how many workers may be lost with a job before it is dead-lettered: killed, crashed, or
     /// disconnected from the backend for longer than a lease. They do not count as failed attempts.
-    /// With a limit above 1, the job runs alone the last time.
+    /// With a limit above 1, a job only becomes a dead letter if it was alone in a lost worker.
     ///
     /// With the default of 3:
     ///
     /// | the job has lost | what happens |
     /// | --- | --- |
     /// | one worker | It runs again like any other job. |
-    /// | two workers | It runs alone: its worker lets the other jobs end, and takes no new one until this one has ended. |
+    /// | two workers | It is a *suspect*, and each worker runs one suspect at a time. The worker waits up to 6 s for its other jobs to end, and then runs the suspect alone for up to 5 s. After that, it starts other jobs beside it. |
     /// | three or more, one of them while it ran alone | It becomes a dead letter with the reason `worker_lost`. |
-    /// | three or more, none of them while it ran alone | It runs alone. |
+    /// | three or more, none of them while it ran alone | The worker waits up to 20 s, runs it alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
+    ///
+    /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. From two
+    /// more on, it counts as alone when the only other jobs are those that the worker has waited for in vain. A worker that is
+    /// killed during its shutdown never counts against a job that ran alone.
     ///
     /// With a limit of 1, no job runs again after a lost worker, whatever the cause was.
     ///
-    /// A job that has lost two workers waits at most a minute for the other jobs to end, and then runs beside them. So next
-    /// to long jobs, it can cause one crash more than the limit. The rate of its group is checked after that wait. If the
-    /// rate does not let the job start within another minute, it goes back to its queue.
+    /// A [drain](Worker::drain) takes no other job until the suspect has ended. Neither does a worker on a backend where a
+    /// release spends an attempt, such as a FIFO queue of SQS without `state.url`.
     ///
-    /// Use one worker per process if jobs may crash it. If several share a Tokio runtime, only one of them runs such a job
+    /// Use one worker per process if jobs may crash it. If several share a Tokio runtime, only one of them runs a suspect
     /// at a time, but the others go on with their ordinary jobs.
     ///
     /// SQS cannot distinguish lost workers from failures, so there they spend attempts. A job that loses its worker in its
-    /// last attempt repeats it alone, unless this limit is 1.
+    /// last attempt repeats it as a suspect, unless this limit is 1.
     pub fn max_lost_workers(mut self, workers: u32) -> Self {
         self.settings.max_lost_workers = workers;
         self
