@@ -50,7 +50,7 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
             kind.most = 1;
         }
         // A call does not wait for jobs that cannot come.
-        if cx.running().is_alone() {
+        if cx.running().has_turn() {
             kind.most = 1;
         }
         for value in cx.running().attachments.iter() {

@@ -73,8 +73,8 @@ pub(crate) struct RunningJob {
     slots: Mutex<(Option<Slot>, Option<Slot>)>,
     /// Whether it is left to the handler to apply the timeout.
     has_own_timeout: AtomicBool,
-    /// Whether the worker starts no other job until this one has ended.
-    pub(crate) is_alone: AtomicBool,
+    /// Whether this is the one suspect that its worker may run now.
+    pub(crate) has_turn: AtomicBool,
     /// How many deliveries it may have, if it is a suspect on a backend that counts only those.
     pub(crate) delivery_limit: OnceLock<Option<u32>>,
     handler: AtomicWaker,
@@ -111,7 +111,7 @@ impl RunningJob {
             attachments: Attachments::default(),
             slots: Mutex::default(),
             has_own_timeout: AtomicBool::new(false),
-            is_alone: AtomicBool::new(false),
+            has_turn: AtomicBool::new(false),
             delivery_limit: OnceLock::new(),
             handler: AtomicWaker::new(),
         }
@@ -248,8 +248,8 @@ impl RunningJob {
         self.has_own_timeout.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is_alone(&self) -> bool {
-        self.is_alone.load(Ordering::Acquire)
+    pub(crate) fn has_turn(&self) -> bool {
+        self.has_turn.load(Ordering::Acquire)
     }
 
     /// Returns how many workers were lost with this job before.

@@ -260,7 +260,7 @@ async fn a_limit_of_one_allows_no_second_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_suspect_waits_a_minute_for_a_long_job() {
+async fn a_suspect_waits_only_seconds_for_a_long_job() {
     let queue = Queue::new(MemoryDriver::new());
     queue.enqueue(healthy(SECOND)).await.unwrap();
     lose_all(&queue, 1).await;
@@ -275,20 +275,21 @@ async fn a_suspect_waits_a_minute_for_a_long_job() {
     let worker = worker(&queue).concurrency(3).build().unwrap();
     let handle = worker.handle();
     let checks = async {
-        sleep(SECOND * 60).await;
+        // It arrives when its lease expires, and waits six seconds.
+        sleep(LEASE + SECOND * 5).await;
         assert_eq!(handle.stats().finished(), 0);
-        sleep(SECOND * 10).await;
+        sleep(SECOND * 3).await;
         assert_eq!(handle.stats().finished(), 2);
     };
     worker.run_until(checks).await.unwrap();
 }
 
-/// Makes the queue's job a suspect. Returns a worker that gets it while a job of 20 seconds runs.
+/// Makes the queue's job a suspect. Returns a worker that gets it while a job of 8 seconds runs.
 async fn suspect_behind_a_long_job(queue: &Queue) -> Worker {
     lose_all(queue, 1).await;
     let request = ReserveRequest::new(vec![QueueShare::new(name(), 1)], 1, LEASE);
     queue.driver().reserve(request).await.unwrap();
-    queue.enqueue(healthy(SECOND * 20)).await.unwrap();
+    queue.enqueue(healthy(SECOND * 8)).await.unwrap();
     worker(queue).concurrency(3).build().unwrap()
 }
 
@@ -302,7 +303,7 @@ async fn a_suspect_obeys_a_hold_that_begins_while_it_waits() {
         let worker = suspect_behind_a_long_job(&queue).await;
         let handle = worker.handle();
         let checks = async {
-            sleep(SECOND * 10).await;
+            sleep(SECOND * 5).await;
             match is_of_group {
                 true => queue.hold_group("default", "g", SECOND * 30).await.unwrap(),
                 false => queue.hold_limit("all", SECOND * 30).await.unwrap(),
@@ -355,7 +356,7 @@ async fn a_suspect_runs_as_soon_as_the_hold_of_its_own_worker_is_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_suspect_counts_for_the_rate_of_its_group_when_it_starts() {
-    for window in [10, 100] {
+    for window in [5, 10, 100] {
         let queue = Queue::new(MemoryDriver::new());
         let grouped = || {
             let job = queue.enqueue(healthy(Duration::ZERO)).group("g");
@@ -366,7 +367,7 @@ async fn a_suspect_counts_for_the_rate_of_its_group_when_it_starts() {
         let handle = worker.handle();
         let checks = async {
             // Another worker starts a job of the group while the suspect waits.
-            sleep(SECOND * 15).await;
+            sleep(SECOND * 5).await;
             grouped().await.unwrap();
             self::worker(&queue).build().unwrap().drain().await.unwrap();
             let (other_start, before) = (Instant::now(), handle.stats().succeeded);

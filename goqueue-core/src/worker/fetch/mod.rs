@@ -147,6 +147,10 @@ impl<'a> Fetcher<'a> {
     /// Waits until a claim is due, and takes the slots for it. Returns `None` if the worker stops.
     async fn wait_for_room(&mut self) -> Option<(Room<'a>, FullQueues<'a>)> {
         let shared = self.shared;
+        if shared.running.isolation.is_closed() {
+            self.wait_until_open().await;
+        }
+
         let (mut slots, ahead) = loop {
             let size = shared.slots.size();
             let ahead = self.pace.ahead(shared, size, self.prefetch.len());
@@ -189,6 +193,16 @@ impl<'a> Fetcher<'a> {
             ahead,
         };
         Some((room, full_queues))
+    }
+
+    /// Waits while a suspect has the worker to itself.
+    async fn wait_until_open(&mut self) {
+        let shared = self.shared;
+        self.pace.reset();
+        self.prefetch.feed_or_release(shared, 0).await;
+
+        let opened = shared.running.isolation.opened();
+        shared.stop.run_until_cancelled(opened).await;
     }
 
     fn plan(&self, room: &Room<'_>, full_queues: &FullQueues<'_>) -> Plan {
@@ -285,13 +299,7 @@ impl<'a> Fetcher<'a> {
             // Lets short jobs finish, to make room for a larger claim.
             Started::Jobs if self.last == Last::Full => yield_now().await,
             Started::Jobs => {}
-            Started::Suspect => {
-                self.last = Last::Suspect;
-                self.pace.reset();
-                self.prefetch.feed_or_release(shared, 0).await;
-                let isolation = shared.running.isolation_ended();
-                shared.stop.run_until_cancelled(isolation).await;
-            }
+            Started::Suspect => self.last = Last::Suspect,
             // Jobs that are released now are ready again.
             Started::Nothing if self.prefetch.feed_or_release(shared, 0).await => {
                 return Started::Jobs;

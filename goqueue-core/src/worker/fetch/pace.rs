@@ -128,7 +128,7 @@ pub(crate) fn is_harmless(queue: &Queue, settings: &Settings) -> bool {
     let can = queue.capabilities();
     can.release_without_attempt
         && can.lost_deliveries
-        // Otherwise one crash would make all those jobs run alone, or make them dead letters.
+        // Otherwise one crash would make suspects or dead letters of all those jobs.
         && settings.max_lost_workers > 2
         && queue.optional_store().is_some()
 }

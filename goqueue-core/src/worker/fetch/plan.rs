@@ -23,7 +23,7 @@ pub(super) enum Last {
     Partial,
     /// It got all that it had asked for, so there is a backlog.
     Full,
-    /// It had a job that has to run alone.
+    /// It had a suspect that has got the turn.
     Suspect,
     Failed,
 }

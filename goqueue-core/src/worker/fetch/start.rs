@@ -14,7 +14,7 @@ use crate::{
 pub(super) enum Started {
     Nothing,
     Jobs,
-    /// A job that has to run alone. The others were released.
+    /// A suspect that has got the turn. The others were released.
     Suspect,
 }
 
@@ -32,10 +32,14 @@ pub(super) async fn start_all(
     let may_start = !is_late(shared, &claimed) && !shared.stop.is_cancelled();
     let held = hold(shared, claimed);
     let (mut ready, mut released) = (Vec::with_capacity(held.len()), Vec::new());
-    let suspect = suspects::choose(shared, &held);
+
+    // Checked after the jobs are held: a suspect that closes the worker any later waits for them.
+    let may_start = may_start && !shared.running.isolation.is_closed();
+    let suspect = suspects::choose(shared, &held).filter(|_| may_start);
     if let Some(at) = suspect {
-        shared.running.isolate(&held[at]);
+        shared.running.isolation.begin_turn(&held[at]);
     }
+
     for (at, running) in held.into_iter().enumerate() {
         let may_start = may_start
             && suspect.is_none_or(|suspect| suspect == at)

@@ -3,6 +3,7 @@
 //! Leases are extended on the runtime of the handlers, because the connections of the drivers usually live there. A job that succeeds
 //! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
 
+mod isolation;
 pub(crate) mod running;
 
 use std::{

@@ -9,11 +9,9 @@ use std::{
 
 use foldhash::fast::FixedState;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::{
-    sync::{Notify, watch},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 
+use super::isolation::Isolation;
 use crate::{
     context::{Interruption, RunningJob, after},
     driver::Reserved,
@@ -30,8 +28,7 @@ pub(crate) struct RunningSet {
     stopped_at: OnceLock<Instant>,
     changed: Notify,
     follow_ups: AtomicUsize,
-    /// The key of the suspect that has the worker to itself.
-    isolated: watch::Sender<Option<u64>>,
+    pub(crate) isolation: Isolation,
     /// Jobs that succeeded, but whose lease expired before they could be acknowledged.
     succeeded: Mutex<HashSet<JobId>>,
 }
@@ -48,7 +45,7 @@ impl RunningSet {
             stopped_at: OnceLock::new(),
             changed: Notify::new(),
             follow_ups: AtomicUsize::new(0),
-            isolated: watch::Sender::new(None),
+            isolation: Isolation::new(),
             succeeded: Mutex::default(),
         }
     }
@@ -65,31 +62,7 @@ impl RunningSet {
         job
     }
 
-    /// Gives the worker to one suspect.
-    pub(crate) fn isolate(&self, job: &RunningJob) {
-        job.is_alone.store(true, Ordering::Release);
-        self.isolated.send_replace(Some(job.key));
-    }
-
-    pub(crate) fn end_isolation(&self, job: &RunningJob) {
-        if job.is_alone() {
-            job.is_alone.store(false, Ordering::Release);
-            self.isolated
-                .send_if_modified(|key| key.take_if(|key| *key == job.key).is_some());
-        }
-    }
-
-    pub(crate) fn has_isolated_job(&self) -> bool {
-        self.isolated.borrow().is_some()
-    }
-
-    /// Waits until no suspect has the worker to itself.
-    pub(crate) async fn isolation_ended(&self) {
-        // The sender lives as long as `self`.
-        let _ = self.isolated.subscribe().wait_for(Option::is_none).await;
-    }
-
-    /// Waits until all other jobs have ended. The fetcher does not wait for changes during an isolation.
+    /// Waits until all other jobs have ended. The fetcher does not wait for changes while the worker is closed.
     pub(crate) async fn alone(&self, job: &RunningJob) {
         let is_running = |other: &Arc<RunningJob>| {
             other.key != job.key && !other.has_ended.load(Ordering::Acquire)
@@ -102,7 +75,7 @@ impl RunningSet {
     /// Marks a job as no longer running, although it is not settled yet.
     pub(crate) fn mark_ended(&self, job: &RunningJob) {
         job.has_ended.store(true, Ordering::Release);
-        self.end_isolation(job);
+        self.isolation.end_turn(job);
         self.changed.notify_one();
     }
 
@@ -112,7 +85,7 @@ impl RunningSet {
 
     pub(crate) fn remove(&self, job: &RunningJob) {
         self.lock().remove(&job.key);
-        self.end_isolation(job);
+        self.isolation.end_turn(job);
         self.changed.notify_one();
     }
 

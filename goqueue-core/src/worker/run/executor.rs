@@ -11,7 +11,7 @@ use super::{
     Ready,
     admission::{admit, undecodable},
     handler, siblings,
-    suspects::{is_suspect, run_alone},
+    suspects::{is_suspect, run_in_turn},
 };
 use crate::{
     context::{JobContext, Plan, RunningJob},
@@ -88,7 +88,7 @@ fn conclude(shared: &Shared, job: Arc<RunningJob>, ended: Result<Decision, Refus
 
 /// Decodes a job, admits it, and calls its handler. Leaves the context of the run in `decoded`.
 async fn execute(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     running: &Arc<RunningJob>,
     decoded: &mut Option<JobContext>,
 ) -> Result<Decision, Refusal> {
@@ -106,8 +106,9 @@ async fn execute(
     admit(shared, context).await?;
     if is_suspect {
         // Boxed, so that it does not enlarge the future of every job.
-        return Box::pin(run_alone(
+        return Box::pin(run_in_turn(
             shared,
+            running,
             context,
             run_suspect(shared, running, context),
         ))

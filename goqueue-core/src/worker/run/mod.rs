@@ -6,7 +6,6 @@
 
 pub(super) mod admission;
 pub(super) mod decision;
-mod deliveries;
 mod executor;
 pub(super) mod handler;
 pub(super) mod siblings;

@@ -121,5 +121,5 @@ fn may_move(shared: &Shared, sibling: &Shared, job: &RunningJob) -> bool {
         && sibling.has_read_watched()
         && sibling.serves(queue)
         && rationing(sibling).is_none_or(|limits| !limits.applies_to(queue))
-        && !sibling.running.has_isolated_job()
+        && !sibling.running.isolation.is_closed()
 }

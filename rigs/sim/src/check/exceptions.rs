@@ -38,8 +38,8 @@ exceptions! {
     RepairWaitsInQueue: TimingOnly,
     /// A delivery that reaches no handler takes a slot for a few calls.
     DroppedJobTakesSlot: TimingOnly,
-    /// Jobs wait while a worker runs one alone that may have crashed another worker.
-    RunsAlone: TimingOnly,
+    /// A job that may have crashed workers waits for the turns of other such jobs. No other job does.
+    SuspectAwaitsTurn: TimingOnly,
     /// Workers take the starts of a rate one by one, with a few calls for each.
     StartsTakeCalls: TimingOnly,
     /// Workers put back the jobs of a group that is full or over its rate one by one.

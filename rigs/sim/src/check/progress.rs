@@ -22,7 +22,7 @@ use crate::{
 /// The periods in which jobs have a reason to wait.
 struct Reasons<'a> {
     model: &'a Model<'a>,
-    /// Faults of workers, jumps of the clock, restarts, moves, deliveries without a run, and jobs that run alone.
+    /// Faults of workers, jumps of the clock, restarts, moves, and deliveries without a run.
     of_all: Vec<Reason>,
     /// Those, and busy workers, pauses and limits.
     of_queue: [Vec<Reason>; QUEUES.len()],

@@ -17,6 +17,9 @@ use crate::{
 /// How long a job may be told to wait for the rate of its group, unless the rate's window is longer.
 const LONGEST_TURN: Duration = Duration::from_secs(600);
 
+/// How long a worker puts off a suspect while another one has the turn.
+const LONGEST_PUT_OFF: Duration = Duration::from_secs(60);
+
 /// How long after the loss of its creator a workflow may start.
 pub(super) const LATEST_START: Duration = Duration::from_secs(60);
 
@@ -48,23 +51,38 @@ impl Model<'_> {
             self.recoveries(|pid| self.is_of_fleet(pid)),
         ));
         for line in &self.history.lines {
-            match line.event {
-                Event::Settled { id, outcome }
-                    if !self.keys.contains_key(&id) && outcome.is_final()
-                        || matches!(outcome, JobOutcome::Cancelled | JobOutcome::Discarded) =>
-                {
-                    reasons.push((
-                        Some(DroppedJobTakesSlot),
-                        (self.calls_begin(line.at), line.at),
-                    ));
-                }
-                Event::Logged(ref text) if text.contains("running it alone") => {
-                    reasons.push((Some(RunsAlone), (line.at, self.next_report(line.at, text))));
-                }
-                _ => {}
+            if let Event::Settled { id, outcome } = line.event
+                && (!self.keys.contains_key(&id) && outcome.is_final()
+                    || matches!(outcome, JobOutcome::Cancelled | JobOutcome::Discarded))
+            {
+                reasons.push((
+                    Some(DroppedJobTakesSlot),
+                    (self.calls_begin(line.at), line.at),
+                ));
             }
         }
         reasons
+    }
+
+    /// Returns the periods in which a job may be put off, if it has ever run as a suspect.
+    fn turns_of_suspects(&self, life: &Life<'_>) -> Vec<Period> {
+        let turns = self
+            .history
+            .lines
+            .iter()
+            .filter_map(|line| match &line.event {
+                Event::Logged(text) if text.contains("running it alone") => Some((line.at, text)),
+                _ => None,
+            });
+
+        let mut ids = self.keys.iter().filter(|(_, key)| **key == life.key);
+        let is_named = |id: String| turns.clone().any(|(_, text)| text.contains(&id));
+        if !ids.any(|(id, _)| is_named(id.to_string())) {
+            return Vec::new();
+        }
+        turns
+            .map(|(at, text)| (at, self.next_report(at, text) + LONGEST_PUT_OFF))
+            .collect()
     }
 
     /// Returns when a worker next reports the job that a warning names.
@@ -243,6 +261,8 @@ impl Model<'_> {
         if has_ties || self.is_touched(life, (life.offered.0, self.end)) {
             reasons = excused(Recovery, self.recoveries(|_| true));
         }
+        reasons.extend(excused(SuspectAwaitsTurn, self.turns_of_suspects(life)));
+
         let others = self
             .lives
             .iter()

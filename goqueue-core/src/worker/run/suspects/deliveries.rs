@@ -1,4 +1,4 @@
-//! Finds the [suspects](super::suspects) on a backend that counts deliveries, and not how they ended.
+//! Finds the [suspects](super) on a backend that counts deliveries, and not how they ended.
 //!
 //! A job that fails its last attempt becomes a dead letter. So one that is delivered once more has lost its worker, and
 //! repeats that attempt alone. Running every last attempt alone would let ordinary failures hold up healthy workers.

@@ -1,0 +1,110 @@
+//! Which [suspect](crate::worker::run::suspects) has the turn in a worker, and whether the worker
+//! is closed to other jobs for it.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use tokio::{sync::watch, time::Instant};
+
+use crate::context::RunningJob;
+
+/// The longest time for which a worker stays open between the turns of two suspects.
+const LONGEST_BREAK: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct Isolation(watch::Sender<State>);
+
+#[derive(Debug)]
+struct State {
+    /// The key of the suspect that has the turn. The fetcher sets it, and the job's end clears it.
+    suspect: Option<u64>,
+    /// Set while the worker starts no other job. The fetcher waits until it is cleared.
+    closed_at: Option<Instant>,
+    /// When the last turn began, or else the worker.
+    began: Instant,
+    /// The end of the break in which other jobs catch up.
+    next_turn: Instant,
+}
+
+impl State {
+    /// Lets other jobs start again. They get as much time as they have lost, so that a long row of
+    /// short suspects takes at most half of the worker's time.
+    fn open(&mut self) {
+        if let Some(closed_at) = self.closed_at.take() {
+            self.next_turn = Instant::now() + closed_at.elapsed().min(LONGEST_BREAK);
+        }
+    }
+}
+
+impl Isolation {
+    pub(super) fn new() -> Self {
+        Self(watch::Sender::new(State {
+            suspect: None,
+            closed_at: None,
+            began: Instant::now(),
+            next_turn: Instant::now(),
+        }))
+    }
+
+    /// Returns whether no suspect has the turn, and the break after the last one is over.
+    pub(crate) fn is_turn_free(&self) -> bool {
+        let state = self.0.borrow();
+        state.suspect.is_none() && state.next_turn <= Instant::now()
+    }
+
+    /// Returns how long ago the last turn began.
+    pub(crate) fn since_last_turn(&self) -> Duration {
+        self.0.borrow().began.elapsed()
+    }
+
+    /// Gives the turn to a suspect, and closes the worker.
+    pub(crate) fn begin_turn(&self, job: &RunningJob) {
+        job.has_turn.store(true, Ordering::Release);
+        self.0.send_modify(|state| {
+            state.suspect = Some(job.key);
+            state.began = Instant::now();
+            state.closed_at = Some(state.began);
+        });
+    }
+
+    /// Ends the turn of a job, if it has one, and opens the worker.
+    pub(crate) fn end_turn(&self, job: &RunningJob) {
+        if job.has_turn() {
+            job.has_turn.store(false, Ordering::Release);
+            self.change_for(job, |state| {
+                state.suspect = None;
+                state.open();
+            });
+        }
+    }
+
+    /// Closes the worker again for the suspect that has the turn.
+    pub(crate) fn close(&self, job: &RunningJob) {
+        self.change_for(job, |state| state.closed_at = Some(Instant::now()));
+    }
+
+    /// Lets other jobs run beside the suspect, which keeps the turn.
+    pub(crate) fn open(&self, job: &RunningJob) {
+        self.change_for(job, State::open);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.0.borrow().closed_at.is_some()
+    }
+
+    /// Waits until the worker is open.
+    pub(crate) async fn opened(&self) {
+        let mut state = self.0.subscribe();
+        // The sender lives as long as `self`.
+        let _ = state.wait_for(|state| state.closed_at.is_none()).await;
+    }
+
+    fn change_for(&self, job: &RunningJob, change: impl FnOnce(&mut State)) {
+        self.0.send_if_modified(|state| {
+            let has_turn = state.suspect == Some(job.key);
+            if has_turn {
+                change(state);
+            }
+            has_turn
+        });
+    }
+}

@@ -1,0 +1,223 @@
+//! Tells a job that kills its workers from the jobs that were lost with it, while other work goes on.
+//!
+//! A job becomes a *suspect* when one more lost worker would make it a dead letter. A worker runs one
+//! suspect at a time, which has the *turn*. It puts off all other suspects, so no two of them are
+//! lost together again.
+//!
+//! For a part of the turn the worker is *closed*: it starts no other job. Once the suspect is alone,
+//! a *mark* in the state store says so, until the worker opens again. Only a job that has left its
+//! mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
+
+mod deliveries;
+mod mark;
+mod trial;
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock, Weak},
+    time::Duration,
+};
+
+use futures_util::FutureExt;
+use tokio::{
+    runtime::{Handle, Id},
+    sync::{Mutex, OwnedMutexGuard},
+    task::yield_now,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::mark::SUSPECT;
+use self::{deliveries::limit_of_suspect, trial::Trial};
+use super::{admission::ask, decision::Decision};
+use crate::{
+    context::{JobContext, RunningJob},
+    dead_letter::DeadReason,
+    error::Result,
+    retry::jitter,
+    worker::{
+        Shared,
+        hooks::{Admission, Refusal},
+    },
+};
+
+/// The range of the time for which a suspect is put off.
+const PUT_OFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// Returns whether a job needs the turn to run.
+pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
+    if !shared.queue.capabilities().lost_deliveries {
+        return limit_of_suspect(shared, job).is_some();
+    }
+    job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
+}
+
+/// Returns the position of the suspect that gets the turn.
+pub(crate) fn choose(shared: &Shared, jobs: &[Arc<RunningJob>]) -> Option<usize> {
+    let suspects = (0..jobs.len()).filter(|at| is_suspect(shared, &jobs[*at]));
+    let first = suspects.clone().next()?;
+
+    if can_put_off(shared) && !shared.running.isolation.is_turn_free() {
+        return None;
+    }
+    if shared.queue.capabilities().release_without_attempt {
+        return Some(first);
+    }
+
+    // The others spend a delivery. If the same job went first after each crash, all would reach
+    // their limit together.
+    let turn = jobs[first].attempt() as usize;
+    suspects.cycle().nth(turn % jobs.len())
+}
+
+/// Returns whether suspects can wait in their queues while the worker takes other jobs.
+///
+/// A drain would end without them. And each wait may spend an attempt, unless the backend gives
+/// that back by itself, or notes it in the store of another backend.
+fn can_put_off(shared: &Shared) -> bool {
+    let queue = &shared.queue;
+    let is_free = queue.capabilities().release_without_attempt || queue.state_lender().is_some();
+    is_free && !shared.is_draining()
+}
+
+/// Returns a suspect to its queue until the turn may be free. The longer the current turn has
+/// lasted, the less often suspects come back to ask.
+fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
+    let since = shared.running.isolation.since_last_turn();
+    let half = since.clamp(PUT_OFF.0, PUT_OFF.1) / 2;
+    Refusal::Later(half + jitter(half, job.started))
+}
+
+/// Returns how many more workers a suspect has lost than its limit, or `None` below that limit.
+fn beyond_limit(shared: &Shared, job: &RunningJob) -> Option<u32> {
+    if shared.queue.capabilities().lost_deliveries {
+        job.lost().checked_sub(shared.settings.max_lost_workers)
+    } else {
+        (job.attempt() - 1).checked_sub(limit_of_suspect(shared, job)?)
+    }
+}
+
+fn dead_letter(shared: &Shared, job: &RunningJob) -> Decision {
+    let can = shared.queue.capabilities();
+    let error = if can.lost_deliveries {
+        format!(
+            "the worker was lost {} times while running this job (killed, crashed or \
+             disconnected): the job may be the cause and is not retried",
+            job.lost()
+        )
+    } else {
+        format!(
+            "the worker was lost: the job is unfinished after {} deliveries, which has used up \
+             `max_attempts` (driver `{}` counts lost workers as attempts)",
+            job.attempt() - 1,
+            can.driver
+        )
+    };
+    Decision::dead(DeadReason::WorkerLost, error)
+}
+
+/// Dead-letters a suspect, puts it off, or awaits `run` in its turn.
+pub(super) async fn run_in_turn(
+    shared: &Arc<Shared>,
+    job: &Arc<RunningJob>,
+    context: &JobContext,
+    run: impl Future<Output = Decision>,
+) -> Result<Decision, Refusal> {
+    let without_store = |error| {
+        tracing::warn!(%error, job = %context.id(), "failed to isolate job");
+        Refusal::Later(shared.without_store())
+    };
+
+    let beyond_limit = beyond_limit(shared, job);
+    if beyond_limit.is_some() && mark::was_left(shared, job).await.map_err(without_store)? {
+        return Ok(dead_letter(shared, job));
+    }
+    if !job.has_turn() {
+        return Err(put_off(shared, job));
+    }
+
+    let trial = Trial::of(beyond_limit, can_put_off(shared));
+    let _lock = unless_stopped(shared, job, lock_runtime(shared, job)).await??;
+    tracing::warn!(
+        job = %job.lease().id, name = context.name(), queue = %job.lease().queue, lost = job.lost(),
+        "job may have killed its workers; running it alone"
+    );
+
+    let is_alone = unless_stopped(shared, job, trial.wait_until_alone(shared, job)).await?;
+    admit_again(shared, context, trial.patience).await?;
+    if is_alone {
+        mark::set(shared, job).await.map_err(without_store)?;
+    }
+
+    // In a task of its own, so that the worker also opens beside a handler that blocks its thread.
+    let ended = CancellationToken::new();
+    let trial = trial.conduct(Arc::clone(shared), Arc::clone(job), is_alone, ended.clone());
+    let trial = shared.tasks.spawn(trial.boxed());
+    let end = ended.drop_guard();
+    // Other threads cannot take over the task that was spawned last.
+    yield_now().await;
+
+    let decision = run.await;
+    drop(end);
+    // The mark has to be gone before the job is settled, and can be delivered again.
+    let _ = trial.await;
+    Ok(decision)
+}
+
+/// Awaits `wait`, unless the worker or the job is stopped first.
+async fn unless_stopped<T>(
+    shared: &Shared,
+    job: &RunningJob,
+    wait: impl Future<Output = T>,
+) -> Result<T, Refusal> {
+    tokio::select! {
+        biased;
+        () = shared.stop.cancelled() => Err(Refusal::Later(Duration::ZERO)),
+        () = job.token().cancelled() => Err(Refusal::Later(Duration::ZERO)),
+        done = wait => Ok(done),
+    }
+}
+
+/// Checks what may have changed while the job waited. It waits here for a start that is near: if it
+/// were released, it would have to wait for the other jobs again, and miss that start.
+async fn admit_again(shared: &Shared, context: &JobContext, patience: Duration) -> Admission {
+    let began = Instant::now();
+    let patience = patience.min(PUT_OFF.1);
+    loop {
+        if !shared.may_still_start(context) {
+            return Err(Refusal::Later(Duration::ZERO));
+        }
+
+        let hooks = &shared.hooks.before_own_run;
+        match ask(hooks, |hook| hook.check_suspect(shared, context)).await {
+            Err(Refusal::InTurn(wait))
+                if began.elapsed() + wait <= patience && !shared.is_store_away() =>
+            {
+                unless_stopped(shared, context.running(), sleep(wait)).await?;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// Takes the lock that keeps the workers of this runtime from running two suspects at once, since
+/// a crash would end both. Waits for it only if the job cannot be put off.
+async fn lock_runtime(shared: &Shared, job: &RunningJob) -> Result<OwnedMutexGuard<()>, Refusal> {
+    type Locks = HashMap<Id, Weak<Mutex<()>>>;
+    static LOCKS: LazyLock<parking_lot::Mutex<Locks>> = LazyLock::new(Default::default);
+
+    let lock = {
+        let mut locks = LOCKS.lock();
+        locks.retain(|_, lock| lock.strong_count() > 0);
+        let known = locks.entry(Handle::current().id()).or_default();
+        let lock = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&lock);
+        lock
+    };
+
+    if can_put_off(shared) {
+        lock.try_lock_owned().map_err(|_| put_off(shared, job))
+    } else {
+        Ok(lock.lock_owned().await)
+    }
+}
