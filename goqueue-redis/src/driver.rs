@@ -13,8 +13,8 @@ use goqueue_core::{
     Config, QueueName, Result,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
-        Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling, PushOutcome,
-        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
+        Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling, Position,
+        PushOutcome, Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
     queue::keep_config,
 };
@@ -198,14 +198,19 @@ impl Driver for RedisDriver {
     }
 
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
-        let pushed = self.0.push(&jobs).await;
+        let pushed = self.0.push(&jobs, None).await;
         let outcomes = self.0.push_promised(&jobs, pushed).await?;
-        // Before the notification arrives, so that the next claim of this process follows the order of its queues.
-        let ready = jobs
-            .iter()
-            .zip(&outcomes)
-            .filter(|(job, outcome)| job.delay.is_zero() && matches!(outcome, PushOutcome::Stored));
-        self.0.dispatcher.wake(ready.map(|(job, _)| &job.queue));
+        self.0.wake_for(&jobs, &outcomes);
+        Ok(outcomes)
+    }
+
+    async fn push_past_limit(
+        &self,
+        jobs: Vec<NewJob>,
+        position: Position,
+    ) -> Result<Vec<PushOutcome>> {
+        let outcomes = self.0.push(&jobs, Some(position)).await?;
+        self.0.wake_for(&jobs, &outcomes);
         Ok(outcomes)
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue_core::Error;
+use goqueue_core::{Error, error::BackendFull};
 use redis::{ErrorKind, RedisError};
 
 use crate::driver::NAME;
@@ -53,8 +53,6 @@ pub(crate) const IS_SENTINEL: &str =
 
 pub(crate) const IS_REPLICA: &str = "expected a primary, got a replica";
 
-const IS_FULL: &str = "the server is out of memory";
-
 pub(crate) const NO_RESP3: &str = "expected a server with RESP3, got one that rejects `HELLO 3`: use Redis 6.2 or \
                                    later or Valkey, and no proxy that has only RESP2";
 
@@ -62,7 +60,7 @@ pub(crate) const NO_RESP3: &str = "expected a server with RESP3, got one that re
 const EXPLAINED: [(&str, &str); 5] = [
     ("CLUSTERDOWN", "part of the cluster is down"),
     ("LOADING", "the server is still loading its data"),
-    ("OOM", IS_FULL),
+    ("OOM", "the server is out of memory"),
     ("READONLY", "the server is a read-only replica"),
     ("WRONGTYPE", "a key of the queue has an unexpected type"),
 ];
@@ -100,11 +98,6 @@ fn is_transient(error: &RedisError) -> bool {
 fn has_text(error: &RedisError, parts: &[&str]) -> bool {
     let text = error.to_string();
     parts.iter().any(|part| text.contains(part))
-}
-
-/// Returns whether the server has refused a call because it has reached `maxmemory`.
-pub(crate) fn is_full(error: &Error) -> bool {
-    error.to_string().contains(IS_FULL)
 }
 
 /// Returns whether the server has refused a call because its keys are on several shards.
@@ -192,6 +185,7 @@ pub(crate) fn to_error(operation: &'static str, error: RedisError, timeout: Dura
         transient: is_transient(&error),
         source: match explained {
             _ if lacks_resp3(&error) => NO_RESP3.into(),
+            Some(("OOM", text)) => BackendFull::new(format!("{text} ({error})")).into(),
             Some((_, text)) => format!("{text} ({error})").into(),
             None => error.into(),
         },

@@ -1,18 +1,18 @@
 //! A server that has reached `maxmemory`: it refuses new work, and has to let accepted work end.
 //!
 //! A script passes the limit if its first write needs no memory. All writes of records do so, and so do pushes of jobs that
-//! were waiting in a record. New batches and workflows would therefore always get in, and ask for room first.
+//! were waiting in a record, and of the successors of running jobs. New batches and workflows would therefore always get in, and ask for room first.
 
 use std::{slice, sync::Arc};
 
 use futures_util::future::join_all;
 use goqueue_core::{
     Error, QueueName, Result,
-    driver::{AttemptsById, NewJob, PushOutcome, random_token},
+    driver::{AttemptsById, NewJob, Position, PushOutcome, random_token},
 };
 use redis::cmd;
 
-use crate::{driver::Inner, error::is_full, scripts::key};
+use crate::{driver::Inner, scripts::key};
 
 impl Inner {
     /// Fails if the node of one of the queues is full, or a random one, as records go to all nodes.
@@ -29,7 +29,7 @@ impl Inner {
         });
         // Other errors are left to the calls that follow.
         let mut errors = join_all(calls).await.into_iter().filter_map(Result::err);
-        errors.find(is_full).map_or(Ok(()), Err)
+        errors.find(Error::is_backend_full).map_or(Ok(()), Err)
     }
 
     /// Stores the promised ones of the jobs that a full server has refused.
@@ -39,7 +39,7 @@ impl Inner {
         pushed: Result<Vec<PushOutcome>>,
     ) -> Result<Vec<PushOutcome>> {
         let mut outcomes = match pushed {
-            Err(error) if is_full(&error) && jobs.iter().any(NewJob::is_promised) => {
+            Err(error) if error.is_backend_full() && jobs.iter().any(NewJob::is_promised) => {
                 let error = Arc::new(error);
                 let refused = |_| PushOutcome::Refused(Error::Batch(Arc::clone(&error)));
                 jobs.iter().map(refused).collect()
@@ -47,14 +47,18 @@ impl Inner {
             pushed => pushed?,
         };
         let is_left = |(job, outcome): &(&NewJob, &mut PushOutcome)| {
-            matches!(outcome, PushOutcome::Refused(error) if is_full(error)) && job.is_promised()
+            matches!(outcome, PushOutcome::Refused(error) if error.is_backend_full())
+                && job.is_promised()
         };
         let mut left: Vec<_> = jobs.iter().zip(&mut outcomes).filter(is_left).collect();
         for left in left.chunk_by_mut(same_queue) {
             let (queue, none) = (&left[0].0.queue, AttemptsById::new());
             let jobs = left.iter().map(|(job, _)| *job).collect();
             // After an error they stay refused, and the outcomes of the others still count.
-            if let Ok(stored) = self.push_any(queue, jobs, &none, true).await {
+            if let Ok(stored) = self
+                .push_any(queue, jobs, &none, Some(Position::Back))
+                .await
+            {
                 for ((_, outcome), new) in left.iter_mut().zip(stored) {
                     **outcome = new;
                 }

@@ -20,7 +20,7 @@ use std::{
 use futures_util::future::{Either, join_all, select};
 use goqueue_core::{
     Error, JobId, QueueName, Result,
-    driver::{AttemptsById, Lease, LeaseToken, NewJob, PushOutcome, Reserved},
+    driver::{AttemptsById, Lease, LeaseToken, NewJob, Position, PushOutcome, Reserved},
     job::Route,
 };
 use redis::{Cmd, FromRedisValue, cmd};
@@ -63,29 +63,53 @@ impl Registered {
 }
 
 impl Inner {
-    /// Stores jobs with one call per queue.
-    pub(crate) async fn push(&self, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
+    /// Stores jobs with one call per queue. With `past_limit`, a full server takes them too.
+    pub(crate) async fn push(
+        &self,
+        jobs: &[NewJob],
+        past_limit: Option<Position>,
+    ) -> Result<Vec<PushOutcome>> {
         if let Some((first, others)) = jobs.split_first()
             && others.iter().all(|job| job.queue == first.queue)
         {
-            return self.push_to(&first.queue, jobs.iter().collect()).await;
+            return self
+                .push_to(&first.queue, jobs.iter().collect(), past_limit)
+                .await;
         }
         // The error of one queue applies only to its jobs: the others may be stored.
         let push_or_refuse = async |queue, jobs: Vec<&NewJob>| {
             let number = jobs.len();
-            self.push_to(queue, jobs).await.or_else(|error| {
-                let error = Arc::new(error);
-                let refused = |_| PushOutcome::Refused(Error::Batch(Arc::clone(&error)));
-                Ok((0..number).map(refused).collect())
-            })
+            self.push_to(queue, jobs, past_limit)
+                .await
+                .or_else(|error| {
+                    let error = Arc::new(error);
+                    let refused = |_| PushOutcome::Refused(Error::Batch(Arc::clone(&error)));
+                    Ok((0..number).map(refused).collect())
+                })
         };
         call_per_group(jobs, |job| &job.queue, push_or_refuse).await
     }
 
-    async fn push_to(&self, queue: &QueueName, jobs: Vec<&NewJob>) -> Result<Vec<PushOutcome>> {
-        if jobs
+    /// Wakes the workers of this process before the notification arrives, so that their next claim
+    /// follows the order of their queues.
+    pub(crate) fn wake_for(&self, jobs: &[NewJob], outcomes: &[PushOutcome]) {
+        let ready = jobs
             .iter()
-            .all(|job| job.is_plain() && Route::of(&job.body).is_plain())
+            .zip(outcomes)
+            .filter(|(job, outcome)| job.delay.is_zero() && matches!(outcome, PushOutcome::Stored));
+        self.dispatcher.wake(ready.map(|(job, _)| &job.queue));
+    }
+
+    async fn push_to(
+        &self,
+        queue: &QueueName,
+        jobs: Vec<&NewJob>,
+        past_limit: Option<Position>,
+    ) -> Result<Vec<PushOutcome>> {
+        if past_limit.is_none()
+            && jobs
+                .iter()
+                .all(|job| job.is_plain() && Route::of(&job.body).is_plain())
         {
             let now = now();
             let mut command = PUSH.command(&self.prefix, queue);
@@ -95,17 +119,17 @@ impl Inner {
             let () = self.run_push(queue, &PUSH, &command).await?;
             return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
         }
-        self.push_any(queue, jobs, &AttemptsById::new(), false)
+        self.push_any(queue, jobs, &AttemptsById::new(), past_limit)
             .await
     }
 
-    /// Stores jobs with any options, and with their earlier deliveries. Promised ones get in although the server is full.
+    /// Stores jobs with any options, and with their earlier deliveries. With `past_limit`, a full server takes them too.
     pub(crate) async fn push_any(
         &self,
         queue: &QueueName,
         jobs: Vec<&NewJob>,
         attempts: &AttemptsById,
-        are_promised: bool,
+        past_limit: Option<Position>,
     ) -> Result<Vec<PushOutcome>> {
         let mut command = PUSH_ANY.command(&self.prefix, queue);
         for job in &jobs {
@@ -121,7 +145,10 @@ impl Inner {
             }
             command.arg(millis(job.delay)).arg(millis(hold)).arg(record);
         }
-        command.arg(are_promised.then_some(1));
+        command.arg(past_limit.map(|position| match position {
+            Position::Front => "front",
+            _ => "back",
+        }));
         let (holders, urgent): (Vec<Option<Uuid>>, Vec<usize>) =
             self.run_push(queue, &PUSH_ANY, &command).await?;
         let raises = urgent

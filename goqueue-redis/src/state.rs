@@ -27,7 +27,7 @@ use redis::{Cmd, FromRedisValue, ParsingError, ToRedisArgs, Value, cmd};
 use crate::{
     RedisDriver,
     driver::Inner,
-    error::{is_cross_slot, is_full},
+    error::is_cross_slot,
     inspect::{cursor, limit},
     record::millis,
     scripts::{
@@ -322,7 +322,7 @@ impl Inner {
                 .send("write records", add.arg(&list).arg(&members))
                 .await
             {
-                Err(error) if is_full(&error) => {
+                Err(error) if error.is_backend_full() => {
                     let mut add = STATE_LIST.on_keys(vec![list]);
                     self.connection
                         .run("write records", &STATE_LIST, add.arg(&members))

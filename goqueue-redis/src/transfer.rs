@@ -49,7 +49,7 @@ impl Transfer for RedisDriver {
         match jobs.first() {
             Some(first) => {
                 self.0
-                    .push_any(&first.queue, jobs.iter().collect(), attempts, false)
+                    .push_any(&first.queue, jobs.iter().collect(), attempts, None)
                     .await
             }
             None => Ok(Vec::new()),

@@ -17,6 +17,8 @@ mod escapes;
 mod finished;
 #[cfg(unix)]
 mod fleet;
+#[cfg(unix)]
+mod full_redis;
 mod gate;
 mod golden;
 mod groups;

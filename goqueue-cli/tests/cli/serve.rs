@@ -21,7 +21,7 @@ use super::{
 };
 
 /// A running `goqueue serve`.
-struct Served {
+pub(super) struct Served {
     process: Child,
     address: String,
 }
@@ -38,7 +38,7 @@ impl Served {
         Self::by(place.command(&["serve", "--listen", "127.0.0.1:0"]))
     }
 
-    fn by(mut command: Command) -> Self {
+    pub(super) fn by(mut command: Command) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let (mut line, output) = (String::new(), process.stdout.as_mut().unwrap());
         BufReader::new(output).read_line(&mut line).unwrap();
@@ -66,7 +66,7 @@ impl Served {
         BufReader::new(stream)
     }
 
-    fn ask(&self, line: &str, headers: &str, body: &str) -> (u16, String) {
+    pub(super) fn ask(&self, line: &str, headers: &str, body: &str) -> (u16, String) {
         let mut reply = String::new();
         self.begin(line, headers, body)
             .read_to_string(&mut reply)

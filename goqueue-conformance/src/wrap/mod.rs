@@ -11,7 +11,8 @@ use goqueue_core::{
     QueueName, Result,
     driver::{
         Capabilities, Claim, ClaimRequest, Dispatcher, Driver, Inspect, Lease, LeaseOutcome,
-        LongPoll, Maintenance, NewJob, PushOutcome, Reserved, Settlement, StateStore, Transfer,
+        LongPoll, Maintenance, NewJob, Position, PushOutcome, Reserved, Settlement, StateStore,
+        Transfer,
     },
 };
 
@@ -145,6 +146,14 @@ impl<A: Around> Driver for Wrapped<A> {
 
     async fn restart(&self, lease: &Lease, body: bytes::Bytes) -> Result<LeaseOutcome> {
         self.0.inner().restart(lease, body).await
+    }
+
+    async fn push_past_limit(
+        &self,
+        jobs: Vec<NewJob>,
+        position: Position,
+    ) -> Result<Vec<PushOutcome>> {
+        self.0.inner().push_past_limit(jobs, position).await
     }
 
     async fn check_room(&self, queues: &[QueueName]) -> Result<()> {

@@ -72,7 +72,7 @@ impl Queue {
                 self.end_holders(&known, queue, keys).await?;
             }
         }
-        self.driver().push(jobs).await
+        self.push_jobs(jobs).await
     }
 
     /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a cancelled job that stops in time.
@@ -100,7 +100,7 @@ impl Queue {
             let jobs = Vec::from_iter(again.iter().map(|(.., job)| job.clone()));
             let keys = Vec::from_iter(set_of(again.iter().filter_map(|(.., job)| key_of(job))));
             let pushed = match self.end_holders(&known, &queue, keys).await {
-                Ok(()) => self.driver().push(jobs).await,
+                Ok(()) => self.push_jobs(jobs).await,
                 Err(error) => Err(error),
             };
             // An error must not hide that the other jobs are stored.
@@ -117,7 +117,7 @@ impl Queue {
 
     /// Likewise for one job with a unique key.
     pub(crate) async fn push_one_past_cancelled(&self, job: NewJob) -> Result<PushOutcome> {
-        let outcome = self.driver().push_one(job.clone()).await?;
+        let outcome = self.push_job(job.clone()).await?;
         if let PushOutcome::Duplicate(holder) = outcome
             && holder != job.id
         {
@@ -126,7 +126,7 @@ impl Queue {
             if known.has_recent_names || known.cause_of(holder).is_some() {
                 let keys = Vec::from_iter(key_of(&job));
                 self.end_holders(&known, &job.queue, keys).await?;
-                return self.driver().push_one(job).await;
+                return self.push_job(job).await;
             }
         }
         Ok(outcome)

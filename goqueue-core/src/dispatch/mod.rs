@@ -5,6 +5,7 @@
 //! All of it is available as methods of `dyn Driver`. The state is the driver's [`Dispatcher`], so
 //! that all handles of a driver share it.
 
+mod overdraft;
 mod peers;
 mod poll;
 mod priorities;
@@ -25,6 +26,7 @@ use crate::{
     job::QueueName,
 };
 
+pub(crate) use overdraft::Overdraft;
 pub(crate) use quota::Quota;
 pub use reserve::ReserveRequest;
 pub(crate) use weights::Weights;
@@ -44,6 +46,7 @@ pub struct Dispatcher {
     pushes: Arc<Pushes>,
     priorities: Arc<Priorities>,
     alarms: watch::Sender<()>,
+    pub(crate) overdraft: Overdraft,
     /// Set when the driver connects, and read by `Queue::new`. It is here and not behind a method of `Driver`, because a wrapper
     /// has to pass on the dispatcher. If a wrapper left out such a method, its queue would store payloads without encryption.
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
@@ -70,6 +73,7 @@ impl Dispatcher {
             pushes: Arc::clone(&self.pushes),
             priorities: Arc::clone(&self.priorities),
             alarms: self.alarms.clone(),
+            overdraft: Overdraft::default(),
             setup: Mutex::default(),
         }
     }

@@ -96,6 +96,16 @@ impl UniqueKey {
     }
 }
 
+/// Where a job that is due, and that no key blocks, goes among the ready jobs of its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Position {
+    /// Behind them, as usual.
+    Back,
+    /// Before them, if the backend can do that.
+    Front,
+}
+
 /// The result of pushing one job.
 #[derive(Debug)]
 pub enum PushOutcome {

@@ -49,8 +49,8 @@ pub use administer::{
 };
 pub use blocking::{Blocking, GroupCounts, ReadyCounts, Standing};
 pub use calls::{
-    Claim, ClaimRequest, LeaseOutcome, Maintenance, NewJob, PushOutcome, QueueShare, Settlement,
-    UniqueKey, Verdict,
+    Claim, ClaimRequest, LeaseOutcome, Maintenance, NewJob, Position, PushOutcome, QueueShare,
+    Settlement, UniqueKey, Verdict,
 };
 pub use capabilities::{
     BatchLimits, Capabilities, Clock, DelayLimits, InspectCapability, UniqueCapability,
@@ -148,6 +148,21 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// If the backend is full.
     async fn check_room(&self, _queues: &[QueueName]) -> Result<()> {
         Ok(())
+    }
+
+    /// Stores jobs as [`push`](Driver::push) does, although the backend is full. They are the
+    /// successors of running jobs, and the caller bounds their size.
+    ///
+    /// Only called after `push` has failed with [`BackendFull`](crate::error::BackendFull).
+    ///
+    /// # Errors
+    /// As for [`push`](Driver::push), which the default calls.
+    async fn push_past_limit(
+        &self,
+        jobs: Vec<NewJob>,
+        _position: Position,
+    ) -> Result<Vec<PushOutcome>> {
+        self.push(jobs).await
     }
 
     /// Takes ready jobs of each queue, up to its limit, under a lease, and increments their

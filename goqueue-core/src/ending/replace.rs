@@ -39,7 +39,7 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Replaced) -> Result<E
         return Err(queue.unsupported("replace"));
     };
     loop {
-        match answer(job.id, queue.driver().push_one(job.clone()).await?)? {
+        match answer(job.id, queue.push_job(job.clone()).await?)? {
             Enqueued::Duplicate(holder) if holder != job.id => {
                 let found = queue.look_up(&job.queue, holder).await?;
                 let found = found.as_ref().map(Ties::of_listed);

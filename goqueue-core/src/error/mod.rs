@@ -33,6 +33,20 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync + 'static>;
 /// A result whose error is [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+/// The source of an [`Error::Backend`] whose call has stored nothing, because the backend has
+/// reached its limit of memory.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BackendFull(String);
+
+impl BackendFull {
+    /// Creates the error with the text to display.
+    #[must_use]
+    pub fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
+    }
+}
+
 /// An error outside of handlers.
 ///
 /// Handlers return [`JobError`](crate::JobError) instead. [`is_transient`](Error::is_transient)
@@ -321,6 +335,16 @@ impl Error {
             Error::Backend { transient, .. } => *transient,
             Error::PartialBatch(batch) => batch.is_transient(),
             Error::Batch(error) => error.is_transient(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the backend has refused a call because it is [full](BackendFull).
+    #[must_use]
+    pub fn is_backend_full(&self) -> bool {
+        match self {
+            Error::Backend { source, .. } => source.is::<BackendFull>(),
+            Error::Batch(error) => error.is_backend_full(),
             _ => false,
         }
     }

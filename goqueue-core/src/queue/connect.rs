@@ -58,6 +58,7 @@ impl Queue {
             hooks: Hooks::default(),
             combiners: Arc::default(),
             fires_schedules: true,
+            is_for_jobs: false,
         }))
     }
 }

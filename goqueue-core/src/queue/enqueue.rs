@@ -350,7 +350,7 @@ fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     let id = job.id;
     let push = match job.unique {
         Some(_) => Box::pin(queue.push_one_past_cancelled(job)),
-        None => queue.driver().push_one(job),
+        None => queue.push_job(job),
     };
     async move { answer(id, queue.within_deadline("enqueue", push).await?) }
 }

@@ -22,6 +22,7 @@ mod each;
 mod enqueue;
 mod expiry;
 mod finished;
+mod full;
 pub(crate) mod handle;
 mod health;
 mod hook;
@@ -53,6 +54,8 @@ pub use connect::keep_config;
 pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
 pub(crate) use expiry::{EXPIRES_AT, postpone_expiry};
+pub(crate) use full::in_job;
+pub use full::on_behalf_of_job;
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
 pub use members::IntoEnqueue;
@@ -90,6 +93,8 @@ pub(crate) struct Inner {
     codecs: Codecs,
     combiners: Arc<Combiners>,
     pub(crate) fires_schedules: bool,
+    /// Whether handlers get this handle, so that a full backend takes its jobs.
+    is_for_jobs: bool,
 }
 
 impl Queue {

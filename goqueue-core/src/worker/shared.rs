@@ -39,6 +39,8 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     /// The same with a longer deadline, for the calls that the worker makes by itself.
     pub(crate) patient: Queue,
+    /// The same for the contexts of jobs.
+    pub(super) for_jobs: Queue,
     pub(crate) settings: Settings,
     /// Set when the worker starts.
     pub(super) mode: OnceLock<Mode>,
@@ -96,6 +98,7 @@ impl Shared {
         let attention = Arc::new(AtomicUsize::new(attentive.count()));
         Self {
             patient: queue.patient(),
+            for_jobs: queue.for_jobs(),
             mode: OnceLock::new(),
             queue,
             running: RunningSet::new(settings.lease),

@@ -101,7 +101,7 @@ impl WorkflowBuilder {
     /// or never. With a [`key`](Self::key), repeat the call. Without one, it is cancelled if the store can be reached.
     pub async fn enqueue(self) -> Result<Workflow> {
         let (ledger, definition) = self.define(false)?;
-        ledger.queue.check_room(&definition.queues()).await?;
+        definition.check_room(&ledger.queue).await?;
         let Some(key) = definition.head.key.clone() else {
             ledger.launch(definition, ready(Ok(()))).await?;
             return Ok(ledger.queue.workflow_by_id(ledger.id));

@@ -16,6 +16,8 @@
 local first_due = math.huge
 -- 1 if `blocked_due` may have members, 0 if it has none, nil until that is known.
 local has_blocked_due
+-- Whether `store` puts a job that is due before the ready jobs.
+local stores_in_front = false
 
 -- Stores a job that no other one blocks.
 local function store(job, now)
@@ -23,7 +25,7 @@ local function store(job, now)
   if job.due > now then
     schedule(encode(job), job.due)
   else
-    make_ready(job, now)
+    make_ready(job, now, stores_in_front)
   end
 end
 

@@ -1,11 +1,13 @@
 -- Stores jobs in order, also those with a delay or keys.
 --
 -- ARGV: for each job its delay and the minimum time its unique key is taken, both in milliseconds,
--- and its record, whose time is ignored. One more argument lets them in although the server is full.
+-- and its record, whose time is ignored. One more argument lets them in although the server is full:
+-- `back`, or `front` to put them before the ready jobs.
 -- Returns for each job nil, or the id of the job that holds its unique key. Then the positions, from 0, of the
 -- duplicates whose priority is above that of a live holder.
 local now = clock()
 if #ARGV % 3 == 1 then
+  stores_in_front = ARGV[#ARGV] == 'front'
   ARGV[#ARGV] = nil
   redis.call('ZREM', scheduled, '')
 end

@@ -14,6 +14,7 @@ mod faults;
 mod footprint;
 mod foreign;
 mod full;
+mod full_handlers;
 mod hand_over;
 mod id_index;
 mod idle;

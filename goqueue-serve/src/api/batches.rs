@@ -13,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::{
     Call, Reply,
-    call::{Millis, Paging, created, ok, set},
+    call::{Millis, Paging, RunningJob, created, ok, set},
     new_job::{NewJob, Tags},
     replies,
 };
@@ -113,7 +113,7 @@ struct NewNode {
 
 /// Create a batch
 #[utoipa::path(post, path = "/v1/batches", request_body = NewBatch,
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none.")),
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none."), RunningJob),
     responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
 pub(super) async fn create_batch(call: Call) -> Reply {
     let given: NewBatch = call.json()?;
@@ -136,7 +136,7 @@ pub(super) async fn create_batch(call: Call) -> Reply {
 
 /// Create a workflow
 #[utoipa::path(post, path = "/v1/workflows", request_body = NewWorkflow,
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none.")),
+    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Used as `key` if the body has none."), RunningJob),
     responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
 pub(super) async fn create_workflow(call: Call) -> Reply {
     let given: NewWorkflow = call.json()?;

@@ -10,7 +10,7 @@ use axum::{
     extract::{FromRequestParts, Query, RawPathParams, Request},
     response::{IntoResponse, Response},
 };
-use goqueue_core::{Error, JobRef, Queue, QueueName, driver::PageRequest};
+use goqueue_core::{Error, JobId, JobRef, Queue, QueueName, driver::PageRequest};
 use http::{StatusCode, request::Parts};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use utoipa::{IntoParams, ToSchema};
@@ -127,6 +127,15 @@ impl Call {
         self.parts.headers.get(name)?.to_str().ok()
     }
 
+    /// Returns the forwarded job whose endpoint makes this request.
+    pub(super) fn running_job(&self) -> Result<Option<JobId>, Problem> {
+        let id = self.parts.headers.get("goqueue-job");
+        let id = id.map(|id| id.to_str().unwrap_or_default().parse());
+        id.transpose().map_err(|_| {
+            Problem::bad_request("invalid `Goqueue-Job`: expected the `id` of a running job")
+        })
+    }
+
     pub(super) fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
         let Some(key) = self.parts.headers.get("idempotency-key") else {
             return Ok(None);
@@ -154,6 +163,16 @@ pub(super) struct Paging {
     limit: Option<usize>,
     /// The `next` of the previous page.
     after: Option<String>,
+}
+
+/// Describes the header that [`Call::running_job`] reads.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+#[expect(dead_code, reason = "only for the description of the API")]
+pub(super) struct RunningJob {
+    /// The `id` of the forwarded job whose endpoint makes this request. A full Redis then takes the new jobs, within a bound.
+    #[param(rename = "Goqueue-Job", nullable = false, format = "uuid")]
+    id: Option<String>,
 }
 
 /// A number of milliseconds, up to 200 years. A fraction is rounded.

@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::{
     Call, Reply,
-    call::{Paging, created, ok},
+    call::{Paging, RunningJob, created, ok},
     new_job::NewJob,
     pages, replies,
     select::Conditions,
@@ -45,7 +45,8 @@ enum NewJobs {
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
         description = "For 24 hours, a request to this queue with the same key stores only what is missing, and returns the same ids. \
             The key has up to 200 ASCII characters. For a job with a unique key of its own, use `unique_for_ms` instead. \
-            On SQS the header needs FIFO queues and lasts five minutes, and a repeat returns a new id although it stores nothing.")),
+            On SQS the header needs FIFO queues and lasts five minutes, and a repeat returns a new id although it stores nothing."),
+        RunningJob),
     responses((status = 201, description = "Stored, or a duplicate", body = replies::EnqueuedJobs)))]
 pub(super) async fn enqueue(call: Call) -> Reply {
     let queue = call.queue()?;

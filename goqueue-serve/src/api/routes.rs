@@ -13,6 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use goqueue_core::queue::on_behalf_of_job;
 use http::{Method, StatusCode, Uri, header};
 use tokio::time::timeout;
 use tracing::Level;
@@ -86,7 +87,13 @@ async fn answer(
     // New jobs and signals are too many for a log that is always on.
     let is_logged = right == Right::Admin || (right.changes() && tracing::enabled!(Level::DEBUG));
     let change = is_logged.then(|| call.summary());
-    let reply = timeout(TIMEOUT, handler(call)).await.unwrap_or_else(|_| {
+
+    let reply = if call.running_job()?.is_some() {
+        timeout(TIMEOUT, on_behalf_of_job(handler(call))).await
+    } else {
+        timeout(TIMEOUT, handler(call)).await
+    };
+    let reply = reply.unwrap_or_else(|_| {
         let detail = format!("no answer from the backend within {TIMEOUT:?}");
         Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
     });

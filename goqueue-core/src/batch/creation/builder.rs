@@ -67,7 +67,7 @@ impl BatchBuilder {
         let span = options.span();
         let enqueue = async move {
             let (ledger, mut definition) = options.define()?;
-            ledger.queue.check_room(&definition.queues()).await?;
+            definition.check_room(&ledger.queue).await?;
             if let Some(key) = definition.head.key.clone() {
                 return enqueue_with_key(&ledger, &key, definition, next_chunk).await;
             }

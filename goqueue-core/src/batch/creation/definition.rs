@@ -17,7 +17,7 @@ use crate::{
     },
     error::{Error, Result},
     job::{
-        Envelope, QueueName, check_key, checked_tags,
+        Envelope, check_key, checked_tags,
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Queue},
@@ -186,13 +186,18 @@ pub(crate) struct Definition {
 }
 
 impl Definition {
-    /// Returns the queues of the dependents.
-    pub(crate) fn queues(&self) -> Vec<QueueName> {
-        let jobs = self.dependents.iter().flatten();
-        let mut queues = Vec::from_iter(jobs.map(|job| job.envelope.queue.clone()));
+    /// Fails if the backend is too full for the records and the dependents.
+    pub(crate) async fn check_room(&self, queue: &Queue) -> Result<()> {
+        // An estimate of the records that every batch has.
+        const HEAD_SIZE: usize = 1024;
+
+        let jobs = || self.dependents.iter().flatten().map(|job| &job.envelope);
+        let mut queues = Vec::from_iter(jobs().map(|job| job.queue.clone()));
         queues.sort_unstable();
         queues.dedup();
-        queues
+
+        let size = || HEAD_SIZE + jobs().map(|job| job.encode().len()).sum::<usize>();
+        queue.admit_batch(&queues, size).await
     }
 
     pub(crate) fn new(head: Head) -> Self {

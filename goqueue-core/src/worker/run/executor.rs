@@ -150,7 +150,7 @@ fn plan(
         plan,
         Arc::clone(running),
         Arc::clone(&stage.state),
-        shared.queue.clone(),
+        shared.for_jobs.clone(),
     )
 }
 

@@ -17,6 +17,7 @@ use crate::{
     context::{Interruption, JobContext, RunningJob},
     job::{JobError, JobErrorKind, JobResult},
     middleware::JobRequest,
+    queue::in_job,
     telemetry::JobOutcome,
     worker::{CANCEL_GRACE, Shared},
 };
@@ -109,7 +110,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
     let mut guarded = poll_fn(move |task| {
         running.attachments.iter().for_each(|value| value.enter());
-        let polled = handler.poll_unpin(task);
+        let polled = in_job(|| handler.poll_unpin(task));
         running.attachments.iter().for_each(|value| value.leave());
         polled
     });

@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     dead_letter::DeadLetters,
-    driver::LeaseOutcome,
+    driver::{LeaseOutcome, Verdict},
     error::{Error, Result},
     retry::TransientBackoff,
     telemetry::{JobMetrics, JobOutcome},
@@ -344,9 +344,14 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
     for hook in &shared.hooks.at_end {
         hook.settled(shared, runs);
     }
+
+    let overdraft = shared.queue.overdraft();
     for run in runs {
         if run.is_counted || run.decision.outcome != JobOutcome::Released {
             shared.stats.count(run.decision.outcome);
+        }
+        if run.decision.verdict == Verdict::Ack && run.decision.outcome != JobOutcome::LeaseLost {
+            overdraft.repay(run.running.body().len());
         }
         if let Some(metrics) = &mut run.metrics {
             metrics.outcome = run.decision.outcome;

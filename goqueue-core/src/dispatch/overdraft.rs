@@ -1,0 +1,32 @@
+//! How much the running jobs of this process have stored in a backend that was full.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The bytes of the jobs that were stored beyond the backend's limit, less those of the jobs that
+/// have ended since.
+///
+/// The backend's own figure of its memory would not do as a bound. It also grows with the errors
+/// of the jobs that fail at the bound, and then no job could end any more.
+#[derive(Debug, Default)]
+pub(crate) struct Overdraft(AtomicUsize);
+
+impl Overdraft {
+    /// The debt from which nothing more is lent.
+    pub(crate) const LIMIT: usize = 4 << 20;
+
+    /// Adds to the debt, unless that has reached the limit. Returns the debt before.
+    pub(crate) fn borrow(&self, bytes: usize) -> Option<usize> {
+        let add = |debt: usize| (debt < Self::LIMIT).then(|| debt.saturating_add(bytes));
+        self.0.fetch_update(Relaxed, Relaxed, add).ok()
+    }
+
+    pub(crate) fn has_debt(&self) -> bool {
+        self.0.load(Relaxed) > 0
+    }
+
+    /// Lowers the debt. Writes nothing if there is none, since each job that ends calls this.
+    pub(crate) fn repay(&self, bytes: usize) {
+        let subtract = |debt: usize| (debt > 0).then(|| debt.saturating_sub(bytes));
+        let _ = self.0.fetch_update(Relaxed, Relaxed, subtract);
+    }
+}

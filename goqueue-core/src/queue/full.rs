@@ -1,0 +1,199 @@
+//! Lets running jobs store their successors in a backend that is full.
+//!
+//! A job that cannot store its successor fails, and stays. So a backlog of such jobs would never
+//! drain. Each process may therefore store a few megabytes more than its workers take out. Other
+//! producers are refused as before.
+
+use std::{cell::Cell, future::poll_fn, iter, pin::pin, sync::Arc};
+
+use futures_util::future::BoxFuture;
+
+use super::Queue;
+use crate::{
+    dispatch::Overdraft,
+    driver::{NewJob, Position, PushOutcome},
+    error::{Error, Result},
+    job::QueueName,
+    sorted::set_of,
+};
+
+thread_local! {
+    /// Whether this thread is polling the future of a running job.
+    static IS_IN_JOB: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Awaits a future whose calls of `enqueue` come from a job that is running elsewhere, for example
+/// in another service. A full backend then takes these jobs within a bound, as it takes those of
+/// handlers.
+///
+/// Handlers do not need this.
+pub async fn on_behalf_of_job<T>(future: impl Future<Output = T>) -> T {
+    let mut future = pin!(future);
+    poll_fn(|task| in_job(|| future.as_mut().poll(task))).await
+}
+
+/// Calls `poll`, during which all handles count as those of a running job.
+pub(crate) fn in_job<T>(poll: impl FnOnce() -> T) -> T {
+    struct Restore(bool);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            IS_IN_JOB.set(self.0);
+        }
+    }
+
+    let _restore = Restore(IS_IN_JOB.replace(true));
+    poll()
+}
+
+impl Queue {
+    /// Returns the handle for the contexts of jobs. It also works in the tasks that they spawn.
+    pub(crate) fn for_jobs(&self) -> Self {
+        self.changed(|inner| inner.is_for_jobs = true)
+    }
+
+    fn is_in_job(&self) -> bool {
+        self.0.is_for_jobs || IS_IN_JOB.get()
+    }
+
+    pub(crate) fn overdraft(&self) -> &Overdraft {
+        &self.driver().dispatcher().overdraft
+    }
+
+    /// Stores one new job.
+    pub(crate) fn push_job(&self, job: NewJob) -> BoxFuture<'_, Result<PushOutcome>> {
+        if !self.is_in_job() {
+            return self.driver().push_one(job);
+        }
+
+        Box::pin(async move {
+            let pushed = self.driver().push_one(job.clone()).await;
+            let pushed = pushed.map(|outcome| vec![outcome]);
+            let mut outcomes = self.with_overdraft(vec![job], pushed).await?;
+            outcomes.pop().ok_or_else(|| self.driver().unanswered())
+        })
+    }
+
+    /// Stores new jobs with one call.
+    pub(crate) async fn push_jobs(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+        if !self.is_in_job() {
+            return self.driver().push(jobs).await;
+        }
+
+        let pushed = self.driver().push(jobs.clone()).await;
+        self.with_overdraft(jobs, pushed).await
+    }
+
+    /// Fails if the backend is too full for a new batch or workflow, whose records have `size` bytes.
+    pub(crate) async fn admit_batch(
+        &self,
+        queues: &[QueueName],
+        size: impl FnOnce() -> usize,
+    ) -> Result<()> {
+        match self.check_room(queues).await {
+            Err(error) if error.is_backend_full() && self.is_in_job() => {
+                self.overdraft().borrow(size()).map(drop).ok_or(error)
+            }
+            room => room,
+        }
+    }
+
+    /// Stores the successors that the backend has refused because it is full, and corrects the
+    /// result of their push.
+    async fn with_overdraft(
+        &self,
+        jobs: Vec<NewJob>,
+        pushed: Result<Vec<PushOutcome>>,
+    ) -> Result<Vec<PushOutcome>> {
+        let is_refused = |outcome: &PushOutcome| match outcome {
+            PushOutcome::Refused(error) => error.is_backend_full(),
+            PushOutcome::Stored | PushOutcome::Duplicate(_) => false,
+        };
+
+        let mut outcomes = match pushed {
+            Err(error) if error.is_backend_full() => {
+                return Box::pin(self.overdraw(jobs)).await.unwrap_or(Err(error));
+            }
+            pushed => pushed?,
+        };
+        if !outcomes.iter().any(is_refused) {
+            self.note_room(&jobs, &outcomes);
+            return Ok(outcomes);
+        }
+
+        let (refused, jobs): (Vec<_>, Vec<_>) = iter::zip(&mut outcomes, jobs)
+            .filter(|(outcome, _)| is_refused(outcome))
+            .unzip();
+        match Box::pin(self.overdraw(jobs)).await {
+            Some(Ok(stored)) => iter::zip(refused, stored).for_each(|(old, new)| *old = new),
+            // The outcomes of the other jobs still count.
+            Some(Err(error)) => {
+                let error = Arc::new(error);
+                for outcome in refused {
+                    *outcome = PushOutcome::Refused(Error::Batch(Arc::clone(&error)));
+                }
+            }
+            None => {}
+        }
+        Ok(outcomes)
+    }
+
+    /// Cancels the debt if a push shows that the backend has room again. Otherwise only a worker
+    /// repays it, and this process may have none.
+    fn note_room(&self, jobs: &[NewJob], outcomes: &[PushOutcome]) {
+        // A full backend stores promised jobs too.
+        let shows_room = |(job, outcome): (&NewJob, &PushOutcome)| {
+            matches!(outcome, PushOutcome::Stored) && !job.is_promised()
+        };
+        if self.overdraft().has_debt() && iter::zip(jobs, outcomes).any(shows_room) {
+            self.overdraft().repay(usize::MAX);
+        }
+    }
+
+    /// Stores jobs beyond the backend's limit. Returns `None` if that would pass the bound.
+    async fn overdraw(&self, jobs: Vec<NewJob>) -> Option<Result<Vec<PushOutcome>>> {
+        let sizes = Vec::from_iter(jobs.iter().map(|job| job.body.len()));
+
+        let Some(debt) = self.overdraft().borrow(sizes.iter().sum()) else {
+            // The workers of another process may have run the earlier successors.
+            if !self.are_queues_short(&jobs).await {
+                return None;
+            }
+            return Some(self.driver().push_past_limit(jobs, Position::Back).await);
+        };
+
+        // Behind a long backlog, successors would only repay the debt after all its jobs have failed.
+        let position = if debt > Overdraft::LIMIT / 2 {
+            Position::Front
+        } else {
+            Position::Back
+        };
+        let pushed = self.driver().push_past_limit(jobs, position).await;
+
+        for (outcome, size) in iter::zip(pushed.iter().flatten(), sizes) {
+            if !matches!(outcome, PushOutcome::Stored) {
+                self.overdraft().repay(size);
+            }
+        }
+        Some(pushed)
+    }
+
+    /// Returns whether each queue of these jobs holds less than the overdraft's limit, if all its
+    /// jobs are as large as the largest of them.
+    async fn are_queues_short(&self, jobs: &[NewJob]) -> bool {
+        let Some(inspect) = self.driver().inspect() else {
+            return false;
+        };
+        let largest = jobs.iter().map(|job| job.body.len()).max().unwrap_or(0);
+
+        for queue in set_of(jobs.iter().map(|job| &job.queue)) {
+            let Ok(stats) = inspect.stats(queue).await else {
+                return false;
+            };
+            let held = stats.ready + stats.scheduled + stats.running + stats.dead;
+            if held.saturating_mul(largest as u64) >= Overdraft::LIMIT as u64 {
+                return false;
+            }
+        }
+        true
+    }
+}

@@ -1,0 +1,220 @@
+//! A full server drains by itself, whatever its jobs store. Other producers are still refused.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use goqueue_core::{
+    Config, Handler, Job, JobContext, JobError, JobResult, Queue, Worker, WorkerHandle,
+    driver::QueueStats, queue::on_behalf_of_job,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::support::*;
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Act {
+    Nothing,
+    Enqueue,
+    /// With the program's own handle, and not that of the context.
+    EnqueueWithState,
+    EnqueueInTask,
+    EnqueueUnique,
+    Replace,
+    EnqueueAll,
+    Batch,
+    Workflow,
+    Child,
+    StepsAndResult,
+    Restart,
+    /// Five successors that are as large as the job.
+    FanOut,
+    FanOutElsewhere,
+    /// Two jobs like itself.
+    Multiply,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Page {
+    act: Act,
+    text: String,
+}
+
+impl Job for Page {
+    const NAME: &'static str = "page";
+}
+
+fn page(act: Act, size: usize) -> Page {
+    let text = "x".repeat(size);
+    Page { act, text }
+}
+
+impl Handler for Page {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let queue = cx.queue_handle();
+        let small = || page(Act::Nothing, 0);
+        let large = vec![page(Act::Nothing, self.text.len()); 5];
+
+        match self.act {
+            Act::Nothing => {}
+            Act::Enqueue => drop(queue.enqueue(small()).await?),
+            Act::EnqueueWithState => drop(cx.state::<Queue>()?.enqueue(small()).await?),
+            Act::EnqueueInTask => drop(tokio::spawn(queue.enqueue(small()).into_future()).await??),
+            Act::EnqueueUnique => drop(queue.enqueue(small()).unique_by(cx.id()).await?),
+            Act::Replace => drop(queue.enqueue(small()).unique_by(cx.id()).replace().await?),
+            Act::EnqueueAll => drop(queue.enqueue_all([small(), small()]).await?),
+            Act::Batch => {
+                let batch = queue.batch("pages").on_success(small());
+                batch.enqueue_all([small(), small()]).await?;
+            }
+            Act::Workflow => {
+                let mut flow = queue.workflow("pages");
+                let first = flow.add("first", small()).id();
+                flow.add("second", small()).after(first);
+                flow.enqueue().await?;
+            }
+            Act::Child => cx.call::<()>("child", small()).await?,
+            Act::StepsAndResult => {
+                let read = cx.step("read", || async { Ok::<_, JobError>(7) }).await?;
+                cx.sleep("pause", Duration::from_millis(1)).await?;
+                cx.output(&read)?;
+            }
+            Act::Restart => return cx.restart_with(small()),
+            Act::FanOut => drop(queue.enqueue_all(large).await?),
+            Act::FanOutElsewhere => drop(queue.enqueue_all(large).queue("other").await?),
+            Act::Multiply => drop(queue.enqueue_all([self.clone(), self]).await?),
+        }
+        Ok(())
+    }
+}
+
+/// A server with a backlog, which stays full even when that is gone.
+struct Full {
+    server: Server,
+    queue: Queue,
+}
+
+impl Full {
+    async fn with(jobs: Vec<Page>, settings: &str) -> Self {
+        let server = Server::with(&["--appendonly", "no"]).await;
+        let config = Config::from_toml(settings).unwrap();
+        let config = config.with_driver(&*server.url());
+        let queue = guarded(Queue::connect(&config)).await.unwrap();
+
+        queue.enqueue_all(jobs).tracked(HOUR).await.unwrap();
+        server.ask("CONFIG SET maxmemory 1").await;
+        Self { server, queue }
+    }
+
+    /// Starts a worker with a connection of its own.
+    async fn start(&self, serves: &[&str]) -> WorkerHandle {
+        let queue = Queue::connect(self.queue.config()).await.unwrap();
+        let mut worker = Worker::builder(&queue).only_registered().register::<Page>();
+        for name in serves {
+            worker = worker.queue(*name, 1);
+        }
+
+        let worker = worker.state(queue).build().unwrap();
+        let handle = worker.handle();
+        tokio::spawn(worker.run());
+        handle
+    }
+
+    async fn stats(&self, name: &str) -> QueueStats {
+        let inspect = self.queue.inspect().unwrap();
+        inspect.stats(&queue(name)).await.unwrap()
+    }
+
+    async fn drained(&self) {
+        let is_empty = async |name| self.stats(name).await == QueueStats::default();
+        until(async || is_empty("default").await && is_empty("other").await).await;
+
+        let refused = self.queue.enqueue(page(Act::Nothing, 0)).await.unwrap_err();
+        assert!(refused.is_backend_full() && refused.is_transient());
+    }
+}
+
+#[tokio::test]
+async fn no_job_fails_whatever_it_stores() {
+    use Act::*;
+    // Each with the number of jobs that it leads to, including itself.
+    let acts = [
+        (Enqueue, 2),
+        (EnqueueWithState, 2),
+        (EnqueueInTask, 2),
+        (EnqueueUnique, 2),
+        (Replace, 2),
+        (EnqueueAll, 3),
+        (Batch, 4),
+        (Workflow, 3),
+        (Child, 2),
+        (StepsAndResult, 1),
+        (Restart, 1),
+    ];
+    for settings in ["", "finished.keep = '1h'"] {
+        let jobs = acts.iter().flat_map(|(act, _)| vec![page(*act, 2_000); 10]);
+        let full = Full::with(jobs.collect(), settings).await;
+        let worker = full.start(&["default"]).await;
+
+        let all: u64 = acts.iter().map(|(_, jobs)| jobs * 10).sum();
+        until(async || worker.stats().succeeded >= all || worker.stats().failed() > 0).await;
+        assert_eq!(
+            worker.stats().failed(),
+            0,
+            "{:?}",
+            full.stats("default").await
+        );
+        full.drained().await;
+    }
+}
+
+#[tokio::test]
+async fn successors_may_outgrow_the_bound_in_all() {
+    // 10 MB of successors in all.
+    let full = Full::with(vec![page(Act::FanOut, 4_000); 500], "").await;
+    let worker = full.start(&["default"]).await;
+
+    until(async || worker.stats().succeeded == 500 * 6).await;
+    full.drained().await;
+}
+
+#[tokio::test]
+async fn successors_go_first_when_half_of_the_bound_is_used() {
+    let full = Full::with(vec![page(Act::Nothing, 0)], "").await;
+    let mut ids = Vec::new();
+    for size in [800_000, 800_000, 800_000, 0] {
+        let enqueue = full.queue.enqueue(page(Act::Nothing, size)).into_future();
+        ids.push(on_behalf_of_job(enqueue).await.unwrap().id());
+    }
+
+    let driver = connect(&full.server.url()).await;
+    let order = take(&driver, "default", 5).await;
+    let order = Vec::from_iter(order.iter().map(|job| job.lease.id));
+    assert_eq!((order[0], &order[2..]), (ids[3], &ids[..3]));
+}
+
+#[tokio::test]
+async fn successors_may_go_to_the_workers_of_another_service() {
+    let full = Full::with(vec![page(Act::FanOutElsewhere, 4_000); 500], "").await;
+    let first = full.start(&["default"]).await;
+    until(async || first.stats().retried > 0).await;
+
+    full.start(&["other"]).await;
+    full.drained().await;
+    assert_eq!(first.stats().succeeded, 500);
+}
+
+#[tokio::test]
+async fn jobs_that_multiply_without_end_are_refused() {
+    let full = Full::with(vec![page(Act::Multiply, 10_000); 10], "").await;
+    let before = full.server.info("used_memory").await;
+    let worker = full.start(&["default"]).await;
+
+    // Each job is at its second attempt by then.
+    until(async || worker.stats().retried > 1_000).await;
+    let stats = full.stats("default").await;
+    let jobs = stats.ready + stats.scheduled + stats.running;
+    // 4 MiB are about 410 of them.
+    assert!((400..=440).contains(&jobs), "{stats:?}");
+    assert!(full.server.info("used_memory").await - before < 10 << 20);
+}
