@@ -18,6 +18,7 @@ use super::{
     dormancy::Dormancy,
     hooks::Hooks,
     in_place,
+    lease::blockers::Blockers,
     monitor::{health::HealthCell, stats::StatsCell},
     outage::Outage,
     poll::Poll,
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     /// Set when the worker starts.
     pub(super) mode: OnceLock<Mode>,
     pub(crate) running: RunningSet,
+    pub(super) blockers: Blockers,
     pub(crate) slots: Slots,
     pub(super) queue_slots: QueueSlots,
     /// Notified when a job that is reserved already waits for a slot.
@@ -102,6 +104,7 @@ impl Shared {
             mode: OnceLock::new(),
             queue,
             running: RunningSet::new(settings.lease),
+            blockers: Blockers::default(),
             slots: Slots::new(settings.concurrency),
             queue_slots: QueueSlots::new(&settings),
             in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),

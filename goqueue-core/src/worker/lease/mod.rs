@@ -3,6 +3,7 @@
 //! Leases are extended on the runtime of the handlers, because the connections of the drivers usually live there. A job that succeeds
 //! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
 
+pub(super) mod blockers;
 mod isolation;
 pub(crate) mod running;
 
@@ -86,13 +87,19 @@ async fn watch(shared: &Shared) {
 }
 
 /// Leases are extended on the same runtime as the handlers, which also drives the connections. If
-/// handlers block its threads, leases expire and finished jobs run again.
+/// all its threads are blocked for a whole lease, leases expire and finished jobs run again.
 fn warn_if_blocked(shared: &Shared, late: Duration) {
     let running = shared.running.len();
-    if late > LATE.min(shared.settings.lease / 10) && running > 0 {
+    let blocker = shared.blockers.take_slowest();
+
+    if late > LATE.min(shared.settings.lease / 10) && (running > 0 || blocker.is_some()) {
+        let blocker = blocker.as_ref();
         tracing::warn!(
             ?late,
             running,
+            name = blocker.map(|poll| poll.name.as_str()),
+            job = blocker.map(|poll| tracing::field::display(poll.job)),
+            blocked_for = blocker.map(|poll| tracing::field::debug(poll.took)),
             "runtime threads are blocked and leases may expire: move blocking code to \
              `cx.blocking` or `tokio::task::spawn_blocking`, or lower the worker's concurrency"
         );

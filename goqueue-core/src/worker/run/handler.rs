@@ -19,7 +19,7 @@ use crate::{
     middleware::JobRequest,
     queue::in_job,
     telemetry::JobOutcome,
-    worker::{CANCEL_GRACE, Shared},
+    worker::{CANCEL_GRACE, Shared, lease::blockers::TimedPolls},
 };
 
 /// The error of a run that an operator has stopped.
@@ -108,12 +108,16 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     // Inside the block, to catch handlers that panic before their first await as well.
     let handler = async move { service.call(request).await };
     let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
+    let mut polls = TimedPolls::default();
     let mut guarded = poll_fn(move |task| {
-        running.attachments.iter().for_each(|value| value.enter());
-        let polled = in_job(|| handler.poll_unpin(task));
-        running.attachments.iter().for_each(|value| value.leave());
-        polled
+        polls.poll(shared, context, task, |task| {
+            running.attachments.iter().for_each(|value| value.enter());
+            let polled = in_job(|| handler.poll_unpin(task));
+            running.attachments.iter().for_each(|value| value.leave());
+            polled
+        })
     });
+
     let limited = async move {
         let Some(limit) = limit else {
             return answer_of(guarded.await);
