@@ -22,6 +22,7 @@ mod held_groups;
 mod history;
 mod hooks;
 mod idle;
+mod incidents;
 mod inspecting;
 mod kinds;
 mod leases;

@@ -8,6 +8,7 @@ mod driver_swap;
 mod fleet;
 #[cfg(feature = "memory")]
 mod former_names;
+mod incidents;
 #[cfg(all(feature = "memory", feature = "metrics"))]
 mod layers_on_redis;
 mod log;

@@ -68,7 +68,11 @@ const REPETITIONS: &[&str] = &[
     // With a worker that runs for hours of virtual time.
     "log handlers::a_handler_that_hangs",
     "runtime batches::duplicates::rows_stay_unique",
+    "runtime incidents::crashes::a_job_that_takes_long",
+    "runtime incidents::crashes::mails_go_on_beside_long",
     "runtime waits::given_up::a_pinned_step",
+    // In real time, with the default lease and grace period.
+    "facade incidents::",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
     // At the other isolation levels, and through an outbox.

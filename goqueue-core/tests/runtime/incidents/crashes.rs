@@ -1,0 +1,111 @@
+//! A job kills its worker, in a burst of 30 healthy ones.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::time::sleep;
+
+use super::fleet::{Fleet, MINUTE, SECOND, Work};
+
+/// Runs a burst beside a mail each second. Returns the number of crashes and the longest wait of a
+/// mail.
+async fn burst(
+    workers: usize,
+    neighbours: Duration,
+    killer: Duration,
+    mail_queue: &'static str,
+) -> (usize, Duration) {
+    let mut fleet = Fleet::new();
+    let mut jobs = Vec::new();
+    for _ in 0..15 {
+        jobs.push(fleet.enqueue(Work::Takes(neighbours)).await);
+    }
+    let killer = fleet.enqueue(Work::KillsAfter(killer)).await;
+    jobs.push(killer);
+    for _ in 0..15 {
+        jobs.push(fleet.enqueue(Work::Takes(neighbours)).await);
+    }
+
+    fleet.supervise(workers);
+    fleet.send_mails(mail_queue);
+    assert_eq!(fleet.dead_after(&jobs).await, [killer].into());
+
+    let seen = fleet.seen.lock();
+    println!("{} crashes; {:?}", seen.crashes, seen.longest_wait);
+    (seen.crashes, seen.longest_wait)
+}
+
+async fn mails_go_on(workers: usize, neighbours: Duration, mail_queue: &'static str) {
+    let (crashes, wait) = burst(workers, neighbours, SECOND / 2, mail_queue).await;
+    assert_eq!(crashes, 3, "the default of `max_lost_workers`");
+    assert!(wait <= SECOND * 10, "{wait:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn mails_go_on_beside_short_neighbours() {
+    for workers in [1, 3] {
+        for neighbours in [SECOND, SECOND * 30] {
+            mails_go_on(workers, neighbours, "mail").await;
+            mails_go_on(workers, neighbours, "default").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn mails_go_on_beside_long_neighbours_with_one_worker() {
+    mails_go_on(1, MINUTE * 10, "mail").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mails_go_on_beside_long_neighbours_with_three_workers() {
+    mails_go_on(3, MINUTE * 10, "mail").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_takes_long_to_crash_is_found_too() {
+    for (workers, longest) in [(1, SECOND * 90), (3, SECOND * 10)] {
+        for killer in [SECOND * 20, SECOND * 65, MINUTE * 5] {
+            let (crashes, wait) = burst(workers, SECOND * 30, killer, "mail").await;
+            // One more than the limit, and one for each that comes while the worker is open.
+            assert!(crashes <= 6 && wait <= longest, "{crashes}, {wait:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_killer_is_found_by_a_worker_that_always_has_long_jobs() {
+    let mut fleet = Fleet::new();
+    let killer = fleet.enqueue(Work::KillsAfter(SECOND / 2)).await;
+    fleet.supervise(1);
+    fleet.send_mails("mail");
+
+    let mut jobs = vec![killer];
+    for _ in 0..15 {
+        jobs.push(fleet.enqueue(Work::Takes(MINUTE * 3)).await);
+        sleep(SECOND * 30).await;
+    }
+    assert_eq!(fleet.dead_after(&jobs).await, [killer].into());
+
+    let seen = fleet.seen.lock();
+    assert_eq!(seen.crashes, 5, "the limit, and two beside long jobs");
+    assert!(seen.longest_wait <= SECOND * 90, "{seen:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_jobs_survive_a_row_of_killers() {
+    for workers in [1, 3] {
+        let mut fleet = Fleet::new();
+        let mut jobs = Vec::new();
+        for _ in 0..5 {
+            jobs.push(fleet.enqueue(Work::Takes(MINUTE * 5)).await);
+        }
+        fleet.supervise(workers);
+
+        let mut killers = BTreeSet::new();
+        for _ in 0..40 {
+            killers.insert(fleet.enqueue(Work::KillsAfter(SECOND / 10)).await);
+            sleep(SECOND * 25).await;
+        }
+        jobs.extend(&killers);
+        assert_eq!(fleet.dead_after(&jobs).await, killers, "{workers} workers");
+    }
+}
