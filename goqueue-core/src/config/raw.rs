@@ -124,7 +124,7 @@ struct RawRetry {
     #[serde(deserialize_with = "given_duration")]
     max_delay: Option<Duration>,
     /// Shortens each delay by a random share of up to this value, so that jobs which failed together are not retried
-    /// together: 0.0 to 1.0. If you set one of the delays or the multiplier, there is none unless you set it too. Default: `0.2`.
+    /// together: 0.0 to 1.0. Default: 0.2, or none if you set `initial_delay`, `multiplier` or `max_delay`.
     jitter: Option<f64>,
 }
 
