@@ -6,7 +6,7 @@ use goqueue_core::{
     Error, QueueName, Result,
     driver::{
         Announcements, Capabilities, Claim, ClaimRequest, Dispatcher, Driver, DueRecords, Inspect,
-        Lease, LeaseOutcome, Lifetime, LongPoll, Maintenance, NewJob, Page, PageRequest,
+        Lease, LeaseOutcome, Lifetime, LongPoll, Maintenance, NewJob, Page, PageRequest, Position,
         PushOutcome, Record, RecordKey, RecordPatch, RecordWrite, ReserveRequest, Reserved,
         Settlement, StateStore, WriteOutcome,
     },
@@ -112,6 +112,15 @@ impl Driver for FaultyDriver {
     #[allow(deprecated, reason = "wrappers still pass it on")]
     async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
         self.through(Op::Extend, self.inner.replace_tokens(leases))
+            .await
+    }
+
+    async fn push_past_limit(
+        &self,
+        jobs: Vec<NewJob>,
+        position: Position,
+    ) -> Result<Vec<PushOutcome>> {
+        self.through(Op::Push, self.inner.push_past_limit(jobs, position))
             .await
     }
 

@@ -1,7 +1,9 @@
 //! Calls a bulk handler until each job has a result of its own.
 
 use std::{
+    future::poll_fn,
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -15,7 +17,8 @@ use super::{
 };
 use crate::{
     job::{JobError, JobErrorKind, JobResult},
-    worker::{Shared, panic_message},
+    queue::on_behalf_of_job,
+    worker::{Shared, TimedPolls, panic_message},
 };
 
 /// The number of jobs from different parts that are tried alone before failures count as an outage.
@@ -36,7 +39,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
             .iter()
             .map(|job| (job.cx.clone(), OnceLock::new()))
             .collect();
-        let Some(result) = call(kind, &mut jobs, Arc::clone(&members)).await else {
+        let Some(result) = call(shared, kind, &mut jobs, Arc::clone(&members)).await else {
             parts.push(jobs);
             continue;
         };
@@ -107,7 +110,12 @@ fn applies_to_all(result: &JobResult, jobs: &[Waiting]) -> bool {
 }
 
 /// Returns `None` if the run of a job was dropped, for example with its lease. The call must not continue with that job.
-async fn call(kind: Kind, jobs: &mut [Waiting], members: Members) -> Option<JobResult> {
+async fn call(
+    shared: &Shared,
+    kind: Kind,
+    jobs: &mut [Waiting],
+    members: Members,
+) -> Option<JobResult> {
     for job in &*jobs {
         job.cx
             .running()
@@ -120,7 +128,14 @@ async fn call(kind: Kind, jobs: &mut [Waiting], members: Members) -> Option<JobR
         .filter_map(|job| job.cx.timeout())
         .min()
         .unwrap_or(Duration::MAX);
-    let handler = AssertUnwindSafe((kind.handler)(members)).catch_unwind();
+
+    // The call has a task of its own, so it lacks what the worker puts around a handler.
+    let first = jobs.first()?.cx.clone();
+    let mut handler = pin!(on_behalf_of_job((kind.handler)(members)));
+    let mut polls = TimedPolls::default();
+    let handler = poll_fn(|task| polls.poll(shared, &first, task, |task| handler.poll_unpin(task)));
+    let handler = AssertUnwindSafe(handler).catch_unwind();
+
     let mut dropped: FuturesUnordered<_> = jobs.iter_mut().map(|job| job.reply.closed()).collect();
     let ended = tokio::select! {
         biased;

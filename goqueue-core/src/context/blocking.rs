@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::{Attachment, JobContext, RunningJob};
+use crate::queue::JobScope;
 
 /// The threads of one run.
 #[derive(Debug, Default)]
@@ -43,7 +44,7 @@ impl JobContext {
         let span = tracing::Span::current();
         match threads
             .tracker
-            .spawn_blocking(move || span.in_scope(work))
+            .spawn_blocking(move || span.in_scope(|| JobScope::default().enter(work)))
             .await
         {
             Ok(result) => result,

@@ -11,12 +11,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 pub(crate) struct Overdraft(AtomicUsize);
 
 impl Overdraft {
-    /// The debt from which nothing more is lent.
+    /// The debt from which a run gets nothing for its first successor.
     pub(crate) const LIMIT: usize = 4 << 20;
+    /// The same for its further successors.
+    pub(crate) const LIMIT_WITHIN_RUN: usize = 32 << 20;
 
-    /// Adds to the debt, unless that has reached the limit. Returns the debt before.
-    pub(crate) fn borrow(&self, bytes: usize) -> Option<usize> {
-        let add = |debt: usize| (debt < Self::LIMIT).then(|| debt.saturating_add(bytes));
+    /// Adds to the debt, unless that has reached `limit`. Returns the debt before.
+    pub(crate) fn borrow(&self, bytes: usize, limit: usize) -> Option<usize> {
+        let add = |debt: usize| (debt < limit).then(|| debt.saturating_add(bytes));
         self.0.fetch_update(Relaxed, Relaxed, add).ok()
     }
 

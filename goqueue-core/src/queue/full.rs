@@ -18,8 +18,8 @@ use crate::{
 };
 
 thread_local! {
-    /// Whether this thread is polling the future of a running job.
-    static IS_IN_JOB: Cell<bool> = const { Cell::new(false) };
+    /// The scope of the running job whose future this thread is polling.
+    static SCOPE: Cell<Option<JobScope>> = const { Cell::new(None) };
 }
 
 /// Awaits a future whose calls of `enqueue` come from a job that is running elsewhere, for example
@@ -29,20 +29,51 @@ thread_local! {
 /// Handlers do not need this.
 pub async fn on_behalf_of_job<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
-    poll_fn(|task| in_job(|| future.as_mut().poll(task))).await
+    let mut scope = JobScope::default();
+    poll_fn(|task| scope.enter(|| future.as_mut().poll(task))).await
 }
 
-/// Calls `poll`, during which all handles count as those of a running job.
-pub(crate) fn in_job<T>(poll: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            IS_IN_JOB.set(self.0);
+/// What one run of a job has stored in a full backend.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct JobScope {
+    /// Set by its first successor beyond the limit. The bound for the others is then higher, since
+    /// a run that fails halfway stores its first successors again in each attempt.
+    has_overdrawn: bool,
+}
+
+impl JobScope {
+    /// Calls `poll`, during which all handles count as those of this run.
+    pub(crate) fn enter<T>(&mut self, poll: impl FnOnce() -> T) -> T {
+        struct Leave<'a> {
+            own: &'a mut JobScope,
+            outer: Option<JobScope>,
+        }
+        impl Drop for Leave<'_> {
+            fn drop(&mut self) {
+                *self.own = SCOPE.replace(self.outer).unwrap_or_default();
+            }
+        }
+
+        let outer = SCOPE.replace(Some(*self));
+        let _leave = Leave { own: self, outer };
+        poll()
+    }
+
+    /// Returns the debt from which the current run may borrow no more.
+    fn credit() -> usize {
+        match SCOPE.get() {
+            Some(scope) if scope.has_overdrawn => Overdraft::LIMIT_WITHIN_RUN,
+            _ => Overdraft::LIMIT,
         }
     }
 
-    let _restore = Restore(IS_IN_JOB.replace(true));
-    poll()
+    fn note_overdraft() {
+        if SCOPE.get().is_some() {
+            SCOPE.set(Some(Self {
+                has_overdrawn: true,
+            }));
+        }
+    }
 }
 
 impl Queue {
@@ -52,7 +83,7 @@ impl Queue {
     }
 
     fn is_in_job(&self) -> bool {
-        self.0.is_for_jobs || IS_IN_JOB.get()
+        self.0.is_for_jobs || SCOPE.get().is_some()
     }
 
     pub(crate) fn overdraft(&self) -> &Overdraft {
@@ -91,7 +122,11 @@ impl Queue {
     ) -> Result<()> {
         match self.check_room(queues).await {
             Err(error) if error.is_backend_full() && self.is_in_job() => {
-                self.overdraft().borrow(size()).map(drop).ok_or(error)
+                self.overdraft()
+                    .borrow(size(), JobScope::credit())
+                    .ok_or(error)?;
+                JobScope::note_overdraft();
+                Ok(())
             }
             room => room,
         }
@@ -153,15 +188,20 @@ impl Queue {
     async fn overdraw(&self, jobs: Vec<NewJob>) -> Option<Result<Vec<PushOutcome>>> {
         let sizes = Vec::from_iter(jobs.iter().map(|job| job.body.len()));
 
-        let Some(debt) = self.overdraft().borrow(sizes.iter().sum()) else {
-            // The workers of another process may have run the earlier successors.
-            if !self.are_queues_short(&jobs).await {
-                return None;
-            }
+        let debt = self
+            .overdraft()
+            .borrow(sizes.iter().sum(), JobScope::credit());
+        // The workers of another process may have run the earlier successors.
+        if debt.is_none() && !self.are_queues_short(&jobs).await {
+            return None;
+        }
+        JobScope::note_overdraft();
+        let Some(debt) = debt else {
             return Some(self.driver().push_past_limit(jobs, Position::Back).await);
         };
 
-        // Behind a long backlog, successors would only repay the debt after all its jobs have failed.
+        // Successors repay the debt when they end. Behind a long backlog that would be too late:
+        // all jobs before them would reach the bound, and fail.
         let position = if debt > Overdraft::LIMIT / 2 {
             Position::Front
         } else {
@@ -177,8 +217,8 @@ impl Queue {
         Some(pushed)
     }
 
-    /// Returns whether each queue of these jobs holds less than the overdraft's limit, if all its
-    /// jobs are as large as the largest of them.
+    /// Returns whether each queue of these jobs holds fewer bytes than the overdraft's limit. The
+    /// largest new job serves as the estimate for the size of the stored ones.
     async fn are_queues_short(&self, jobs: &[NewJob]) -> bool {
         let Some(inspect) = self.driver().inspect() else {
             return false;

@@ -54,7 +54,7 @@ pub use connect::keep_config;
 pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
 pub(crate) use expiry::{EXPIRES_AT, postpone_expiry};
-pub(crate) use full::in_job;
+pub(crate) use full::JobScope;
 pub use full::on_behalf_of_job;
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};

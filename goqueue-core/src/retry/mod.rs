@@ -72,7 +72,7 @@ pub struct RetryPolicy {
     max_delay: Duration,
     #[serde(default)]
     jitter: f64,
-    /// Whether `jitter` is that of the default policy, and so goes when the program sets a delay.
+    /// Whether `jitter` is that of the default policy, which is removed when the program sets a delay.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_default_jitter: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

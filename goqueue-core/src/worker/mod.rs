@@ -92,7 +92,7 @@ pub use {
 
 pub(crate) use self::{
     fetch::{Mode, queue_slots::QueueSlots, slots::Slots},
-    lease::running::RunningSet,
+    lease::{blockers::TimedPolls, running::RunningSet},
     monitor::{info::REPORT_INTERVAL, presence::Presence},
     poll::POLL_INTERVAL,
     run::{

@@ -40,7 +40,7 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     /// The same with a longer deadline, for the calls that the worker makes by itself.
     pub(crate) patient: Queue,
-    /// The same for the contexts of jobs.
+    /// The handle that jobs get, whose successors a full backend still takes.
     pub(super) for_jobs: Queue,
     pub(crate) settings: Settings,
     /// Set when the worker starts.

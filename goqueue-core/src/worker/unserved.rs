@@ -1,8 +1,8 @@
 //! Maintains the queues that no worker serves, so that their dead letters and held keys expire too.
 //!
 //! Services with different retentions may share a backend, and the workers of one may be away for
-//! days. So a queue without a worker does not tell which retention applies, and the longest one
-//! does. One record has it, and expires with the last dead letter that may need it. Only a worker
+//! days. Nothing tells which service a queue without a worker belongs to, so the longest retention
+//! applies. One record has it, and expires with the last dead letter that may need it. Only a worker
 //! with that retention sweeps, and the same record makes these workers take turns.
 
 use std::time::Duration;
@@ -74,7 +74,7 @@ impl Background for UnservedQueues {
             };
             shared.until_settled(rounds).await;
 
-            // A worker that a timer starts may never live until its first round.
+            // A worker that cron starts may never live until its first round.
             if !is_recorded && shared.stats.read(0).dead > 0 {
                 shared.unless_aborted(record(store, retention)).await;
             }

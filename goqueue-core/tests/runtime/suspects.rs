@@ -473,3 +473,20 @@ async fn last_attempts_run_together_where_lost_workers_spend_attempts() {
     assert_eq!(worker.build().unwrap().drain().await.unwrap().finished, 10);
     assert!(began.elapsed() < SECOND * 2);
 }
+
+/// On a runtime with one thread, nothing else runs while a handler blocks.
+#[tokio::test(start_paused = true)]
+async fn a_job_that_blocks_the_runtime_beyond_its_lease_becomes_a_dead_letter() {
+    let queue = Queue::new(MemoryDriver::new());
+    let id = queue.enqueue(healthy(SECOND)).await.unwrap().id();
+
+    let block = |_: Work, _: JobContext| async {
+        tokio::time::advance(SECOND * 200).await;
+        sleep(SECOND).await;
+        JobResult::Ok(())
+    };
+    let worker = Worker::builder(&queue).only_registered().handle(block);
+    tokio::spawn(worker.build().unwrap().run());
+
+    assert_eq!(dead_at_the_end(&queue).await, [id].into());
+}

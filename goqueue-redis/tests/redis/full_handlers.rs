@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use goqueue_core::{
-    Config, Handler, Job, JobContext, JobError, JobResult, Queue, Worker, WorkerHandle,
-    driver::QueueStats, queue::on_behalf_of_job,
+    BulkHandler, Config, Handler, Job, JobContext, JobError, JobResult, Jobs, Queue, Worker,
+    WorkerHandle, bulk, driver::QueueStats, queue::on_behalf_of_job,
 };
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,7 @@ enum Act {
     /// With the program's own handle, and not that of the context.
     EnqueueWithState,
     EnqueueInTask,
+    EnqueueInThread,
     EnqueueUnique,
     Replace,
     EnqueueAll,
@@ -30,6 +31,10 @@ enum Act {
     /// Five successors that are as large as the job.
     FanOut,
     FanOutElsewhere,
+    /// 12 MB of successors, one call at a time.
+    Newsletter,
+    /// Successors until one is refused.
+    Endless,
     /// Two jobs like itself.
     Multiply,
 }
@@ -60,6 +65,11 @@ impl Handler for Page {
             Act::Enqueue => drop(queue.enqueue(small()).await?),
             Act::EnqueueWithState => drop(cx.state::<Queue>()?.enqueue(small()).await?),
             Act::EnqueueInTask => drop(tokio::spawn(queue.enqueue(small()).into_future()).await??),
+            Act::EnqueueInThread => {
+                let enqueue = cx.state::<Queue>()?.enqueue(small()).into_future();
+                let runtime = tokio::runtime::Handle::current();
+                cx.blocking(move || runtime.block_on(enqueue)).await?;
+            }
             Act::EnqueueUnique => drop(queue.enqueue(small()).unique_by(cx.id()).await?),
             Act::Replace => drop(queue.enqueue(small()).unique_by(cx.id()).replace().await?),
             Act::EnqueueAll => drop(queue.enqueue_all([small(), small()]).await?),
@@ -82,8 +92,43 @@ impl Handler for Page {
             Act::Restart => return cx.restart_with(small()),
             Act::FanOut => drop(queue.enqueue_all(large).await?),
             Act::FanOutElsewhere => drop(queue.enqueue_all(large).queue("other").await?),
+            Act::Newsletter => {
+                for _ in 0..120 {
+                    queue
+                        .enqueue(page(Act::Nothing, 100_000))
+                        .delay(HOUR)
+                        .await?;
+                }
+            }
+            Act::Endless => loop {
+                queue
+                    .enqueue(page(Act::Nothing, 500_000))
+                    .delay(HOUR)
+                    .await?;
+            },
             Act::Multiply => drop(queue.enqueue_all([self.clone(), self]).await?),
         }
+        Ok(())
+    }
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Row;
+
+impl Job for Row {
+    const NAME: &'static str = "row";
+}
+
+impl Handler for Row {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        bulk::handle::<Self>(cx, 5, Duration::from_millis(10)).await
+    }
+}
+
+impl BulkHandler for Row {
+    async fn handle_all(jobs: Jobs<Self>) -> JobResult {
+        let queue = jobs.state::<Queue>()?;
+        queue.enqueue(page(Act::Nothing, 0)).await?;
         Ok(())
     }
 }
@@ -95,7 +140,7 @@ struct Full {
 }
 
 impl Full {
-    async fn with(jobs: Vec<Page>, settings: &str) -> Self {
+    async fn with(jobs: Vec<impl Job>, settings: &str) -> Self {
         let server = Server::with(&["--appendonly", "no"]).await;
         let config = Config::from_toml(settings).unwrap();
         let config = config.with_driver(&*server.url());
@@ -109,7 +154,10 @@ impl Full {
     /// Starts a worker with a connection of its own.
     async fn start(&self, serves: &[&str]) -> WorkerHandle {
         let queue = Queue::connect(self.queue.config()).await.unwrap();
-        let mut worker = Worker::builder(&queue).only_registered().register::<Page>();
+        let mut worker = Worker::builder(&queue)
+            .only_registered()
+            .register::<Page>()
+            .register::<Row>();
         for name in serves {
             worker = worker.queue(*name, 1);
         }
@@ -142,6 +190,7 @@ async fn no_job_fails_whatever_it_stores() {
         (Enqueue, 2),
         (EnqueueWithState, 2),
         (EnqueueInTask, 2),
+        (EnqueueInThread, 2),
         (EnqueueUnique, 2),
         (Replace, 2),
         (EnqueueAll, 3),
@@ -153,7 +202,7 @@ async fn no_job_fails_whatever_it_stores() {
     ];
     for settings in ["", "finished.keep = '1h'"] {
         let jobs = acts.iter().flat_map(|(act, _)| vec![page(*act, 2_000); 10]);
-        let full = Full::with(jobs.collect(), settings).await;
+        let full = Full::with(Vec::from_iter(jobs), settings).await;
         let worker = full.start(&["default"]).await;
 
         let all: u64 = acts.iter().map(|(_, jobs)| jobs * 10).sum();
@@ -166,6 +215,15 @@ async fn no_job_fails_whatever_it_stores() {
         );
         full.drained().await;
     }
+}
+
+#[tokio::test]
+async fn a_bulk_handler_may_enqueue_too() {
+    let full = Full::with(vec![Row; 20], "").await;
+    let worker = full.start(&["default"]).await;
+
+    full.drained().await;
+    assert_eq!(worker.stats().retried, 0);
 }
 
 #[tokio::test]
@@ -217,4 +275,25 @@ async fn jobs_that_multiply_without_end_are_refused() {
     // 4 MiB are about 410 of them.
     assert!((400..=440).contains(&jobs), "{stats:?}");
     assert!(full.server.info("used_memory").await - before < 10 << 20);
+}
+
+#[tokio::test]
+async fn a_run_that_has_begun_to_store_successors_may_finish() {
+    let full = Full::with(vec![page(Act::Newsletter, 0)], "").await;
+    let worker = full.start(&["default"]).await;
+
+    until(async || worker.stats().succeeded + worker.stats().retried > 0).await;
+    assert_eq!(worker.stats().retried, 0);
+    assert_eq!(full.stats("default").await.scheduled, 120);
+}
+
+#[tokio::test]
+async fn one_run_cannot_store_without_end() {
+    let full = Full::with(vec![page(Act::Endless, 0)], "").await;
+    let worker = full.start(&["default"]).await;
+
+    until(async || worker.stats().retried > 1).await;
+    // 32 MiB are 68 successors, and the job itself waits for its retry.
+    let stats = full.stats("default").await;
+    assert_eq!(stats.scheduled + stats.ready + stats.running, 69);
 }

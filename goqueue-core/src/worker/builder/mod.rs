@@ -204,9 +204,9 @@ impl WorkerBuilder {
     /// | three or more, one of them while it ran alone | It becomes a dead letter with the reason `worker_lost`. |
     /// | three or more, none of them while it ran alone | The worker waits up to 20 s, runs it alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
     ///
-    /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. From two
-    /// more on, it counts as alone when the only other jobs are those that the worker has waited for in vain. A worker that is
-    /// killed during its shutdown never counts against a job that ran alone.
+    /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. Once it
+    /// has lost more than the limit, the worker stops and releases the jobs that outlast those 20 s. A job never becomes a dead
+    /// letter because its worker is killed during a shutdown.
     ///
     /// With a limit of 1, no job runs again after a lost worker, whatever the cause was.
     ///

@@ -33,7 +33,7 @@ pub(super) async fn start_all(
     let held = hold(shared, claimed);
     let (mut ready, mut released) = (Vec::with_capacity(held.len()), Vec::new());
 
-    // Checked after the jobs are held: a suspect that closes the worker any later waits for them.
+    // Read after `hold`: if a suspect closes the worker from here on, it sees these jobs and waits.
     let may_start = may_start && !shared.running.isolation.is_closed();
     let suspect = suspects::choose(shared, &held).filter(|_| may_start);
     if let Some(at) = suspect {

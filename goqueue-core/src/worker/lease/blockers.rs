@@ -102,8 +102,8 @@ fn note_slow_poll(shared: &Shared, job: &JobContext, took: Duration) {
     }
     drop(slowest);
 
-    // A lease that is renewed in time always has half of its length left. The next poll may take
-    // as long as this one.
+    // A lease that is renewed in time has about half of its length left, so less than two fifths
+    // means that a renewal is late. The next poll may take as long as this one.
     let lease = shared.settings.lease;
     let needed_until = Instant::now() + took + lease * 2 / 5;
     let first_end = shared.running.first_end();

@@ -17,9 +17,9 @@ use crate::{
     context::{Interruption, JobContext, RunningJob},
     job::{JobError, JobErrorKind, JobResult},
     middleware::JobRequest,
-    queue::in_job,
+    queue::JobScope,
     telemetry::JobOutcome,
-    worker::{CANCEL_GRACE, Shared, lease::blockers::TimedPolls},
+    worker::{CANCEL_GRACE, Shared, TimedPolls},
 };
 
 /// The error of a run that an operator has stopped.
@@ -109,10 +109,11 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let handler = async move { service.call(request).await };
     let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
     let mut polls = TimedPolls::default();
+    let mut scope = JobScope::default();
     let mut guarded = poll_fn(move |task| {
         polls.poll(shared, context, task, |task| {
             running.attachments.iter().for_each(|value| value.enter());
-            let polled = in_job(|| handler.poll_unpin(task));
+            let polled = scope.enter(|| handler.poll_unpin(task));
             running.attachments.iter().for_each(|value| value.leave());
             polled
         })

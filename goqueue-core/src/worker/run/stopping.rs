@@ -23,6 +23,7 @@ pub enum StopReason {
     /// [thread](JobContext::blocking) also gets this reason if its handler has ended without waiting for it.
     TimedOut,
     /// The worker could not renew the lease of the job, or its place in a limit. Another worker may be running it already.
+    /// Also if the worker releases it to [run another job alone](crate::WorkerBuilder::max_lost_workers).
     LeaseLost,
     /// An operator has [stopped this run](crate::JobRef::stop_run). Unless the handler still succeeds, the run counts as a failure.
     Stopped,

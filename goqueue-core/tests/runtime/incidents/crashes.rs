@@ -73,37 +73,53 @@ async fn a_job_that_takes_long_to_crash_is_found_too() {
 
 #[tokio::test(start_paused = true)]
 async fn the_killer_is_found_by_a_worker_that_always_has_long_jobs() {
+    let crashes = beside_long_jobs(SECOND / 2).await;
+    assert_eq!(crashes, 5, "the limit, and two beside long jobs");
+
+    // It may crash while the worker is open, or waits for the jobs that it has started then.
+    let crashes = beside_long_jobs(SECOND * 100).await;
+    assert!(crashes >= 5, "{crashes}");
+}
+
+/// Enqueues a killer, and then a job of three minutes every half minute. Returns the number of
+/// crashes.
+async fn beside_long_jobs(crash: Duration) -> usize {
     let mut fleet = Fleet::new();
-    let killer = fleet.enqueue(Work::KillsAfter(SECOND / 2)).await;
+    let killer = fleet.enqueue(Work::KillsAfter(crash)).await;
     fleet.supervise(1);
     fleet.send_mails("mail");
 
     let mut jobs = vec![killer];
-    for _ in 0..15 {
+    for _ in 0..30 {
         jobs.push(fleet.enqueue(Work::Takes(MINUTE * 3)).await);
         sleep(SECOND * 30).await;
     }
     assert_eq!(fleet.dead_after(&jobs).await, [killer].into());
 
     let seen = fleet.seen.lock();
-    assert_eq!(seen.crashes, 5, "the limit, and two beside long jobs");
     assert!(seen.longest_wait <= SECOND * 90, "{seen:?}");
+    seen.crashes
 }
 
 #[tokio::test(start_paused = true)]
 async fn long_jobs_survive_a_row_of_killers() {
-    for workers in [1, 3] {
+    // The slow ones outlast the time for which a suspect waits for other jobs.
+    let rows = [
+        (40, SECOND / 10, SECOND * 25),
+        (10, SECOND * 45, MINUTE * 2),
+    ];
+    for (workers, (number, crash, apart)) in [(1, rows[0]), (3, rows[0]), (1, rows[1])] {
         let mut fleet = Fleet::new();
         let mut jobs = Vec::new();
         for _ in 0..5 {
-            jobs.push(fleet.enqueue(Work::Takes(MINUTE * 5)).await);
+            jobs.push(fleet.enqueue(Work::Takes(MINUTE * 10)).await);
         }
         fleet.supervise(workers);
 
         let mut killers = BTreeSet::new();
-        for _ in 0..40 {
-            killers.insert(fleet.enqueue(Work::KillsAfter(SECOND / 10)).await);
-            sleep(SECOND * 25).await;
+        for _ in 0..number {
+            killers.insert(fleet.enqueue(Work::KillsAfter(crash)).await);
+            sleep(apart).await;
         }
         jobs.extend(&killers);
         assert_eq!(fleet.dead_after(&jobs).await, killers, "{workers} workers");

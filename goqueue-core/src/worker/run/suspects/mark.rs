@@ -22,8 +22,8 @@ pub(crate) const SUSPECT: RecordKind = RecordKind {
 
 /// Returns whether a worker was lost while it ran only this job.
 ///
-/// Without a state store the count of lost workers decides. So it does with a limit of 1, which
-/// allows no second run, and where the count also limits snoozes.
+/// This is assumed in three cases: without a state store; with a limit of 1, which allows no second
+/// run; and on a backend that counts snoozes as deliveries, where the limit has to end those too.
 pub(super) async fn was_left(shared: &Shared, job: &RunningJob) -> Result<bool> {
     let can = shared.queue.capabilities();
     let limits_snoozes = !can.lost_deliveries && !can.release_without_attempt;

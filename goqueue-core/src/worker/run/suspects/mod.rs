@@ -72,8 +72,8 @@ pub(crate) fn choose(shared: &Shared, jobs: &[Arc<RunningJob>]) -> Option<usize>
 
 /// Returns whether suspects can wait in their queues while the worker takes other jobs.
 ///
-/// A drain would end without them. And each wait may spend an attempt, unless the backend gives
-/// that back by itself, or notes it in the store of another backend.
+/// Not in a drain, which would end without them, and not if a release spends an attempt. A FIFO
+/// queue of SQS spends none if it has `state.url`, where it counts the releases.
 fn can_put_off(shared: &Shared) -> bool {
     let queue = &shared.queue;
     let is_free = queue.capabilities().release_without_attempt || queue.state_lender().is_some();
@@ -88,7 +88,7 @@ fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
     Refusal::Later(half + jitter(half, job.started))
 }
 
-/// Returns how many more workers a suspect has lost than its limit, or `None` below that limit.
+/// Returns the number of lost workers minus the limit: 0 at the limit, and `None` below it.
 fn beyond_limit(shared: &Shared, job: &RunningJob) -> Option<u32> {
     if shared.queue.capabilities().lost_deliveries {
         job.lost().checked_sub(shared.settings.max_lost_workers)
@@ -154,7 +154,7 @@ pub(super) async fn run_in_turn(
     let trial = trial.conduct(Arc::clone(shared), Arc::clone(job), is_alone, ended.clone());
     let trial = shared.tasks.spawn(trial.boxed());
     let end = ended.drop_guard();
-    // Other threads cannot take over the task that was spawned last.
+    // Tokio keeps a new task for the thread that spawned it, so it has to start before the handler.
     yield_now().await;
 
     let decision = run.await;

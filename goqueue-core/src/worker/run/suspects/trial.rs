@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::mark;
@@ -38,8 +38,8 @@ const PATIENCE_OF_WHOLE_RUN: Duration = Duration::from_secs(60);
 pub(super) struct Trial {
     /// How long the closed worker waits for its other jobs to end.
     pub(super) patience: Duration,
-    /// Whether jobs that outlast the patience are left out of account.
-    ignores_long_jobs: bool,
+    /// Whether the worker then stops and releases those that are left.
+    stops_long_jobs: bool,
     closed: Closed,
 }
 
@@ -53,7 +53,7 @@ enum Closed {
 }
 
 impl Trial {
-    /// Returns the trial of a suspect that has lost this many more workers than its limit.
+    /// Returns the trial of a suspect. `beyond_limit` is `None` below its limit, and 0 at it.
     pub(super) fn of(beyond_limit: Option<u32>, can_put_off: bool) -> Self {
         let (closed, patience) = match (can_put_off, beyond_limit) {
             (true, None) => (Closed::AtTheStart, FIRST_PATIENCE),
@@ -62,21 +62,32 @@ impl Trial {
             (false, Some(_)) => (Closed::Throughout, Duration::MAX),
         };
 
-        // A worker that always has long jobs would never be alone with the suspect. By now, two
-        // workers were lost in which it was the only suspect, so other jobs are an unlikely cause.
-        let ignores_long_jobs = beyond_limit.is_some_and(|workers| workers > 0);
+        // A worker that always has long jobs would never be alone with the suspect. It has lost two
+        // workers as their only suspect by now, so those jobs would most likely be lost anyway.
+        let stops_long_jobs = beyond_limit.is_some_and(|workers| workers > 0);
         Self {
             patience,
-            ignores_long_jobs,
+            stops_long_jobs,
             closed,
         }
     }
 
-    /// Waits for the other jobs of the closed worker. Returns whether a crash would now count
-    /// against the suspect.
+    /// Waits for the other jobs of the closed worker. Returns whether they have all ended.
     pub(super) async fn wait_until_alone(self, shared: &Shared, job: &RunningJob) -> bool {
-        let alone = timeout(self.patience, shared.running.alone(job)).await;
-        alone.is_ok() || self.ignores_long_jobs
+        let running = &shared.running;
+        if timeout(self.patience, running.alone(job)).await.is_ok() {
+            return true;
+        }
+        if !self.stops_long_jobs {
+            return false;
+        }
+
+        tracing::warn!(job = %job.lease().id, "releasing the other jobs, so that this one runs alone");
+        for other in running.matching(|other| other.key != job.key) {
+            other.stop(Interruption::Revoked);
+        }
+        running.alone(job).await;
+        true
     }
 
     /// Opens and closes the worker until the run has `ended`, and then removes the suspect's mark.
@@ -102,7 +113,7 @@ impl Trial {
             {
                 break;
             }
-            is_marked = is_marked && !mark::remove(&shared, &job).await;
+            is_marked = is_marked && !unmark(&shared, &job).await;
             if self.closed == Closed::Throughout {
                 isolation.end_turn(&job);
             } else {
@@ -124,9 +135,9 @@ impl Trial {
         }
 
         // A worker that is killed while it stops is not lost because of this job, so the mark goes
-        // then too. It stays if the lease was lost: a job can cause that by blocking the runtime.
-        if is_marked && job.interruption() != Some(Interruption::LeaseLost) {
-            mark::remove(&shared, &job).await;
+        // then too.
+        if is_marked {
+            unmark(&shared, &job).await;
         }
     }
 
@@ -140,6 +151,15 @@ impl Trial {
             Closed::Throughout => Duration::MAX,
         }
     }
+}
+
+/// Removes the mark, and returns whether it is gone. It stays if the lease has expired, which
+/// counts as a lost worker: a job can cause that by blocking the runtime.
+async fn unmark(shared: &Shared, job: &RunningJob) -> bool {
+    // After a blocked runtime, the task that watches the leases may not have run yet.
+    let is_lost =
+        job.interruption() == Some(Interruption::LeaseLost) || job.expires_at() <= Instant::now();
+    !is_lost && mark::remove(shared, job).await
 }
 
 /// The run of a suspect, as its trial sees it.
