@@ -54,7 +54,7 @@ fn fresh<T>(last: &Option<(Instant, Arc<T>)>) -> Option<Arc<T>> {
 /// How long a diagnosis is shown. On some backends it stores a test job.
 const DIAGNOSIS: Duration = Duration::from_secs(60);
 /// How long the problems of the log are shown at least.
-const LOG_REST: Duration = Duration::from_secs(30);
+const LOG_REST: Duration = Duration::from_secs(5);
 /// The time for reading the causes of dead letters, or the problems of the log.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -162,7 +162,7 @@ impl Shared {
             return found;
         }
         let started = Instant::now();
-        let check = async { problems::log::check(self.log().await).await };
+        let check = async { problems::log::check(&self.queue, self.log().await).await };
         let found = timeout(READ_TIMEOUT, check).await;
         let found = Arc::new(found.unwrap_or_else(|_| Problems {
             unchecked: vec![format!(

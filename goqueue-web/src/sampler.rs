@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue_core::{Queue, QueueName, Result, backlog::Backlog, schedule::HeldUp};
+use goqueue_core::{Queue, QueueName, Result, backlog::Backlog};
 use parking_lot::RwLock;
 use tokio::{
     sync::Mutex,
@@ -48,8 +48,6 @@ pub(crate) struct Sample {
     pub(crate) lines: BTreeMap<String, VecDeque<u64>>,
     /// What the jobs of each queue wait for. Empty if that could not be read.
     pub(crate) backlogs: BTreeMap<String, Backlog>,
-    /// The schedules that wait for a retry. Empty if they could not be read.
-    pub(crate) held_up: Vec<HeldUp>,
 }
 
 impl Sample {
@@ -143,13 +141,6 @@ impl Sampler {
             .unwrap_or_default();
         let by_name = backlogs.into_iter().map(|one| (one.queue.to_string(), one));
         sample.backlogs = by_name.collect();
-        let has_scheduled = result.iter().flatten().any(|one| one.line.scheduled > 0);
-        sample.held_up = match has_scheduled {
-            true => in_time(self.queue.held_up_schedules())
-                .await
-                .unwrap_or_default(),
-            false => Vec::new(),
-        };
         let ended = Instant::now();
         let rest = if result.is_ok() {
             REST

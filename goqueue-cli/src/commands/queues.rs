@@ -56,6 +56,9 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     for error in &overview.found.unchecked {
         say!("warning: {}", plain(error));
     }
+    for spot in &overview.found.blind_spots {
+        say!("note: {}", plain(spot));
+    }
     Ok(())
 }
 

@@ -74,14 +74,21 @@ async fn doctor_names_a_schedule_whose_job_waits_for_a_retry() {
     };
     let worker = Worker::builder(&queue).only_registered().queue("mail", 1);
     let is_held_up = async {
-        while queue.held_up_schedules().await.unwrap().is_empty() {
+        while !queue
+            .late_schedules()
+            .await
+            .unwrap()
+            .held_up
+            .iter()
+            .any(|held| held.job.last_error.is_some())
+        {
             sleep(Duration::from_millis(100)).await;
         }
     };
     let worker = worker.handle(fail).build().unwrap();
     let ended = timeout(Duration::from_secs(120), worker.run_until(is_held_up));
     ended.await.unwrap().unwrap();
-    let job = &queue.held_up_schedules().await.unwrap()[0].job;
+    let job = queue.late_schedules().await.unwrap().held_up[0].job.id;
     let text = place.run(&["doctor"]).out();
     let warning = format!("schedule `often` skips its times: its job {job} has failed");
     let text = Vec::from_iter(text.split_whitespace()).join(" ");

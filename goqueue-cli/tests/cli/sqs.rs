@@ -56,7 +56,10 @@ on_backends!(queues_are_counted_enqueued_and_purged: sqs, sqs_fifo);
 async fn queues_are_counted_enqueued_and_purged(kind: Kind) {
     let place = Place::new(kind).await;
     let none = place.run(&["queues"]);
-    assert_eq!(none.stderr, "note: no queue has been used yet\n");
+    assert_eq!(
+        none.stderr,
+        "note: no queue has been used yet\nnote: without a state store, only dead letters are checked\n"
+    );
     let queue = place.queue().await;
     three_die(&queue).await;
     enqueue_numbers(&queue, 24).await;

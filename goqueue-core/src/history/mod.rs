@@ -17,16 +17,18 @@
 
 // Each worker counts its runs in memory, and adds them to the state store after five seconds, then every 15,
 // and when it stops. Such a report takes three calls, and more if it collides with another one. An idle
-// worker makes none.
+// worker makes none. A worker that is behind also counts the ready jobs once a minute.
 //
 // There is one record of at most 64 KiB for each step, so at most 138 records and 9 MB. A record holds about
 // 150 busy job names. Beyond that, the rarest names of the step are counted as `(other)`, and so are jobs
 // without a handler.
 
+mod backlogs;
 mod histogram;
 mod period;
 mod query;
 mod record;
+mod refusal;
 pub(crate) mod reporter;
 
 pub use histogram::Percentiles;

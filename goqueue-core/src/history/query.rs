@@ -22,6 +22,10 @@ pub struct History {
     pub points: Vec<Point>,
     /// The runs by queue and job name, the most frequent first.
     pub jobs: Vec<JobRuns>,
+    /// The number of ready jobs by queue and [step](Point::at). Only an hour has them, and only
+    /// for the minutes in which workers of the queue were behind.
+    #[doc(hidden)]
+    pub ready: BTreeMap<String, BTreeMap<u64, u64>>,
 }
 
 /// The runs that were reported in one [step](Period::step).
@@ -48,6 +52,10 @@ pub struct JobRuns {
     pub latest: Runs,
     /// When the newest step with a run starts, as in [`Point::at`].
     pub last_at: u64,
+    /// The steps in which it has runs, the oldest first.
+    pub points: Vec<Point>,
+    /// The reason for one of the latest [refusals](Runs::refused).
+    pub refusal: Option<String>,
 }
 
 /// The number of runs in [`JobRuns::latest`].
@@ -59,6 +67,7 @@ struct Sums {
     all: Totals,
     latest: Totals,
     last_at: u64,
+    points: Vec<Point>,
 }
 
 impl Sums {
@@ -68,6 +77,8 @@ impl Sums {
             self.latest.add(step);
         }
         self.last_at = self.last_at.max(at);
+        let runs = Runs::of(step);
+        self.points.insert(0, Point { at, runs });
     }
 }
 
@@ -83,6 +94,11 @@ pub struct Runs {
     pub dead: u64,
     /// Runs that were snoozed, discarded or cancelled.
     pub other: u64,
+    /// How often a job was turned away without a failure: by a circuit breaker, by its endpoint, or
+    /// by a worker that cannot read it. Those that were snoozed are also in `other`.
+    pub refused: u64,
+    /// The runs among `other` that a layer for a rate or a concurrency has snoozed.
+    pub throttled: u64,
     /// The time from when a job was first due to the start of attempt 1. Compares the clocks of producer and worker.
     /// A snoozed job and a requeued dead letter have attempt 1 again, and count from the original time.
     pub wait: Option<Percentiles>,
@@ -98,6 +114,8 @@ impl Runs {
             retried: totals.retried,
             dead: totals.dead,
             other: totals.other,
+            refused: totals.refused,
+            throttled: totals.throttled,
             wait: totals.wait.percentiles(),
             duration: totals.duration.percentiles(),
         }
@@ -172,12 +190,17 @@ impl HistoryQuery {
         let mut total = Totals::default();
         let mut by_job = BTreeMap::<(String, String), Sums>::new();
         let mut points = Vec::new();
+        let mut ready = BTreeMap::<String, BTreeMap<u64, u64>>::new();
         for (at, record) in Vec::from_iter(period.starts(now).zip(records))
             .into_iter()
             .rev()
         {
             let step = record
                 .and_then(|record| Versioned::<Step>::decode_or_warn(&period.key(at), &record));
+            for (queue, jobs) in step.iter().flat_map(|step| &step.value.ready) {
+                ready.entry(queue.clone()).or_default().insert(at, *jobs);
+            }
+
             let mut sum = Totals::default();
             for (queue, name, totals) in step.iter().flat_map(|step| step.value.queues.rows()) {
                 if self.selects(queue, name) {
@@ -201,6 +224,8 @@ impl HistoryQuery {
             runs: Runs::of(&sums.all),
             latest: Runs::of(&sums.latest),
             last_at: sums.last_at,
+            points: sums.points,
+            refusal: sums.all.refusal,
         }));
         jobs.order_by_key(|job| Reverse(job.runs.finished()));
         Ok(History {
@@ -208,6 +233,7 @@ impl HistoryQuery {
             total: Runs::of(&total),
             points,
             jobs,
+            ready,
         })
     }
 }

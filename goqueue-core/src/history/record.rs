@@ -7,11 +7,12 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Period, histogram::Histogram};
+use super::{Period, backlogs::MAX_QUEUES, histogram::Histogram};
 use crate::{
     driver::{MAX_RECORD, Record, RecordWrite},
+    error::Result,
     sorted::Order,
-    store::{Versioned, Write, newer_format},
+    store::{Store, Versioned, Write, newer_format},
 };
 
 /// Stands for the names or queues that a record has no room for, and for jobs without a handler.
@@ -26,8 +27,19 @@ pub(super) struct Totals {
     pub(super) retried: u64,
     pub(super) dead: u64,
     pub(super) other: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) refused: u64,
+    /// The reason for one of those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) refusal: Option<String>,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(super) throttled: u64,
     pub(super) wait: Histogram,
     pub(super) duration: Histogram,
+}
+
+fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 impl Totals {
@@ -36,6 +48,11 @@ impl Totals {
         self.retried = self.retried.saturating_add(more.retried);
         self.dead = self.dead.saturating_add(more.dead);
         self.other = self.other.saturating_add(more.other);
+        self.refused = self.refused.saturating_add(more.refused);
+        self.throttled = self.throttled.saturating_add(more.throttled);
+        if self.refusal.is_none() {
+            self.refusal.clone_from(&more.refusal);
+        }
         self.wait.add(&more.wait);
         self.duration.add(&more.duration);
     }
@@ -91,6 +108,9 @@ impl Table {
 #[serde(default)]
 pub(super) struct Step {
     pub(super) queues: Table,
+    /// The ready jobs of the queues whose workers were behind. Only minutes have them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) ready: BTreeMap<String, u64>,
     /// The ids of the latest reports that it includes.
     reports: Vec<u32>,
 }
@@ -102,12 +122,34 @@ pub(super) struct RunReport {
     /// By the clock of the store.
     pub(super) at: u64,
     pub(super) queues: Table,
+    /// As in [`Step::ready`].
+    pub(super) ready: BTreeMap<String, u64>,
 }
 
 impl RunReport {
+    pub(super) fn new(at: u64) -> Self {
+        Self {
+            id: crate::system::random_uuid().as_fields().0,
+            at,
+            queues: Table::default(),
+            ready: BTreeMap::new(),
+        }
+    }
+
+    /// Adds this report to the records of these periods, and removes each period that has it.
+    pub(super) async fn send(&self, store: Store<'_>, periods: &mut Vec<Period>) -> Result<()> {
+        store
+            .update_all(
+                periods,
+                |period| period.key(self.at),
+                |period, stored| Ok(self.write(*period, stored)),
+            )
+            .await
+    }
+
     /// Returns the write that adds this report to a record, unless that includes it or belongs to a newer version.
     /// Replaces a damaged record.
-    pub(super) fn write(&self, period: Period, stored: Option<&Record>) -> Option<RecordWrite> {
+    fn write(&self, period: Period, stored: Option<&Record>) -> Option<RecordWrite> {
         let key = period.key(self.at);
         let known = stored.and_then(|stored| Versioned::<Step>::decode_or_warn(&key, stored));
         if known.is_none() && stored.and_then(newer_format).is_some() {
@@ -122,6 +164,9 @@ impl RunReport {
         for (queue, name, totals) in self.queues.rows() {
             step.queues.add(queue, name, totals);
         }
+        let room = MAX_QUEUES.saturating_sub(step.ready.len());
+        step.ready.extend(self.ready.clone().into_iter().take(room));
+
         loop {
             let write = Write::replace(key.clone(), stored, &step);
             if write.record()?.value.len() <= MAX_RECORD {
@@ -138,11 +183,7 @@ mod tests {
 
     /// Stores 400 rows with long names, of which row N has N runs.
     fn stored(queues: u64) -> Table {
-        let mut report = RunReport {
-            id: 1,
-            at: 0,
-            queues: Table::default(),
-        };
+        let mut report = RunReport::new(0);
         for succeeded in 1..=400 {
             let (queue, name) = (
                 format!("{:064}", succeeded % queues),

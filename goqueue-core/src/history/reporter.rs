@@ -1,21 +1,25 @@
 //! The part in the worker: counts runs, and adds them to the stored history.
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::{
-    Period,
-    record::{OTHER, RunReport, Table, Totals},
+    Period, backlogs,
+    record::{OTHER, RunReport, Totals},
+    refusal,
 };
 use crate::{
     error::Result,
     job::QueueName,
     queue::Queue,
-    registry::Registry,
-    store::Store,
+    registry::{Registry, choose},
     telemetry::JobOutcome,
     worker::{
         Mode, REPORT_INTERVAL, Run, Shared, WorkerBuilder,
@@ -25,6 +29,11 @@ use crate::{
 
 /// The time until the first report of a worker.
 const FIRST_AFTER: Duration = Duration::from_secs(5);
+
+/// The ready jobs are counted with every fourth report, which is once a minute.
+const REPORTS_PER_COUNT: u64 = 4;
+/// A worker that starts jobs this late is behind, even if it has free slots.
+const LATE: Duration = Duration::from_secs(30);
 
 /// A report, and the periods whose records may still lack it.
 type Unsent = (RunReport, Vec<Period>);
@@ -45,15 +54,26 @@ pub(crate) struct Reporter {
     /// Sorted.
     names: Vec<String>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
+    /// The queues whose jobs have started [`LATE`] since the ready jobs were last counted.
+    late: Mutex<BTreeSet<QueueName>>,
     /// Stays here until it is stored, so that sending may fail or be dropped at any point.
     unsent: tokio::sync::Mutex<Option<Unsent>>,
 }
 
 impl AtEnd for Reporter {
-    fn settled(&self, _: &Shared, runs: &[Run]) {
+    fn settled(&self, shared: &Shared, runs: &[Run]) {
         let mut counted = self.counted.lock();
         for run in runs {
             let (queue, outcome) = (&run.running.lease().queue, run.decision.outcome);
+            if shared.settings.times_runs
+                && let Some(reason) = refusal::reason(shared, run)
+            {
+                let names = counted.entry(queue.clone()).or_default();
+                let totals = names.entry(self.handler_of(run)).or_default();
+                totals.refused += 1;
+                totals.refusal.get_or_insert_with(|| reason.into());
+            }
+
             let is_settled = !matches!(outcome, JobOutcome::Released | JobOutcome::LeaseLost);
             let Some(timing) = run.timing.filter(|_| is_settled) else {
                 continue;
@@ -71,6 +91,7 @@ impl AtEnd for Reporter {
                 JobOutcome::Dead(_) => &mut totals.dead,
                 _ => &mut totals.other,
             } += 1;
+            totals.throttled += u64::from(refusal::is_throttled(run));
             // Most cancelled jobs never reach their handler.
             if outcome != JobOutcome::Cancelled {
                 totals.duration.record(timing.duration);
@@ -85,7 +106,7 @@ impl AtEnd for Reporter {
 impl Background for Reporter {
     fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            shared.until_settled(self.report_regularly()).await;
+            shared.until_settled(self.report_regularly(shared)).await;
             let last_report = async {
                 if let Err(error) = self.report().await {
                     tracing::info!(%error, "failed to store the history of the last runs");
@@ -104,20 +125,51 @@ impl Reporter {
             queue: builder.queue.patient(),
             names: registry.names(),
             counted: Mutex::default(),
+            late: Mutex::default(),
             unsent: tokio::sync::Mutex::default(),
         }
     }
 
-    async fn report_regularly(&self) {
+    /// Returns the position of a job's handler in `names`. A job that has not run has no timing.
+    fn handler_of(&self, run: &Run) -> Option<usize> {
+        if let Some(timing) = run.timing {
+            return timing.handler;
+        }
+        let job = run.running.envelope().ok()?;
+        let chosen = choose(&self.names, |name| (name, &[]), (&job.name, &job.queue))?;
+        self.names.binary_search(chosen).ok()
+    }
+
+    async fn report_regularly(&self, shared: &Shared) {
         // A fixed rate gives each minute the same number of reports.
         let mut ticks = interval_at(Instant::now() + FIRST_AFTER, REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        loop {
+        for reports in 1_u64.. {
             ticks.tick().await;
             if let Err(error) = self.report().await {
                 tracing::debug!(%error, "failed to store the history; trying again later");
             }
+            if reports.is_multiple_of(REPORTS_PER_COUNT)
+                && let Err(error) = self.count_backlogs(shared).await
+            {
+                tracing::debug!(%error, "failed to store the number of ready jobs");
+            }
         }
+    }
+
+    /// Makes no call unless the worker is behind.
+    async fn count_backlogs(&self, shared: &Shared) -> Result<()> {
+        let mut queues = mem::take(&mut *self.late.lock());
+        if shared.settings.times_runs && shared.is_overloaded() {
+            queues.extend(shared.settings.queue_names());
+        }
+        let Some(store) = self.queue.optional_store().filter(|_| !queues.is_empty()) else {
+            return Ok(());
+        };
+
+        // The next report of the runs waits for this.
+        let record = backlogs::record(&self.queue, store, queues);
+        timeout(REPORT_INTERVAL, record).await.unwrap_or(Ok(()))
     }
 
     /// Stores all that was counted. Makes no call if nothing has run.
@@ -126,13 +178,14 @@ impl Reporter {
             return Ok(());
         };
         let mut unsent = self.unsent.lock().await;
-        if let Some(report) = &mut *unsent {
-            send(store, report).await?;
+        if let Some((report, periods)) = &mut *unsent {
+            report.send(store, periods).await?;
             *unsent = None;
         }
         if !self.counted.lock().is_empty() {
             let at = store.now().await?;
-            send(store, unsent.insert((self.take(at), Period::ALL.to_vec()))).await?;
+            let (report, periods) = unsent.insert((self.take(at), Period::ALL.to_vec()));
+            report.send(store, periods).await?;
             *unsent = None;
         }
         Ok(())
@@ -140,26 +193,20 @@ impl Reporter {
 
     fn take(&self, at: u64) -> RunReport {
         let counted = mem::take(&mut *self.counted.lock());
-        let mut queues = Table::default();
+        let mut report = RunReport::new(at);
         for (queue, names) in counted {
             for (name, totals) in names {
                 let name = name.map_or(OTHER, |name| self.names[name].as_str());
-                queues.add(queue.as_str(), name, &totals);
+                report.queues.add(queue.as_str(), name, &totals);
+                if totals
+                    .wait
+                    .percentiles()
+                    .is_some_and(|wait| wait.p50 >= LATE)
+                {
+                    self.late.lock().insert(queue.clone());
+                }
             }
         }
-        let id = crate::system::random_uuid().as_fields().0;
-        RunReport { id, at, queues }
+        report
     }
-}
-
-/// Adds a report to the records of its remaining periods.
-async fn send(store: Store<'_>, (report, periods): &mut Unsent) -> Result<()> {
-    let report = &*report;
-    store
-        .update_all(
-            periods,
-            |period| period.key(report.at),
-            |period, stored| Ok(report.write(*period, stored)),
-        )
-        .await
 }

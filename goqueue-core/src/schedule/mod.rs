@@ -36,8 +36,8 @@ mod clock_tests;
 mod declarations;
 mod expression;
 mod fire;
-mod held_up;
 mod hold;
+mod late;
 mod list;
 mod record;
 pub(crate) mod run_time;
@@ -54,7 +54,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 #[doc(hidden)]
-pub use self::held_up::HeldUp;
+pub use self::late::{HeldUp, LateSchedules};
 use crate::{
     error::{Error, Result},
     job::Job,

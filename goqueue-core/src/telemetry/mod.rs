@@ -106,6 +106,8 @@ pub mod metric {
     pub const OVERDUE: &str = "goqueue_schedule_overdue_seconds";
     /// Counter: times at which a schedule did not run, by schedule.
     pub const SKIPPED: &str = "goqueue_schedule_skipped_total";
+    /// Gauge: the number of problems that need an operator, by kind and queue.
+    pub const PROBLEMS: &str = "goqueue_problems";
     /// Counter: failed attempts to sample queues.
     pub const SAMPLE_ERRORS: &str = "goqueue_queue_sample_errors_total";
     /// Gauge: the share of time in which a worker was fully loaded, 0 to 1.

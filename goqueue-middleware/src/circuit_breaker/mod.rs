@@ -36,7 +36,12 @@ impl CircuitBreakerLayer {
         let admitted = self.circuits.admit(&key, request.context());
         let watch = match admitted {
             Ok(watch) => watch,
-            Err(wait) => return refuse(JobError::snooze(wait)),
+            Err(wait) => {
+                request
+                    .context()
+                    .note_refusal("its circuit breaker is open");
+                return refuse(JobError::snooze(wait));
+            }
         };
         drop(key);
         let work = run(request);

@@ -64,8 +64,12 @@ where
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
         answer(async move {
+            let throttle = |wait| {
+                request.context().note_throttling();
+                JobError::snooze(wait)
+            };
             let _place = match line {
-                Some(line) => Some(line.take(patience).await.map_err(JobError::snooze)?),
+                Some(line) => Some(line.take(patience).await.map_err(throttle)?),
                 None => None,
             };
             // Called only now, so that inner layers see the job when it starts.

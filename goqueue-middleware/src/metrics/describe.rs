@@ -52,6 +52,10 @@ pub fn describe() {
         "How long a schedule has been due"
     );
     describe_counter!(metric::SKIPPED, "Times at which a schedule did not run");
+    describe_gauge!(
+        metric::PROBLEMS,
+        "Problems that need an operator, by kind and queue"
+    );
     describe_counter!(metric::SAMPLE_ERRORS, "Failed samplings of the queues");
     describe_gauge!(
         metric::SATURATION,

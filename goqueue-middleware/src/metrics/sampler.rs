@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use goqueue_core::{
     Queue, QueueName, Result, WorkerHandle,
@@ -6,16 +6,23 @@ use goqueue_core::{
     driver::{JobState, QuickStats},
     select::{Retries, State},
     telemetry::metric::{
-        DEPTH, ESTIMATED, OLDEST_AGE, OVERDUE, PAUSED, QUEUE_LABEL, RESERVE_LATENCY, RETRYING,
-        RETRYING_AGE, SAMPLE_ERRORS, SATURATION, SCHEDULE_LABEL, SETTLE_LATENCY, SKIPPED,
-        STATE_LABEL,
+        DEPTH, ESTIMATED, KIND_LABEL, OLDEST_AGE, OVERDUE, PAUSED, PROBLEMS, QUEUE_LABEL,
+        RESERVE_LATENCY, RETRYING, RETRYING_AGE, SAMPLE_ERRORS, SATURATION, SCHEDULE_LABEL,
+        SETTLE_LATENCY, SKIPPED, STATE_LABEL,
     },
 };
+use goqueue_log::Log;
+use goqueue_web::report::problems::ProblemGauge;
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 
+/// A search for problems that takes longer counts as failed.
+const PROBLEMS_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Reads the state of the queues periodically: the number of jobs in each state, the age of the oldest
-/// ready one, and whether it is paused. Also reads the schedules.
+/// ready one, and whether it is paused. Also reads the schedules, and looks for the
+/// problems that the dashboard shows.
 ///
 /// All samplers of a backend read the same numbers for its queues, so one is enough for those. But the
 /// load of a [worker](Self::worker) is only known in its process. To report it for all workers, run a
@@ -38,6 +45,17 @@ pub struct Sampler {
     worker: Option<WorkerHandle>,
     every: Duration,
     is_exact: bool,
+    log: Option<Log>,
+    known: Arc<Known>,
+}
+
+/// What earlier samples have left. A recorder keeps a gauge until it is set again, so the labels
+/// are needed to reset those of a problem or a schedule that is gone.
+#[derive(Debug, Default)]
+struct Known {
+    problems: ProblemGauge,
+    kinds_and_queues: Mutex<BTreeSet<(String, String)>>,
+    schedules: Mutex<BTreeSet<String>>,
 }
 
 impl Sampler {
@@ -49,6 +67,8 @@ impl Sampler {
             worker: None,
             every: Duration::from_secs(15),
             is_exact: false,
+            log: None,
+            known: Arc::default(),
         }
     }
 
@@ -61,6 +81,12 @@ impl Sampler {
     /// Also samples this worker: its saturation and the latencies of its backend.
     pub fn worker(mut self, worker: WorkerHandle) -> Self {
         self.worker = Some(worker);
+        self
+    }
+
+    /// Looks for problems in this message log, in place of that of the queue's backend.
+    pub fn with_log(mut self, log: &Log) -> Self {
+        self.log = Some(log.clone());
         self
     }
 
@@ -98,6 +124,9 @@ impl Sampler {
     /// Returns an error if the backend is unavailable or does not support counts.
     pub async fn sample(&self) -> Result<()> {
         self.sample_worker();
+        // First, since it also reports a backend that fails.
+        self.sample_problems(PROBLEMS_TIMEOUT).await;
+
         let inspect = self.queue.inspect()?;
         let all;
         let names = match &self.names {
@@ -152,6 +181,24 @@ impl Sampler {
         }
     }
 
+    /// Sets the gauge of the problems. A search that fails or takes longer than `limit` is one.
+    #[doc(hidden)]
+    pub async fn sample_problems(&self, limit: Duration) {
+        let names = self.names.as_deref();
+        let read = self
+            .known
+            .problems
+            .read(&self.queue, names, self.log.as_ref(), limit);
+        let counts = read.await;
+
+        let mut known = self.known.kinds_and_queues.lock();
+        known.extend(counts.labels());
+        for (kind, queue) in known.iter() {
+            let labels = [(KIND_LABEL, kind.clone()), (QUEUE_LABEL, queue.clone())];
+            gauge!(PROBLEMS, &labels).set(counts.value(kind, queue));
+        }
+    }
+
     /// Sets the gauges of pauses and schedules.
     #[doc(hidden)]
     pub async fn sample_state(&self, names: &[QueueName]) -> Result<()> {
@@ -162,12 +209,21 @@ impl Sampler {
             let is_paused = pause.is_some();
             gauge!(PAUSED, QUEUE_LABEL => name.to_string()).set(u8::from(is_paused));
         }
+
         // Those that are set at run time would be too many labels.
-        for schedule in self.queue.declared_schedules().await? {
+        let schedules = self.queue.declared_schedules().await?;
+        for schedule in &schedules {
             let label = [(SCHEDULE_LABEL, schedule.name.clone())];
             gauge!(OVERDUE, &label).set(schedule.overdue());
             counter!(SKIPPED, &label).absolute(schedule.skipped);
         }
+
+        let current = BTreeSet::from_iter(schedules.into_iter().map(|one| one.name));
+        let mut known = self.known.schedules.lock();
+        for deleted in known.difference(&current) {
+            gauge!(OVERDUE, SCHEDULE_LABEL => deleted.clone()).set(0);
+        }
+        *known = current;
         Ok(())
     }
 }
@@ -190,7 +246,13 @@ fn tell(queue: &QueueName, counts: &QuickStats) {
     depth(JobState::Scheduled.to_string(), stats.scheduled);
     depth(JobState::Running.to_string(), stats.running);
     depth("dead".into(), stats.dead);
-    let oldest = stats.oldest_ready.unwrap_or_default();
+
+    let oldest = match stats.oldest_ready {
+        Some(age) => age.as_secs_f64(),
+        // SQS does not tell, and 0 would mean that no job waits.
+        None if stats.ready > 0 => f64::NAN,
+        None => 0.0,
+    };
     gauge!(OLDEST_AGE, QUEUE_LABEL => queue.to_string()).set(oldest);
 }
 

@@ -33,7 +33,10 @@ impl RateLimitLayer {
             .of(&request)
             .and_then(|key| self.take(&key, crate::clock::now(request.context())).err());
         match wait {
-            Some(wait) => refuse(JobError::snooze(wait)),
+            Some(wait) => {
+                request.context().note_throttling();
+                refuse(JobError::snooze(wait))
+            }
             None => answer(run(request)),
         }
     }

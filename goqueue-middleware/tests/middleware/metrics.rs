@@ -275,6 +275,39 @@ async fn pauses_and_schedules_are_sampled() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_gauges_of_a_problem_and_a_schedule_return_to_zero_when_those_are_gone() {
+    let (recorder, handle) = recorder();
+    let _guard = metrics::set_default_local_recorder(recorder);
+    goqueue_core::system::simulate(0, std::time::SystemTime::now());
+    let queue = memory();
+    let often = Schedule::every(60 * SECOND);
+    serve(&queue, 1, |worker| {
+        worker.schedule("often", often, |_| Act::Succeed)
+    })
+    .await;
+    queue.enqueue(Act::Succeed).await.unwrap();
+    tokio::time::sleep(600 * SECOND).await;
+
+    let sampler = Sampler::new(&queue);
+    sampler.sample().await.unwrap();
+    let problems = counted(&handle, "goqueue_problems");
+    assert_eq!(problems, [r#"{kind="no_worker",queue="default"} 1"#]);
+    assert_eq!(
+        counted(&handle, "goqueue_schedule_overdue_seconds").len(),
+        1
+    );
+
+    queue.delete_schedule("often").await.unwrap();
+    serve(&queue, 10, |worker| worker).await;
+    sampler.sample().await.unwrap();
+    assert_eq!(counted(&handle, "goqueue_problems"), [""; 0]);
+    assert_eq!(
+        counted(&handle, "goqueue_schedule_overdue_seconds"),
+        [""; 0]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn retrying_jobs_are_counted_apart_from_delayed_ones() {
     let (recorder, handle) = recorder();
     let _guard = metrics::set_default_local_recorder(recorder);

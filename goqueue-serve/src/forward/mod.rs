@@ -85,7 +85,18 @@ impl Forwarder {
 #[async_trait]
 impl RawHandler for Forwarder {
     async fn handle(&self, cx: JobContext) -> JobResult {
-        park::run(self.target()?, &cx).await
+        let target = self.target()?;
+        let result = park::run(target, &cx).await;
+
+        // A full endpoint keeps jobs waiting on purpose.
+        match result.is_err().then(|| target.gate.state()) {
+            Some(EndpointState::Down { .. }) => cx.note_refusal("its endpoint is down"),
+            Some(EndpointState::Resting { .. }) => {
+                cx.note_refusal("its endpoint answers 503 Service Unavailable");
+            }
+            _ => {}
+        }
+        result
     }
 
     fn check(&self) -> Result<()> {

@@ -65,7 +65,10 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
     let error = || failure(status, excerpt.trim());
     let reply = match (status, retry_after(&head.headers)) {
         (StatusCode::ACCEPTED, _) => Reply::Of(Ok(Success::Accepted)),
-        (StatusCode::TOO_MANY_REQUESTS, Some(delay)) => Reply::Of(Err(snooze(cx, delay))),
+        (StatusCode::TOO_MANY_REQUESTS, Some(delay)) => {
+            cx.note_refusal("its endpoint answers 429 Too Many Requests");
+            Reply::Of(Err(snooze(cx, delay)))
+        }
         (StatusCode::SERVICE_UNAVAILABLE, Some(delay)) => Reply::Rest(delay),
         (StatusCode::SERVICE_UNAVAILABLE | StatusCode::BAD_GATEWAY, _) => Reply::Doubtful(error()),
         (StatusCode::UNPROCESSABLE_ENTITY, _) if !is_of_fastapi(&excerpt) => {

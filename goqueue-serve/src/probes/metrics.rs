@@ -69,13 +69,18 @@ const HELP: &[(&str, &str)] = &[
 pub(super) struct Samples(Arc<Mutex<Option<(Instant, String)>>>);
 
 impl Samples {
-    pub(super) async fn text(&self, queue: &Queue, worker: Option<WorkerHandle>) -> String {
+    pub(super) async fn text(
+        &self,
+        queue: &Queue,
+        sampler: Sampler,
+        worker: Option<WorkerHandle>,
+    ) -> String {
         let mut last = self.0.lock().await;
         if let Some((_, text)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return text.clone();
         }
         let recorder = PrometheusBuilder::new().build_recorder();
-        let mut sample = pin!(sample(queue, worker));
+        let mut sample = pin!(sample(queue, sampler, worker));
         poll_fn(|task| with_local_recorder(&recorder, || sample.as_mut().poll(task))).await;
         let text = recorder.handle().render();
         *last = Some((Instant::now(), text.clone()));
@@ -83,12 +88,11 @@ impl Samples {
     }
 }
 
-async fn sample(queue: &Queue, worker: Option<WorkerHandle>) {
+async fn sample(queue: &Queue, mut sampler: Sampler, worker: Option<WorkerHandle>) {
     describe();
     for (name, help) in HELP {
         describe_gauge!(*name, *help);
     }
-    let mut sampler = Sampler::new(queue);
     if let Some(worker) = worker {
         gauge!(CONCURRENCY).set(worker.concurrency() as f64);
         sampler = sampler.worker(worker);
@@ -104,7 +108,9 @@ async fn sample(queue: &Queue, worker: Option<WorkerHandle>) {
         let (queues, limits) = tokio::join!(queues, limits(queue));
         queues.and(limits)
     };
-    let error = match timeout(TIMEOUT, all).await {
+
+    let (all, ()) = tokio::join!(timeout(TIMEOUT, all), sampler.sample_problems(TIMEOUT));
+    let error = match all {
         Ok(result) => result.err().map(|error| error.to_string()),
         Err(_) => Some(format!("timed out after {TIMEOUT:?}")),
     };

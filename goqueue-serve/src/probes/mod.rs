@@ -19,6 +19,8 @@ use axum::{
 };
 use futures_util::future::BoxFuture;
 use goqueue_core::{Queue, WorkerHandle, state::EndpointState};
+use goqueue_log::Log;
+use goqueue_middleware::Sampler;
 use http::{Method, Request, StatusCode, header};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tower::Service;
@@ -35,7 +37,7 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// | `GET /live` | 200 unless the worker has [stalled or ended](WorkerHandle::is_live) |
 /// | `GET /ready` | 200 while the backend is reachable, no endpoint of the worker is down, and no shutdown has begun |
 /// | `GET /ready?exclude=endpoints` | the same whatever the endpoints do, for a process that also serves the API |
-/// | `GET /metrics` | the queues, limits, groups and schedules of the backend, and the load of the worker |
+/// | `GET /metrics` | the problems, queues, limits, groups and schedules of the backend, and the load of the worker |
 ///
 /// The first two fail with 503, and never wait for the backend. Without a worker, `/ready` has the result of the last ping, and
 /// starts the next one. `/metrics` reads the backend at most every five seconds.
@@ -53,6 +55,7 @@ pub struct Probes {
     recorder: Option<PrometheusHandle>,
     is_stopping: Arc<AtomicBool>,
     ping: Ping,
+    sampler: Sampler,
     samples: Samples,
 }
 
@@ -66,6 +69,7 @@ impl Probes {
             recorder: None,
             is_stopping: Arc::default(),
             ping: Ping::default(),
+            sampler: Sampler::new(queue),
             samples: Samples::default(),
         }
     }
@@ -77,8 +81,15 @@ impl Probes {
         self
     }
 
+    /// Has `/metrics` report the problems of this message log, in place of that of the queue's backend.
+    #[must_use]
+    pub fn with_log(mut self, log: &Log) -> Self {
+        self.sampler = self.sampler.with_log(log);
+        self
+    }
+
     /// Installs the process-wide recorder of the `metrics` crate, and adds all that it records to `/metrics`, such as the
-    /// counters of [`with_metrics`](goqueue_middleware::with_metrics). Run no [`Sampler`](goqueue_middleware::Sampler) then,
+    /// counters of [`with_metrics`](goqueue_middleware::with_metrics). Run no [`Sampler`] then,
     /// or its gauges appear twice. Only logs a warning if the process already has a recorder.
     ///
     /// # Panics
@@ -140,7 +151,10 @@ impl Probes {
                 .into_response(),
             Some("/ready") => self.readiness(counts_endpoints),
             Some(_) => {
-                let mut text = self.samples.text(&self.queue, self.worker.clone()).await;
+                let mut text = self
+                    .samples
+                    .text(&self.queue, self.sampler, self.worker.clone())
+                    .await;
                 text.extend(self.worker.as_ref().map(metrics::endpoints));
                 text.extend(self.recorder.map(|recorder| recorder.render()));
                 ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()

@@ -269,7 +269,7 @@ async fn one_process_counts_many_queues_for_all_others() {
         };
         let calls = || faults.calls(Op::State) + faults.calls(Op::StateWrite);
         // Each time, another process is asked after another job has come.
-        for (seconds, jobs, most) in [(0, 1, 30), (1, 1, 6), (5, 3, 30)] {
+        for (seconds, jobs, most) in [(0, 1, 45), (1, 1, 7), (5, 3, 45)] {
             pass(seconds).await;
             let (before, lines) = (calls(), ["goqueue_sample_complete 1", &startable(jobs)]);
             assert_metrics(&Probes::new(&queue), &lines).await;

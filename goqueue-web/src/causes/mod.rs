@@ -4,6 +4,7 @@
 //! traceback, the line with the exception counts.
 //! The link to a cause contains this text, so it keeps its meaning over time.
 
+mod seen_job;
 mod text;
 
 use std::{
@@ -12,14 +13,15 @@ use std::{
 };
 
 use goqueue_core::{
-    Queue, Result,
+    Queue, QueueName, Result,
     driver::DeadLetterInfo,
     select::{Reader, SelectedJob, State},
+    state::Fleet,
 };
 use serde::Serialize;
 use tokio::time::Instant;
 
-pub(crate) use self::text::constant_part;
+pub(crate) use self::{seen_job::SeenJob, text::constant_part};
 use crate::report::{can_page, job::content, json::QueueLine};
 
 /// The number of dead letters that are read of each queue, newest first.
@@ -42,6 +44,9 @@ pub(crate) struct Causes {
     pub(crate) all: u64,
     /// The queues whose scheduled jobs were not all checked for failures.
     pub(crate) partly_checked: Vec<String>,
+    /// The scheduled jobs that were read, by queue.
+    #[serde(skip)]
+    pub(crate) scheduled: BTreeMap<String, Vec<SeenJob>>,
     /// Why these are not current.
     pub(crate) error: Option<String>,
 }
@@ -68,9 +73,6 @@ pub(crate) struct FailureCounts {
     /// When the first and the last one died.
     pub(crate) first: u64,
     pub(crate) last: u64,
-    /// The most attempts that one of the retrying jobs has had.
-    #[serde(skip)]
-    pub(crate) most_attempts: u32,
 }
 
 impl Default for FailureCounts {
@@ -81,17 +83,11 @@ impl Default for FailureCounts {
             last_hour: 0,
             first: u64::MAX,
             last: 0,
-            most_attempts: 0,
         }
     }
 }
 
 impl FailureCounts {
-    fn add_retrying(&mut self, attempts: u32) {
-        self.retrying += 1;
-        self.most_attempts = self.most_attempts.max(attempts);
-    }
-
     fn add(&mut self, died_at: u64, now: u64) {
         self.count += 1;
         self.last_hour += u64::from(died_at + 3_600_000 > now);
@@ -195,7 +191,7 @@ async fn read_retries(
     let may_have_retries =
         |line: &&&QueueLine| line.scheduled > 0 || (!can_page(queue) && line.running > 0);
     for line in Vec::from_iter(lines.iter().filter(may_have_retries)) {
-        unread.push_back(Unread::new(queue, &line.queue, State::Retrying).await?);
+        unread.push_back(Unread::new(queue, &line.queue, State::Scheduled).await?);
     }
     while let Some(mut one) = unread.pop_front() {
         if !can_page(queue) || one.room(RETRIES) == 0 || started.elapsed() > READ_TIME {
@@ -206,15 +202,18 @@ async fn read_retries(
         let Some(jobs) = causes.unless_refused(one.name, jobs)? else {
             continue;
         };
-        for job in jobs.iter().filter(|job| job.state() == State::Retrying) {
-            let cause = cause(
-                found,
-                CauseKey::new(job.body(), job.error().unwrap_or_default()),
-            );
-            let attempts = job.live().map_or(0, |job| job.attempts);
-            cause.all.add_retrying(attempts);
-            let queue = cause.queues.entry(one.name.into()).or_default();
-            queue.add_retrying(attempts);
+
+        let name = QueueName::new(one.name)?;
+        let seen = causes.scheduled.entry(one.name.into()).or_default();
+        for info in jobs.iter().filter_map(SelectedJob::live) {
+            let job = SeenJob::new(&name, info, &Fleet::default());
+            if let Some(error) = job.error.clone() {
+                let name = job.name.clone();
+                let cause = cause(found, CauseKey { name, error });
+                cause.all.retrying += 1;
+                cause.queues.entry(one.name.into()).or_default().retrying += 1;
+            }
+            seen.push(job);
         }
         if !one.reader.is_done() {
             unread.push_back(one);
@@ -244,12 +243,7 @@ impl Causes {
         }
     }
 
-    /// Returns the number of jobs that died in the last hour. There are more if not all dead letters were read.
-    pub(crate) fn last_hour(&self) -> u64 {
-        self.causes.iter().map(|cause| cause.all.last_hour).sum()
-    }
-
-    /// Returns the same for one queue.
+    /// Returns how many jobs of a queue died in the last hour, among the dead letters that were read.
     pub(crate) fn last_hour_of(&self, queue: &str) -> u64 {
         self.counts_of(queue).map(|counts| counts.last_hour).sum()
     }

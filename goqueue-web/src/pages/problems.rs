@@ -18,7 +18,9 @@ const RUNS: usize = 8;
 
 pub(super) fn list(cx: &RequestContext<'_>, found: &Problems) -> Markup {
     html! {
-        @for problem in found.problems.iter().take(PROBLEMS) { (one(cx, problem)) }
+        @for problem in found.problems.iter().take(PROBLEMS) {
+            div.notice.problem data-kind=(problem.kind) { (one(cx, problem)) }
+        }
         @if found.problems.len() > PROBLEMS {
             p.notice { (counted((found.problems.len() - PROBLEMS) as u64, "more problem")) ". " code { "goqueue queues" } " lists all." }
         }
@@ -26,17 +28,38 @@ pub(super) fn list(cx: &RequestContext<'_>, found: &Problems) -> Markup {
     }
 }
 
+/// Shows what is no problem. The box is only green if everything was checked.
+pub(super) fn summary(cx: &RequestContext<'_>, found: &Problems, is_quiet: bool) -> Markup {
+    html! {
+        @if is_quiet && found.blind_spots.is_empty() {
+            p.done { "No problems found." }
+        } @else if !found.blind_spots.is_empty() {
+            div.remark.problem {
+                p { b { @if is_quiet { "No problems found, but not" } @else { "Not" } " everything can be checked" } }
+                @for spot in found.blind_spots.iter().take(PROBLEMS) { p { (with_code(&sentence(spot))) "." } }
+            }
+        }
+        @for leftover in found.leftovers.iter().take(PROBLEMS) {
+            div.remark.problem { (one(cx, leftover)) }
+        }
+    }
+}
+
 fn one(cx: &RequestContext<'_>, problem: &Problem) -> Markup {
-    let queue = problem.queue.as_deref().unwrap_or_default();
-    html! { div.notice.problem data-kind=(problem.kind) {
+    let queue = problem.queues.first().map_or("", String::as_str);
+    html! {
         p { a href=(address(problem, queue)) { b { (sentence(&problem.title).replace('`', "")) } } }
         @if problem.runs.is_empty() { p { (sentence(&problem.cause)) "." } } @else { (runs(&problem.runs)) }
+        @if !problem.also.is_empty() {
+            p { "With the same cause:" }
+            ul { @for text in &problem.also { li { (with_code(&plain(text))) } } }
+        }
         @match (&problem.cure, cx.can_change) {
             (Cure::RunNow(cause), true) => div.actions {
                 (button("Run them now", "run-now-all", &[
                     ("queue", queue), ("state", "retrying"), ("name", &cause.name), ("error", &cause.error),
                 ]))
-                span.faint { "Fix the cause first, since each run uses an attempt." }
+                span.faint { "Each run uses an attempt, so the cause has to be fixed." }
             },
             (Cure::StopRuns, true) => div.actions {
                 @let jobs = Vec::from_iter(problem.runs.iter().map(|long| format!("{} {}", long.queue, long.id)));
@@ -44,10 +67,10 @@ fn one(cx: &RequestContext<'_>, problem: &Problem) -> Markup {
                 (button(&format!("Stop and retry {}", counted(jobs.len() as u64, "job")), "stop-run", &fields))
                 span.faint { "Each run counts as a failed attempt." }
             },
-            (Cure::Workers | Cure::Log, _) => p.faint { (with_code(&sentence(&problem.fix))) "." },
-            _ => {}
+            (Cure::RunNow(_) | Cure::StopRuns | Cure::DeadMessages(_), _) => {},
+            _ => p.faint { (with_code(&sentence(&problem.fix))) "." },
         }
-    } }
+    }
 }
 
 /// Returns the page with the details of a problem.
@@ -71,6 +94,7 @@ fn address(problem: &Problem, queue: &str) -> String {
         Cure::DeadMessages(topic) => link(&[("view", "log"), ("letters", topic)]),
         Cure::Failures => link(&[("view", "failures")]),
         Cure::Workers => link(&[("view", "workers")]),
+        Cure::Schedules => link(&[("view", "schedules")]),
         Cure::Log => link(&[("view", "log")]),
     }
 }

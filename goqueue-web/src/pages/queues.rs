@@ -14,7 +14,6 @@ use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
     report::{
-        can_page,
         human::at_least,
         json::{QueueLine, WatchedQueue},
         problems::{Observed, Problems, find},
@@ -32,10 +31,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let mut queues: Vec<&WatchedQueue> = stats.queues.iter().collect();
     queues.sort_by_cached_key(|queue| {
         let name = &queue.line.queue;
-        let has_problem = found
-            .problems
-            .iter()
-            .any(|problem| problem.queue.as_ref() == Some(name));
+        let has_problem = found.problems.iter().any(|problem| problem.concerns(name));
         let urgency = (has_problem, causes.last_hour_of(name), queue.line.dead);
         (Reverse(urgency), name.clone())
     });
@@ -43,7 +39,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     Ok(cx.page("Queues", "goqueue queues", &html! {
         div #problems data-live="slow" {
             (super::problems::list(cx, &found))
-            @if is_quiet && !queues.is_empty() { p.done { "No problems found." (blind_spots(cx)) } }
+            @if !queues.is_empty() { (super::problems::summary(cx, &found, is_quiet)) }
         }
         @if !queues.is_empty() {
             (totals(&queues, &causes))
@@ -78,21 +74,11 @@ async fn problems(
     let seen = Observed {
         lines: sample.queue_lines(),
         backlogs: &sample.backlogs,
-        held_up: &sample.held_up,
         causes,
         last_hour,
         log: &log,
     };
     find(cx.queue(), &seen).await
-}
-
-/// Says which problems cannot be found on this backend.
-fn blind_spots(cx: &RequestContext<'_>) -> &'static str {
-    match cx.queue().state_store() {
-        None => " Without a state store, only dead letters are checked.",
-        Some(_) if !can_page(cx.queue()) => " This backend cannot show jobs that hang.",
-        Some(_) => "",
-    }
 }
 
 /// Formats a number of retrying jobs. It is partial if some scheduled jobs of these queues were not checked.

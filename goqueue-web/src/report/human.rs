@@ -60,7 +60,9 @@ pub fn time(millis: u64) -> String {
 
 /// The current time in milliseconds since the Unix epoch, by this machine's clock.
 pub fn now() -> u64 {
-    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let since = goqueue_core::system::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 

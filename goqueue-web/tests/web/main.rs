@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+mod counting;
 mod dashboard;
 mod orders;
 mod outages;

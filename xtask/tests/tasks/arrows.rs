@@ -23,11 +23,20 @@ const RULES: &[Rule] = &[
     ("goqueue-postgres", &["goqueue-core", "goqueue-sql"]),
     ("goqueue-sqlite", &["goqueue-core"]),
     ("goqueue-sqs", &["goqueue-core"]),
-    ("goqueue-middleware", &["goqueue-core", "goqueue-log"]),
+    // The dashboard only with the feature `metrics`, for its test of health.
+    (
+        "goqueue-middleware",
+        &["goqueue-core", "goqueue-log", "goqueue-web"],
+    ),
     ("goqueue-web", &["goqueue-core", "goqueue-log"]),
     (
         "goqueue-serve",
-        &["goqueue-core", "goqueue-middleware", "goqueue-web"],
+        &[
+            "goqueue-core",
+            "goqueue-log",
+            "goqueue-middleware",
+            "goqueue-web",
+        ],
     ),
     (
         "goqueue-conformance",

@@ -98,6 +98,13 @@ impl Queue {
 
     /// Also returns the time of the store.
     pub(super) async fn worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
+        let (mut workers, now) = self.all_worker_reports().await?;
+        workers.retain(|worker| !worker.is_lost(now));
+        Ok((workers, now))
+    }
+
+    /// The same, with the last reports of lost workers.
+    pub(super) async fn all_worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let store = self.store("listing workers")?;
         let (reports, now) = (
             store.list_all::<WorkerInfo>(WORKER).await?,
@@ -107,7 +114,6 @@ impl Queue {
             .into_iter()
             .map(|(_, report)| report.value)
             .collect();
-        workers.retain(|worker| !worker.is_lost(now));
         workers.order_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
         Ok((workers, now))
     }

@@ -72,6 +72,10 @@ pub struct Fleet {
     pub read_at: u64,
     /// The names of jobs that have waited for a minute or more, since no worker has a handler for them.
     pub without_handler: BTreeSet<String>,
+    /// The last reports of workers that have ended without a shutdown. Each stays until a new worker
+    /// takes its place.
+    #[doc(hidden)]
+    pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
 }
 
@@ -95,7 +99,9 @@ impl Queue {
     /// # Errors
     /// As for [`workers`](Self::workers).
     pub async fn fleet(&self) -> Result<Fleet> {
-        let (mut workers, now) = self.worker_reports().await?;
+        let (mut workers, now) = self.all_worker_reports().await?;
+        let lost = Vec::from_iter(workers.extract_if(.., |worker| worker.is_lost(now)));
+
         let lacking = workers
             .iter_mut()
             .flat_map(|worker| mem::take(&mut worker.lacks));
@@ -123,6 +129,7 @@ impl Queue {
             workers,
             read_at: now,
             without_handler,
+            lost,
             runs,
         })
     }

@@ -4,7 +4,7 @@ use super::{
     latency::{Latency, LatencyCell},
     load::LoadCell,
 };
-use crate::telemetry::JobOutcome;
+use crate::{telemetry::JobOutcome, worker::Shared};
 
 /// The [`saturation`](WorkerStats::saturation) at which a worker counts as overloaded.
 pub const OVERLOADED: f64 = 0.9;
@@ -62,6 +62,12 @@ impl WorkerStats {
     #[must_use]
     pub fn is_overloaded(&self) -> bool {
         self.saturation >= OVERLOADED
+    }
+}
+
+impl Shared {
+    pub(crate) fn is_overloaded(&self) -> bool {
+        self.stats.load.share() >= OVERLOADED
     }
 }
 

@@ -1,152 +1,329 @@
-//! Finds jobs whose runs mostly fail, and new dead letters.
+//! Finds the job names whose runs end without success, wherever their jobs wait.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use goqueue_core::history::Runs;
+use goqueue_core::{
+    Result,
+    history::{JobRuns, Runs},
+    select::State,
+};
 
-use super::{Cure, Observed, Problem, is_row_of};
+use super::{
+    Cure, FAILURES, PATIENCE, Problem, Problems,
+    evidence::{Evidence, is_row_of},
+    progress::{Streak, as_planned, covers, is_recent},
+};
 use crate::{
-    causes::{Cause, CauseKey, Causes},
+    causes::{CauseKey, SeenJob},
     report::{
-        human::{count, counted},
-        json::QueueLine,
+        human::{age, count, counted},
+        json::{QueueLine, millis},
     },
     select::quoted,
 };
 
-/// Fewer failures may be chance.
-const FAILURES: u64 = 5;
-
-/// Returns a problem for each job name that has retrying jobs in a queue, and whose latest runs there have mostly failed.
-pub(super) fn retries(seen: &Observed<'_>) -> Vec<Problem> {
-    let active = seen.lines.iter().filter(|line| line.paused.is_none());
-    active.flat_map(|line| of_queue(seen, line)).collect()
+/// The jobs of one name in one queue. The name may be the pattern of a handler.
+struct Name<'a> {
+    line: &'a QueueLine,
+    name: &'a str,
+    row: Option<&'a JobRuns>,
+    streak: Streak,
 }
 
-fn of_queue(seen: &Observed<'_>, line: &QueueLine) -> Vec<Problem> {
-    let queue = line.queue.as_str();
-    let rows = seen.history().map_or(&[][..], |history| &history.jobs);
-    let mut by_name = BTreeMap::<_, Vec<_>>::new();
-    for cause in seen.causes.of_queue(queue) {
-        if cause.all.retrying > 0 {
-            by_name.entry(cause.name.clone()).or_default().push(cause);
-        }
-    }
-    let mut problems = Vec::new();
-    for (name, causes) in &by_name {
-        let row = rows.iter().find(|row| is_row_of(row, queue, name));
-        let latest = row.map(|row| row.latest).unwrap_or_default();
-        // Late in an outage, the backoff is longer than the history. The attempts of the jobs still show it.
-        let attempts = causes.iter().map(|cause| cause.all.most_attempts).max();
-        if mostly_fail(&latest, attempts.unwrap_or_default().into()) {
-            problems.extend(with_causes(seen.causes, queue, causes));
-        }
-    }
-    // The retrying jobs may be among those that were not read.
-    if seen.causes.is_partial(queue) {
-        for row in rows {
-            if let Some(name) = &row.name
-                && is_row_of(row, queue, name)
-                && !by_name.keys().any(|known| is_row_of(row, queue, known))
-                && row.latest.retried > 0
-                && mostly_fail(&row.latest, 0)
-            {
-                problems.push(without_causes(queue, name, &row.latest));
-            }
-        }
-    }
-    problems
+/// A problem, and the error or the refusal that it may share with others.
+struct Outage {
+    problem: Problem,
+    reason: Option<String>,
 }
 
-fn mostly_fail(latest: &Runs, attempts: u64) -> bool {
-    latest.failed().max(attempts) >= FAILURES && latest.failed() >= latest.succeeded + latest.other
+pub(super) async fn find(evidence: &Evidence<'_>, found: &mut Problems) {
+    let mut outages = Vec::new();
+    for line in evidence.active() {
+        let checked = check_queue(evidence, line, &mut outages, &mut found.leftovers).await;
+        found.unless_failed(
+            &format!("check the runs of queue `{}`", line.queue),
+            checked,
+        );
+    }
+
+    let mut merged: Vec<Outage> = Vec::new();
+    for outage in outages {
+        let is_same = |first: &&mut Outage| first.reason.is_some() && first.reason == outage.reason;
+        match merged.iter_mut().find(is_same) {
+            Some(first) => join(&mut first.problem, outage.problem),
+            None => merged.push(outage),
+        }
+    }
+    found
+        .problems
+        .extend(merged.into_iter().map(|one| one.problem));
 }
 
-fn with_causes(all: &Causes, queue: &str, causes: &[Cause]) -> Option<Problem> {
-    let most = causes.iter().max_by_key(|cause| cause.all.retrying)?;
-    let retrying: u64 = causes.iter().map(|cause| cause.all.retrying).sum();
-    let least = if all.is_partial(queue) {
-        "at least "
+async fn check_queue(
+    evidence: &Evidence<'_>,
+    line: &QueueLine,
+    outages: &mut Vec<Outage>,
+    leftovers: &mut Vec<Problem>,
+) -> Result<()> {
+    let mut jobs = Vec::from_iter(evidence.scheduled(line));
+    // Late in an outage the backoff is longer than the history, and only the jobs show it.
+    let is_stopped = !evidence.has_progress(&line.queue);
+    if is_stopped {
+        jobs.extend(&evidence.running(line).await?.jobs);
+    }
+    let is_waiting = is_stopped && evidence.has_overdue_jobs(line).await?;
+
+    for name in names(evidence, line, &jobs) {
+        let failed = name.failed_among(&jobs);
+        if name.is_suspicious(&failed, is_waiting, evidence.now()) {
+            outages.extend(name.outages(evidence).await?);
+        } else {
+            leftovers.extend(name.leftover(&failed));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the names that have runs in the last hour, or failed jobs.
+fn names<'a>(evidence: &Evidence<'a>, line: &'a QueueLine, jobs: &[&'a SeenJob]) -> Vec<Name<'a>> {
+    let rows = evidence.rows(&line.queue);
+    let mut all = BTreeMap::new();
+    for &row in &rows {
+        all.extend(row.name.as_deref().map(|name| (name, Some(row))));
+    }
+    for job in jobs.iter().filter(|job| job.error.is_some()) {
+        if !rows.iter().any(|row| is_row_of(row, &job.name)) {
+            all.insert(&job.name, None);
+        }
+    }
+
+    let name = |(name, row): (&'a str, Option<&'a JobRuns>)| Name {
+        line,
+        name,
+        row,
+        streak: row.map(Streak::of).unwrap_or_default(),
+    };
+    all.into_iter().map(name).collect()
+}
+
+impl Name<'_> {
+    fn latest(&self) -> Runs {
+        self.row.map(|row| row.latest).unwrap_or_default()
+    }
+
+    fn failed_among<'j>(&self, jobs: &[&'j SeenJob]) -> Vec<&'j SeenJob> {
+        let is_own = |job: &&SeenJob| job.error.is_some() && covers(self.name, &job.name);
+        jobs.iter().copied().filter(is_own).collect()
+    }
+
+    /// Returns whether its runs mostly fail, or none has succeeded for too long. `is_waiting` says
+    /// that its whole queue has overdue jobs and no progress.
+    fn is_suspicious(&self, failed: &[&SeenJob], is_waiting: bool, now: u64) -> bool {
+        let latest = self.latest();
+        let attempts = failed.iter().map(|job| u64::from(job.attempts)).max();
+        let failures = latest.failed().max(attempts.unwrap_or_default());
+        let mostly_fails = failures >= FAILURES && latest.failed() >= as_planned(&latest);
+        if mostly_fails || self.streak.failed() >= FAILURES {
+            return true;
+        }
+
+        // Slow runs give few failures. One is enough if it has kept a whole queue waiting.
+        let stops_queue = is_waiting && self.streak.failed() > 0;
+        self.streak.has_lasted(now) && (self.streak.has_repeated() || stops_queue)
+    }
+
+    /// Explains the runs of a suspicious name. Returns nothing if none of its jobs is left.
+    async fn outages(&self, evidence: &Evidence<'_>) -> Result<Vec<Outage>> {
+        let ready = evidence.ready(self.line).await?;
+        let running = evidence.running(self.line).await?;
+        let mut jobs = Vec::from_iter(evidence.scheduled(self.line));
+        jobs.extend(ready.jobs.iter().chain(&running.jobs));
+        let has_unread =
+            ready.has_more || running.has_more || evidence.seen.causes.is_partial(&self.line.queue);
+
+        let failed = self.failed_among(&jobs);
+        if self.streak.refused() > self.streak.failed() {
+            let is_left = has_unread || jobs.iter().any(|job| covers(self.name, &job.name));
+            return Ok(Vec::from_iter(is_left.then(|| self.refused(&failed))));
+        }
+
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        for job in failed {
+            by_name.entry(&job.name).or_default().push(job);
+        }
+        let with_errors = by_name.values();
+        let mut outages =
+            Vec::from_iter(with_errors.filter_map(|jobs| with_errors_of(jobs, has_unread)));
+
+        // A job loses its error when a layer snoozes it.
+        let has_failed =
+            |job: &&SeenJob| job.earlier_attempts() > 0 && covers(self.name, &job.name);
+        let is_left = (has_unread || jobs.iter().any(has_failed)) && self.may_retry(evidence);
+        if outages.is_empty() && (is_left || self.vanishes(evidence)) {
+            outages.push(self.without_errors());
+        }
+        Ok(outages)
+    }
+
+    /// Returns whether the history suggests that retries are still to come.
+    fn may_retry(&self, evidence: &Evidence<'_>) -> bool {
+        if let Some(last) = self.streak.last() {
+            return last.runs.retried > 0;
+        }
+        let last = self.row.and_then(|row| row.points.last());
+        let latest = self.latest();
+        latest.retried > latest.succeeded && last.is_some_and(|at| is_recent(at, evidence.now()))
+    }
+
+    /// Returns whether its jobs die without a dead letter here, as they do with a sink.
+    fn vanishes(&self, evidence: &Evidence<'_>) -> bool {
+        let Some(last) = self.streak.last() else {
+            return false;
+        };
+        self.line.dead == 0 && last.runs.dead > 0 && is_recent(last, evidence.now())
+    }
+
+    fn refused(&self, failed: &[&SeenJob]) -> Outage {
+        let queue = &self.line.queue;
+        let reason = self.row.and_then(|row| row.refusal.clone());
+        let error = most_frequent(failed).map(|(error, _)| error);
+        let after = error.map(|error| format!(", after the error \"{error}\""));
+
+        let mut problem = Problem::new(
+            "failing",
+            format!("no run of `{}` in queue `{queue}` succeeds", self.name),
+            format!(
+                "{}{}, and its jobs were put off {}",
+                reason.as_deref().unwrap_or("its runs are refused"),
+                after.unwrap_or_default(),
+                counted(self.streak.refused(), "time")
+            ),
+            "fix the cause; the jobs then go on by themselves".into(),
+            Cure::Workers,
+        );
+        problem.names.push(self.name.into());
+
+        // Each name has its own circuit, and endpoints differ, so only the name shows one cause.
+        Outage {
+            problem: problem.in_queue(queue),
+            reason: reason.map(|reason| format!("{} {reason}", self.name)),
+        }
+    }
+
+    fn without_errors(&self) -> Outage {
+        let queue = &self.line.queue;
+        let latest = self.latest();
+        let slow = latest
+            .duration
+            .filter(|times| times.p50 >= Duration::from_secs(1));
+        let after = slow.map(|times| format!(", typically after {}", age(times.p50)));
+
+        let mut problem = Problem::new(
+            "failing",
+            title(queue, self.name),
+            format!(
+                "{} of its last {} have failed{}, and the logs of the workers have the errors",
+                count(latest.failed()),
+                counted(latest.finished(), "run"),
+                after.unwrap_or_default()
+            ),
+            format!(
+                "fix the cause; until then, `goqueue pause {queue}` saves the attempts of the jobs"
+            ),
+            Cure::Failures,
+        );
+        problem.names.push(self.name.into());
+        Outage {
+            problem: problem.in_queue(queue),
+            reason: None,
+        }
+    }
+
+    /// Describes the jobs that sit out a long backoff although their name succeeds again.
+    fn leftover(&self, failed: &[&SeenJob]) -> Option<Problem> {
+        let is_left = |job: &&SeenJob| job.state == State::Retrying && job.attempts > 1;
+        let left = Vec::from_iter(failed.iter().copied().filter(is_left));
+        let longest = left.iter().map(|job| job.due_in).max()?;
+        if self.latest().succeeded == 0 || millis(longest) < PATIENCE {
+            return None;
+        }
+
+        let mut problem = with_errors_of(&left, false)?.problem;
+        problem.title = format!(
+            "`{}` succeeds in queue `{}`, but earlier jobs wait for up to {}",
+            self.name,
+            self.line.queue,
+            age(longest)
+        );
+        Some(problem)
+    }
+}
+
+/// Returns the error that most of these jobs have, and those jobs.
+fn most_frequent<'a>(jobs: &[&'a SeenJob]) -> Option<(&'a str, Vec<&'a SeenJob>)> {
+    let mut by_error = BTreeMap::<_, Vec<_>>::new();
+    for &job in jobs {
+        by_error.entry(job.error.as_deref()?).or_default().push(job);
+    }
+    by_error.into_iter().max_by_key(|(_, jobs)| jobs.len())
+}
+
+/// Describes failed jobs of one name and queue.
+fn with_errors_of(jobs: &[&SeenJob], has_unread: bool) -> Option<Outage> {
+    let (error, with_error) = most_frequent(jobs)?;
+    let SeenJob { queue, name, .. } = jobs.first()?;
+    let least = if has_unread { "at least " } else { "" };
+    let which = if with_error.len() == jobs.len() {
+        String::new()
     } else {
-        ""
+        format!(", {} of them", count(with_error.len() as u64))
     };
-    let which = match causes.len() {
-        1 => " after the error".into(),
-        _ => format!(", {} of them after the error", count(most.all.retrying)),
-    };
-    let key = CauseKey {
-        name: most.name.clone(),
-        error: most.error.clone(),
-    };
-    Some(Problem {
-        kind: "failing",
-        queue: Some(queue.into()),
-        title: title(queue, &most.name),
-        cause: format!(
-            "{least}{} will be retried{which} \"{}\"",
-            counted(retrying, "job"),
-            most.error
-        ),
-        fix: format!(
-            "fix the cause, then run `goqueue run-now {queue} --retries --name {}`",
-            quoted(&most.name)
-        ),
-        runs: Vec::new(),
-        cure: Cure::RunNow(key),
-    })
-}
 
-fn without_causes(queue: &str, name: &str, latest: &Runs) -> Problem {
-    Problem {
-        kind: "failing",
-        queue: Some(queue.into()),
-        title: title(queue, name),
-        cause: format!(
-            "{} of its last {} have failed, and the logs of the workers have the errors",
-            count(latest.failed()),
-            counted(latest.finished(), "run")
-        ),
-        fix: format!(
+    // Retries that are due already gain nothing from running now.
+    let key = CauseKey {
+        name: name.clone(),
+        error: error.into(),
+    };
+    let (fix, cure) = if with_error.iter().any(|job| job.state == State::Retrying) {
+        let command = format!("goqueue run-now {queue} --retries --name {}", quoted(name));
+        (
+            format!("fix the cause, then run `{command}`"),
+            Cure::RunNow(key),
+        )
+    } else {
+        let fix = format!(
             "fix the cause; until then, `goqueue pause {queue}` saves the attempts of the jobs"
-        ),
-        runs: Vec::new(),
-        cure: Cure::Failures,
-    }
+        );
+        (fix, Cure::ReadyJobs)
+    };
+
+    let cause = format!(
+        "{least}{} will be retried{which} after the error \"{error}\"",
+        counted(jobs.len() as u64, "job"),
+    );
+    let mut problem = Problem::new("failing", title(queue.as_str(), name), cause, fix, cure);
+    problem.names.push(name.clone());
+    Some(Outage {
+        problem: problem.in_queue(queue.as_str()),
+        reason: Some(error.into()),
+    })
 }
 
 fn title(queue: &str, name: &str) -> String {
     format!("most runs of `{name}` in queue `{queue}` fail")
 }
 
-/// Describes the most frequent cause of the dead letters of the last hour.
-pub(super) fn deaths(causes: &Causes) -> Option<Problem> {
-    let recent = causes.causes.iter().filter(|cause| cause.all.last_hour > 0);
-    let most = recent.max_by_key(|cause| cause.all.last_hour)?;
-    let least = if causes.read < causes.all {
-        "at least "
-    } else {
-        ""
-    };
-    let queues = most
-        .queues
-        .iter()
-        .filter(|(_, counts)| counts.last_hour > 0);
-    let queues = Vec::from_iter(queues.map(|(name, _)| name.as_str()));
-    Some(Problem {
-        kind: "dead_letters",
-        queue: None,
-        title: format!(
-            "{least}{} died in the last hour",
-            counted(causes.last_hour(), "job")
-        ),
-        cause: format!(
-            "the most frequent error is \"{}\", of {} in {}",
-            most.error,
-            most.name,
-            queues.join(", ")
-        ),
-        fix: "fix the cause, then run `goqueue dead retry --all-queues --newer-than 1h`".into(),
-        runs: Vec::new(),
-        cure: Cure::Failures,
-    })
+/// Adds a problem to an earlier one with the same cause.
+fn join(first: &mut Problem, other: Problem) {
+    for queue in &other.queues {
+        first.add_queue(queue);
+    }
+    first.add_also(other.title);
+    first.names.extend(other.names);
+
+    // The button runs the jobs of one name, and the page of the failures has one for each.
+    if matches!(first.cure, Cure::RunNow(_)) {
+        first.fix = "fix the cause, then run `goqueue run-now --all-queues --retries`".into();
+        first.cure = Cure::Failures;
+    }
 }

@@ -1,28 +1,66 @@
-//! Finds what needs an operator. The first page, `goqueue doctor` and `goqueue queues` all show the result of `find`.
+//! The one test of health. The first page, `goqueue queues`, `goqueue doctor` and the gauge
+//! `goqueue_problems` all show the result of `find`.
 //!
-//! Nothing here keeps state between two calls, so a command that runs once finds the same as a dashboard that has been watching.
+//! There is one symptom: work is due, and does not succeed. `failing` looks for it in each job
+//! name, `waiting` in each queue, `schedules` in each schedule and `log` in each consumer group.
+//! Each then looks for an explanation, and reports the facts if none fits. Work with a cause that
+//! is already reported joins that problem.
+//!
+//! All evidence is in the backend, so a command that runs once finds the same as a dashboard that
+//! has been watching.
 
+mod deaths;
+mod evidence;
 mod failing;
+mod gauge;
+mod growth;
+mod hangs;
 pub(crate) mod log;
 mod overview;
+mod progress;
+mod schedules;
 mod waiting;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use goqueue_core::{
-    JobId, Queue, QueueName, backlog::Backlog, history::History, schedule::HeldUp, select::JobRun,
+    JobId, Queue, QueueName, Result, backlog::Backlog, history::History, select::JobRun,
 };
 use serde::Serialize;
+use tokio::time::timeout;
 
-pub use self::overview::{Overview, QueueRow};
-use super::{
-    human::{age, counted, plain},
-    json::QueueLine,
+use self::{evidence::Evidence, hangs::Hangs};
+pub use self::{
+    gauge::{ProblemCounts, ProblemGauge},
+    overview::{Overview, QueueRow},
 };
+use super::{can_page, human::plain, json::QueueLine};
 use crate::causes::{CauseKey, Causes};
 
-/// For how many milliseconds jobs and messages may wait while nothing happens.
+/// For how many milliseconds work may be due while nothing succeeds.
 const PATIENCE: u64 = 90_000;
+/// The step of the history, in milliseconds.
+const MINUTE: u64 = 60_000;
+/// Workers report at this interval, in milliseconds.
+const REPORT_DELAY: u64 = 15_000;
+/// Fewer failures at once may be chance.
+const FAILURES: u64 = 5;
+/// The problems that were found by then are reported if the search takes longer.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
+/// How many lines a problem has about other work with the same cause.
+const MAX_ALSO: usize = 5;
+
+/// Every value of [`Problem::kind`].
+const KINDS: [&str; 8] = [
+    "failing",
+    "stalled",
+    "no_worker",
+    "growing",
+    "dead_letters",
+    "schedules",
+    "dead_messages",
+    "no_subscriber",
+];
 
 /// What is wrong, and what could not be checked.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -32,25 +70,37 @@ pub struct Problems {
     pub problems: Vec<Problem>,
     /// The errors that have prevented a check. If there is one, `problems` may be incomplete.
     pub unchecked: Vec<String>,
+    /// What cannot be checked although no call has failed, for example on this backend.
+    pub blind_spots: Vec<String>,
+    /// The retries that an outage has left behind. They need no operator, but one can speed them up.
+    #[serde(skip)]
+    pub(crate) leftovers: Vec<Problem>,
 }
 
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// `failing`, `stalled`, `no_worker`, `dead_letters`, `schedules`, `dead_messages` or `no_subscriber`.
+    /// `failing`, `stalled`, `no_worker`, `growing`, `dead_letters`, `schedules`, `dead_messages` or `no_subscriber`.
     pub kind: &'static str,
     /// The queue, if the problem concerns a single one.
     pub queue: Option<String>,
+    /// All queues that it concerns.
+    pub queues: Vec<String>,
     /// What is wrong.
     pub title: String,
     /// Its cause, as far as that is known.
     pub cause: String,
+    /// What else has the same cause.
+    pub also: Vec<String>,
     /// How to fix it.
     pub fix: String,
-    /// The runs that keep other jobs waiting, the longest first. Empty unless `kind` is `stalled`.
+    /// The runs that do not end, the longest first. Empty unless `kind` is `stalled` or `schedules`.
     pub runs: Vec<LongRun>,
     #[serde(skip)]
     pub(crate) cure: Cure,
+    /// The names of the jobs that fail, so that their dead letters and schedules can join it.
+    #[serde(skip)]
+    names: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -75,6 +125,7 @@ pub(crate) enum Cure {
     StopRuns,
     Failures,
     Workers,
+    Schedules,
     ReadyJobs,
     Job(JobId),
     /// The dead letters in this topic of the log.
@@ -83,78 +134,137 @@ pub(crate) enum Cure {
 }
 
 impl Problem {
-    /// Returns the title and the cause on one line.
+    fn new(kind: &'static str, title: String, cause: String, fix: String, cure: Cure) -> Self {
+        Self {
+            kind,
+            queue: None,
+            queues: Vec::new(),
+            title,
+            cause,
+            also: Vec::new(),
+            fix,
+            runs: Vec::new(),
+            cure,
+            names: Vec::new(),
+        }
+    }
+
+    fn in_queue(mut self, queue: &str) -> Self {
+        self.add_queue(queue);
+        self
+    }
+
+    fn add_queue(&mut self, queue: &str) {
+        if !self.concerns(queue) {
+            self.queues.push(queue.into());
+        }
+        self.queue = (self.queues.len() == 1).then(|| queue.into());
+    }
+
+    /// Mentions other work with the same cause.
+    fn add_also(&mut self, text: String) {
+        if self.also.len() < MAX_ALSO {
+            self.also.push(text);
+        } else if self.also.len() == MAX_ALSO {
+            self.also.push("there is more with the same cause".into());
+        }
+    }
+
+    pub(crate) fn concerns(&self, queue: &str) -> bool {
+        self.queues.iter().any(|own| own == queue)
+    }
+
+    /// Returns whether it says why the jobs with this name fail.
+    fn explains(&self, queue: &str, name: &str) -> bool {
+        self.concerns(queue) && self.names.iter().any(|own| progress::covers(own, name))
+    }
+
+    /// Returns the title, the cause and what else that affects on one line.
     pub fn text(&self) -> String {
-        plain(&format!("{}: {}", self.title, self.cause))
+        let also = String::from_iter(self.also.iter().map(|text| format!("; {text}")));
+        plain(&format!("{}: {}{also}", self.title, self.cause))
+    }
+}
+
+impl Problems {
+    /// Notes an error, so that the other checks go on.
+    fn unless_failed<T>(&mut self, what: &str, result: Result<T>) -> Option<T> {
+        let note = |error| self.unchecked.push(format!("failed to {what}: {error}"));
+        result.map_err(note).ok()
     }
 }
 
 /// The state of the queues. The caller reads it, since it needs most of it for its own table too.
 pub(crate) struct Observed<'a> {
     pub(crate) lines: Vec<&'a QueueLine>,
-    /// Of the queues that have waiting jobs.
+    /// Of the queues that have ready jobs.
     pub(crate) backlogs: &'a BTreeMap<String, Backlog>,
-    pub(crate) held_up: &'a [HeldUp],
     pub(crate) causes: &'a Causes,
     /// `None` without a state store.
-    pub(crate) last_hour: Option<&'a goqueue_core::Result<History>>,
+    pub(crate) last_hour: Option<&'a Result<History>>,
     pub(crate) log: &'a Problems,
 }
 
-impl Observed<'_> {
-    fn history(&self) -> Option<&History> {
-        self.last_hour?.as_ref().ok()
-    }
-}
-
-/// Returns all problems. Makes further calls only for queues whose jobs wait.
+/// Returns all problems. Lists further jobs only for queues that show the symptom.
 pub(crate) async fn find(queue: &Queue, seen: &Observed<'_>) -> Problems {
-    let mut found = Problems::default();
-    found.problems.extend(failing::retries(seen));
-    waiting::find(queue, seen, &mut found).await;
-    found.problems.extend(failing::deaths(seen.causes));
-    found.problems.extend(seen.held_up.iter().map(held_up));
-    found.problems.extend_from_slice(&seen.log.problems);
+    let mut found = Problems {
+        blind_spots: blind_spots(queue, seen.causes),
+        ..Problems::default()
+    };
     if let Some(error) = &seen.causes.error {
-        found
-            .unchecked
-            .push(format!("failed to read the failures: {error}"));
+        let error = format!("failed to read the failures: {error}");
+        found.unchecked.push(error);
     }
-    if let Some(Err(error)) = seen.last_hour {
-        found
-            .unchecked
-            .push(format!("failed to read the history: {error}"));
+
+    // Boxed, so that it does not enlarge the future of every request.
+    let search = Box::pin(search(queue, seen, &mut found));
+    if timeout(SEARCH_TIME, search).await.is_err() {
+        let error = format!("timed out checking the jobs after {SEARCH_TIME:?}");
+        found.unchecked.push(error);
     }
+    deaths::find(seen.causes, &mut found);
+
+    found.problems.extend_from_slice(&seen.log.problems);
     found.unchecked.extend_from_slice(&seen.log.unchecked);
+    found.blind_spots.extend_from_slice(&seen.log.blind_spots);
     found
 }
 
-/// Describes a schedule whose last job waits for a retry.
-fn held_up(held: &HeldUp) -> Problem {
-    let HeldUp { queue, job, .. } = held;
-    Problem {
-        kind: "schedules",
-        queue: Some(queue.to_string()),
-        title: format!("schedule `{}` skips its times", held.schedule),
-        cause: format!(
-            "its job {job} has failed after {}, and is retried in {}",
-            counted(held.attempts.into(), "attempt"),
-            age(held.retry_in)
-        ),
-        fix: format!(
-            "read the error with `goqueue show {queue} {job}`, then run the job now or cancel it"
-        ),
-        runs: Vec::new(),
-        cure: Cure::Job(*job),
+async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) {
+    let evidence = Evidence::read(queue, seen, found).await;
+    if seen.last_hour.is_none() {
+        return failing::find(&evidence, found).await;
     }
+    // Without the reports of the workers, all work would seem abandoned.
+    if !evidence.has_reports {
+        return;
+    }
+
+    // Later checks join the problems of earlier ones.
+    let mut hangs = Hangs::default();
+    failing::find(&evidence, found).await;
+    waiting::find(&evidence, &mut hangs, found).await;
+    schedules::find(&evidence, &mut hangs, found).await;
+    hangs::find(&evidence, &mut hangs, found).await;
+    found.problems.extend(hangs.into_problems());
+    growth::find(&evidence, found);
 }
 
-/// Returns whether a row of the history has the runs of a job. Those of a handler for a pattern are counted under that pattern.
-fn is_row_of(row: &goqueue_core::history::JobRuns, queue: &str, name: &str) -> bool {
-    let covers = |own: &str| match own.strip_suffix('*') {
-        Some(start) => name.starts_with(start),
-        None => own == name,
-    };
-    row.queue.as_ref().is_some_and(|own| own.as_str() == queue)
-        && row.name.as_deref().is_some_and(covers)
+fn blind_spots(queue: &Queue, causes: &Causes) -> Vec<String> {
+    let mut spots = Vec::new();
+    if queue.state_store().is_none() {
+        spots.push("without a state store, only dead letters are checked".into());
+    } else if !can_page(queue) {
+        spots.push(
+            "this backend cannot show how long jobs have waited, which ones hang, or why a \
+             schedule skips its times"
+                .into(),
+        );
+    } else if !causes.partly_checked.is_empty() {
+        spots.push(format!(
+            "only the scheduled jobs that are due first were checked in `{}`",
+            causes.partly_checked.join("`, `")
+        ));
+    }
+    spots
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{Observed, Problems, find, log};
 use crate::{
     causes::{self, Causes},
-    report::{has_log, human::now, json::QueueLine},
+    report::{has_log, human::now, json::QueueLine, quick_counts},
 };
 
 /// What `goqueue queues --json` prints.
@@ -39,37 +39,52 @@ pub struct QueueRow {
 impl Overview {
     /// Finds the problems of the queues with these counts, and those of the log.
     pub async fn read(queue: &Queue, lines: Vec<QueueLine>) -> Self {
-        let mut unchecked = Vec::new();
+        Self::read_with(queue, lines, None).await
+    }
+
+    /// Like [`read`](Self::read), with estimated counts of these queues or of all. Without `log`,
+    /// it checks the log of the backend.
+    pub async fn read_quickly(
+        queue: &Queue,
+        names: Option<&[QueueName]>,
+        log: Option<&Log>,
+    ) -> Result<Self> {
+        let counts = match names {
+            Some(names) => quick_counts(queue, names).await?,
+            None => quick_counts(queue, &queue.inspect()?.queues().await?).await?,
+        };
+        let lines = counts.into_iter().map(|one| one.line).collect();
+        Ok(Self::read_with(queue, lines, log).await)
+    }
+
+    async fn read_with(queue: &Queue, lines: Vec<QueueLine>, log: Option<&Log>) -> Self {
+        let mut errors = Problems::default();
         let ready = lines.iter().filter(|line| line.ready > 0);
         let ready = Vec::from_iter(ready.flat_map(|line| QueueName::new(&line.queue)));
-        let backlogs = or_note(queue.backlogs(&ready).await, "the backlogs", &mut unchecked);
-        let backlogs =
-            BTreeMap::from_iter(backlogs.into_iter().map(|one| (one.queue.to_string(), one)));
-        let held_up = or_note(
-            queue.held_up_schedules().await,
-            "the schedules",
-            &mut unchecked,
-        );
+        let backlogs = errors.unless_failed("read the backlogs", queue.backlogs(&ready).await);
+        let backlogs = backlogs.into_iter().flatten();
+        let backlogs = BTreeMap::from_iter(backlogs.map(|one| (one.queue.to_string(), one)));
+
         let all = Vec::from_iter(&lines);
-        let causes: Causes = or_note(
-            causes::read(queue, &all, now()).await,
-            "the failures",
-            &mut unchecked,
-        );
+        let causes = causes::read(queue, &all, now()).await;
+        let causes: Causes = errors
+            .unless_failed("read the failures", causes)
+            .unwrap_or_default();
         let last_hour = match queue.state_store() {
             Some(_) => Some(queue.history(Period::Hour).await),
             None => None,
         };
+
         let seen = Observed {
             lines: all,
             backlogs: &backlogs,
-            held_up: &held_up,
             causes: &causes,
             last_hour: last_hour.as_ref(),
-            log: &of_log(queue).await,
+            log: &of_log(queue, log).await,
         };
         let mut found = find(queue, &seen).await;
-        found.unchecked.extend(unchecked);
+        found.unchecked.extend(errors.unchecked);
+
         let row = |line: QueueLine| QueueRow {
             retrying: causes.retrying_of(&line.queue),
             has_more_retrying: causes.is_partial(&line.queue),
@@ -83,19 +98,14 @@ impl Overview {
     }
 }
 
-fn or_note<T: Default>(read: Result<T>, what: &str, unchecked: &mut Vec<String>) -> T {
-    read.unwrap_or_else(|error| {
-        unchecked.push(format!("failed to read {what}: {error}"));
-        T::default()
-    })
-}
-
-async fn of_log(queue: &Queue) -> Problems {
-    if !has_log(queue) {
-        return Problems::default();
-    }
-    match Log::of_queue(queue).await {
-        Ok(opened) => log::check(Ok(&opened)).await,
-        Err(error) => log::check(Err(error)).await,
+async fn of_log(queue: &Queue, given: Option<&Log>) -> Problems {
+    let opened = match given {
+        Some(log) => Ok(log.clone()),
+        None if has_log(queue) => Log::of_queue(queue).await,
+        None => return Problems::default(),
+    };
+    match opened {
+        Ok(opened) => log::check(queue, Ok(&opened)).await,
+        Err(error) => log::check(queue, Err(error)).await,
     }
 }

@@ -109,7 +109,7 @@ async fn an_outage_is_also_named_if_steps_have_the_retries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_over_when_new_jobs_succeed_and_failures_runs_the_rest() {
+async fn an_outage_is_over_when_new_jobs_succeed_and_one_click_runs_the_rest() {
     let browser = Browser::open();
     let server = Server::start(&browser.queue, |worker| worker);
     enqueue(&browser.queue, Mail::Refused, 30).await;
@@ -119,9 +119,11 @@ async fn an_outage_is_over_when_new_jobs_succeed_and_failures_runs_the_rest() {
     pass(20).await;
     assert!(browser.kinds().await.is_empty());
     has(
-        &browser.click("?view=failures", "run-now-all").await,
-        &["made due now"],
+        &browser.see("?").await,
+        &["but earlier jobs wait", "30 jobs will be retried"],
     );
+    has(&browser.see("?view=failures").await, &["Run retries now"]);
+    has(&browser.click("?", "run-now-all").await, &["made due now"]);
     pass(5).await;
     assert_eq!(server.sent(), 130);
 }

@@ -56,7 +56,7 @@ async fn chromium_shows_hanging_failing_and_discarded_jobs() {
     let is_settled = async {
         let reported = queue.jobs().ids([hung]).running_for(Duration::from_secs(1));
         while reported.count().await.unwrap() == 0
-            || queue.held_up_schedules().await.unwrap().is_empty()
+            || queue.late_schedules().await.unwrap().held_up.is_empty()
         {
             sleep(Duration::from_millis(100)).await;
         }

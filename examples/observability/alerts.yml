@@ -1,0 +1,52 @@
+# Alerts for goqueue. Add this file to `rule_files` in the configuration of Prometheus.
+#
+# If one Prometheus watches several backends, add the label that tells them apart to each `by`, and
+# repeat GoqueueAbsent for each of them.
+groups:
+  - name: goqueue
+    rules:
+      # Needs no `for`, since goqueue waits itself before it reports a problem.
+      - alert: GoqueueProblem
+        expr: max by (kind, queue) (goqueue_problems{kind!="unchecked"}) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "goqueue reports {{ $labels.kind }}{{ with $labels.queue }} in queue {{ . }}{{ end }}"
+          description: "The dashboard and `goqueue queues` show the cause, and how to fix it."
+
+      - alert: GoqueueUnchecked
+        expr: max by (job) (goqueue_problems{kind="unchecked"}) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} cannot check the jobs of goqueue"
+          description: "The backend fails or is too slow. Run `goqueue doctor`."
+
+      - alert: GoqueueAbsent
+        expr: absent(goqueue_problems)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No process reports on goqueue"
+          description: "All processes that export its metrics are down, or are not scraped."
+
+      # `increase` misses the error that creates a counter, so the second line finds new counters.
+      - alert: GoqueueEnqueueErrors
+        expr: >-
+          sum by (queue) (increase(goqueue_enqueue_errors_total[5m])) > 0
+          or sum by (queue) (goqueue_enqueue_errors_total unless goqueue_enqueue_errors_total offset 5m) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backend refuses new jobs for queue {{ $labels.queue }}"
+          description: "It may be full or unreachable. Run `goqueue doctor`."
+
+      - alert: GoqueueLeasesLost
+        expr: sum by (queue) (increase(goqueue_jobs_finished_total{outcome="lease_lost"}[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Jobs of queue {{ $labels.queue }} lose their leases, and run again"
+          description: "A handler blocks its thread, or the backend has stalled for longer than a lease."

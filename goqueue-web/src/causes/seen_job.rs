@@ -1,0 +1,70 @@
+//! What the checks for problems keep of a live job.
+
+use std::time::Duration;
+
+use goqueue_core::{
+    Envelope, JobId, QueueName,
+    driver::JobInfo,
+    select::{JobRun, State},
+    state::Fleet,
+};
+
+use super::constant_part;
+use crate::report::job::content;
+
+#[derive(Clone, Debug)]
+pub(crate) struct SeenJob {
+    pub(crate) id: JobId,
+    pub(crate) queue: QueueName,
+    /// Empty if the job cannot be read.
+    pub(crate) name: String,
+    pub(crate) state: State,
+    pub(crate) attempts: u32,
+    pub(crate) due_in: Duration,
+    /// In milliseconds since the Unix epoch. Zero if the job cannot be read.
+    pub(crate) enqueued_at: u64,
+    /// The constant part of its error, if its last run has failed.
+    pub(crate) error: Option<String>,
+    pub(crate) ordering_key: Option<String>,
+    pub(crate) group: Option<String>,
+    pub(crate) timeout: Option<Duration>,
+    /// Its current run, if a worker has reported that.
+    pub(crate) run: Option<JobRun>,
+}
+
+impl SeenJob {
+    pub(crate) fn new(queue: &QueueName, info: &JobInfo, fleet: &Fleet) -> Self {
+        let mut job = Self {
+            id: info.id,
+            queue: queue.clone(),
+            name: String::new(),
+            state: State::of(info),
+            attempts: info.attempts,
+            due_in: info.due_in,
+            enqueued_at: 0,
+            error: info.last_error.as_deref().map(constant_part),
+            ordering_key: None,
+            group: None,
+            timeout: None,
+            run: fleet.run_of(info),
+        };
+
+        match Envelope::decode(&info.body) {
+            Ok(envelope) => {
+                job.name = envelope.name;
+                job.ordering_key = envelope.ordering_key;
+                job.group = envelope.group.map(|group| group.key);
+                job.enqueued_at = envelope.enqueued_at;
+                job.timeout = envelope.timeout;
+            }
+            Err(_) => job.name = content(&info.body).name.unwrap_or_default(),
+        }
+        job
+    }
+
+    /// Returns how many of its attempts are over. None of them has succeeded.
+    pub(crate) fn earlier_attempts(&self) -> u32 {
+        self.attempts
+            .saturating_sub((self.state == State::Running).into())
+    }
+}
