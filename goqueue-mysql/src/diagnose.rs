@@ -4,6 +4,7 @@ mod checks;
 mod clients;
 mod log;
 mod tables;
+mod writes;
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +13,7 @@ use std::{
 
 use goqueue_core::{
     Config,
-    driver::{DiagnoseFuture, Finding},
+    driver::{DiagnoseFuture, Finding, FindingStatus},
 };
 use sqlx::{Connection, MySqlConnection, mysql::MySqlSslMode};
 use tokio::time::{Instant, timeout};
@@ -113,6 +114,12 @@ async fn look_around(
     let now = number(connection, &format!("SELECT {NOW} AS n")).await?;
     findings.push(checks::clock(now, sent, unix_millis()));
     findings.extend(tables::look(connection, settings).await?);
+
+    // Otherwise another finding says why writes fail.
+    let is_usable = |one: &Finding| one.status != FindingStatus::Problem && !one.needs_migration;
+    if findings.iter().all(is_usable) {
+        findings.push(writes::look(connection, settings).await?);
+    }
     Ok(())
 }
 

@@ -115,6 +115,13 @@ async fn check_server(
     if location.found.is_some() && !id_index::exists(connection, settings).await? {
         findings.push(Finding::warning("index", id_index::MISSING, id_index::FIX));
     }
+
+    // Otherwise another finding says why writes fail.
+    let has_tables = location.found.is_some() && !findings.iter().any(|one| one.needs_migration);
+    let is_writable = !row.try_get::<bool, _>("is_read_only")?;
+    if has_tables && is_writable && rights.status != FindingStatus::Problem {
+        findings.push(writes(connection, settings).await?);
+    }
     findings.push(rights);
     findings.push(persistence(
         row.try_get("has_fsync")?,
@@ -123,6 +130,39 @@ async fn check_server(
     findings.push(vacuum(&row)?);
     findings.push(connections(settings, row.try_get("max_connections")?));
     Ok(())
+}
+
+/// Inserts jobs in a transaction that it rolls back. A server with a full disk still answers reads.
+async fn writes(
+    connection: &mut PgConnection,
+    settings: &PostgresConfig,
+) -> Result<Finding, Fault> {
+    const CHECK: &str = "writes";
+    // More than the free space of a few pages, in rows that are too short to be compressed.
+    const INSERT: &str = "INSERT INTO goqueue_jobs (queue, body) \
+        SELECT 'goqueue-doctor', convert_to(repeat('x', 1024), 'UTF8') FROM generate_series(1, 128)";
+
+    let mut transaction = connection.begin().await?;
+    let insert = schema::set_local(settings.schema.as_deref()) + INSERT;
+    let written = sqlx::raw_sql(AssertSqlSafe(insert))
+        .execute(&mut *transaction)
+        .await;
+    let rolled_back = transaction.rollback().await;
+
+    match written {
+        Err(sqlx::Error::Database(error)) => Ok(Finding::problem(
+            CHECK,
+            format!(
+                "new jobs may be refused, since a test write failed: {}",
+                error.message()
+            ),
+            "check the server's log, and the free space of its disk: df -h",
+        )),
+        written => {
+            written.and(rolled_back)?;
+            Ok(Finding::good(CHECK, "accepted"))
+        }
+    }
 }
 
 /// Leases are extended after a quarter of their duration. One slow response must not cost the
@@ -177,7 +217,7 @@ fn tables(version: i32, location: &Location) -> Finding {
         0 => "none yet".to_owned(),
         _ => format!("schema {version}, expected {VERSION}"),
     };
-    Finding::warning("tables", found, "run `goqueue migrate`")
+    Finding::warning("tables", found, "run `goqueue migrate`").before_migration()
 }
 
 /// Compares the server's clock with this machine's, read before and after the query.

@@ -131,7 +131,7 @@ impl Settings {
         Ok(Self {
             sentinels: primary.as_deref().map(sentinels).transpose()?,
             connector,
-            allows_eviction: table.allow_eviction,
+            allows_eviction: table.allow_eviction || config.is_for_diagnosis,
             servers,
             prefix: table.prefix,
             response_timeout: table.response_timeout,

@@ -6,8 +6,8 @@ use futures_util::future::select_ok;
 use goqueue_core::{
     BoxError, Config, Error, JobId, QueueName, Result,
     driver::{
-        ClaimRequest, DiagnoseFuture, Driver, Finding, NewJob, PageRequest, QueueShare, RecordKey,
-        Reserved, Settlement, StateStore, Verdict,
+        ClaimRequest, DiagnoseFuture, Driver, Finding, FindingStatus, NewJob, PageRequest,
+        QueueShare, RecordKey, Reserved, Settlement, StateStore, Verdict,
     },
 };
 use redis::cmd;
@@ -24,6 +24,7 @@ use crate::{
     layout,
     scripts::key,
     sentinel::DISAGREE,
+    usage,
 };
 
 /// The queue for a test job.
@@ -79,8 +80,26 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
         findings.extend(layout::diagnose(&driver).await);
         findings.push(commands(&driver).await);
         findings.push(permissions(&driver).await);
+        explain_memory(&driver, &infos, &mut findings).await;
         findings
     })
+}
+
+/// Adds to the finding about a full server what fills it.
+async fn explain_memory(driver: &RedisDriver, infos: &[Info], findings: &mut [Finding]) {
+    let is_full =
+        |one: &&mut Finding| one.check == info::MEMORY && one.status >= FindingStatus::Warning;
+    let Some(memory) = findings.iter_mut().find(is_full) else {
+        return;
+    };
+
+    match usage::largest(driver, infos).await {
+        Ok((parts, fix)) => {
+            memory.found += &format!(": about {parts}");
+            memory.fix = Some(format!("raise `maxmemory`, or {fix}"));
+        }
+        Err(error) => memory.found += &format!("; by what is unknown: {error}"),
+    }
 }
 
 fn unreachable(settings: &Settings, error: &Error) -> Finding {
@@ -224,7 +243,7 @@ async fn permissions(driver: &RedisDriver) -> Finding {
     let (text, prefix) = (error.to_string(), &driver.0.prefix);
     let fix = match text.as_str() {
         text if text.contains("read-only replica") => "connect to the master".into(),
-        text if text.contains("out of memory") => "raise `maxmemory` or drain the queues".into(),
+        text if text.contains("out of memory") => "free memory, or raise `maxmemory`".into(),
         text if text.contains("MISCONF") => "check the server's disk: it cannot save".into(),
         _ => grant(prefix),
     };

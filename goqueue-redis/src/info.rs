@@ -111,6 +111,9 @@ pub(crate) async fn check_server(
     Ok(worst_policy(&infos).map(Into::into))
 }
 
+/// The name of the check whether the server is full.
+pub(crate) const MEMORY: &str = "memory";
+
 type Check = fn(&Info) -> Option<Finding>;
 
 /// Checks the settings and the state of each server, and reports the worst.
@@ -120,7 +123,7 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
         ("version", version),
         ("role", role),
         ("eviction policy", eviction_policy),
-        ("memory", memory),
+        (MEMORY, memory),
         ("persistence", persistence),
     ];
     let worst = |(name, check): (&'static str, Check)| {
@@ -193,14 +196,14 @@ fn eviction_policy(info: &Info) -> Option<Finding> {
 }
 
 fn memory(info: &Info) -> Option<Finding> {
-    const CHECK: &str = "memory";
+    const CHECK: &str = MEMORY;
     let mib = |name| Some(info.field(name)?.parse::<u64>().ok()? >> 20);
     let (used, limit) = (mib("used_memory")?, mib("maxmemory")?);
     if info.field("maxmemory") == Some("0") {
         return Some(Finding::good(CHECK, format!("{used} MiB used, no limit")));
     }
     let found = format!("{used} of {limit} MiB used");
-    let fix = "raise `maxmemory` or drain the queues: a full server rejects new jobs";
+    let fix = "raise `maxmemory`: a full server rejects new jobs";
     Some(match used * 10 {
         tenths if tenths >= limit * 10 => Finding::problem(CHECK, found, fix),
         tenths if tenths >= limit * 9 => Finding::warning(CHECK, found, fix),

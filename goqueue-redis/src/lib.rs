@@ -53,6 +53,7 @@ mod task;
 mod tls;
 mod transfer;
 mod url;
+mod usage;
 
 pub use config::{MAX_PREFIX, RedisConfig, SCHEMES, check, connect};
 pub use dead_letters::RedisDeadLetters;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use goqueue_core::{
     Config,
-    driver::{DiagnoseFuture, Finding},
+    driver::{DiagnoseFuture, Finding, FindingStatus},
 };
 use rusqlite::{Connection, TransactionBehavior};
 
@@ -19,6 +19,8 @@ use crate::{
 const MAX_CHECKED: u64 = 1 << 30;
 /// The size of the write-ahead log above which a program seems to keep it from being emptied.
 const MAX_LOG: u64 = 256 << 20;
+/// How much is written to find out whether the disk has room, in bytes.
+const TEST_WRITE: i64 = 256 << 10;
 
 /// Diagnoses the configured file. Changes nothing.
 pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
@@ -56,7 +58,7 @@ fn all(path: &Path) -> Vec<Finding> {
             path.display()
         );
         return vec![
-            Finding::good("file", found),
+            Finding::good("file", found).before_migration(),
             library(rusqlite::version_number()),
         ];
     }
@@ -64,7 +66,10 @@ fn all(path: &Path) -> Vec<Finding> {
     let checked = file::open_existing(path).and_then(|mut connection| {
         findings.push(schema(&connection)?);
         findings.extend(shared(&connection)?);
-        findings.push(lock(path, &mut connection)?);
+        let lock = lock(path, &mut connection)?;
+        let is_free = lock.status == FindingStatus::Good;
+        findings.push(lock);
+        findings.extend(is_free.then(|| writes(path, &mut connection)));
         findings.push(content(path, &connection)?);
         Ok(())
     });
@@ -99,11 +104,13 @@ fn schema(connection: &Connection) -> rusqlite::Result<Finding> {
             "the id of a job does not have 16 bytes, which stops workers of older versions",
             "make the job a dead letter: goqueue migrate",
         )
+        .before_migration()
     } else if schema.needs_migration() {
         Finding::good(
             "schema",
             "the tables will be created or updated when a program connects",
         )
+        .before_migration()
     } else if version > migrate::VERSION {
         Finding::good(
             "schema",
@@ -171,6 +178,26 @@ fn lock(path: &Path, connection: &mut Connection) -> rusqlite::Result<Finding> {
     }
 }
 
+/// Writes to the disk in a transaction that it rolls back. A full disk still grants the lock.
+fn writes(path: &Path, connection: &mut Connection) -> Finding {
+    const CHECK: &str = "writes";
+    let mut write = || {
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let create = "CREATE TABLE goqueue_doctor AS SELECT zeroblob(?1)";
+        transaction.execute(create, [TEST_WRITE])?;
+        transaction.cache_flush()?;
+        transaction.rollback()
+    };
+
+    match write() {
+        Ok(()) => Finding::good(CHECK, "accepted"),
+        Err(error) => {
+            let found = format!("new jobs may be refused, since a test write failed: {error}");
+            Finding::problem(CHECK, found, fix(path, &error))
+        }
+    }
+}
+
 fn content(path: &Path, connection: &Connection) -> rusqlite::Result<Finding> {
     let size = size_of(path);
     if size > MAX_CHECKED {
@@ -211,8 +238,6 @@ fn size_of(path: &Path) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use goqueue_core::driver::FindingStatus;
-
     use super::*;
 
     #[test]

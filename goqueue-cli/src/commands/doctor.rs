@@ -1,4 +1,5 @@
 use goqueue::{
+    Config, Queue,
     driver::{Finding, FindingStatus},
     web::report::findings,
 };
@@ -18,13 +19,8 @@ use crate::{
 pub(super) async fn run(global: &Global, output: Output) -> Result {
     let config = backend::config(global)?;
     let mut findings = findings(&config).await;
-    if findings.iter().all(allows_connecting) {
-        findings.extend(super::limit::diagnose(&config).await);
-        findings.extend(super::fleet::diagnose(&config).await);
-        findings.extend(super::stalled::diagnose(&config).await);
-        findings.extend(super::problems::diagnose(&config).await);
-        findings.extend(super::keys::diagnose(&config).await);
-    }
+    findings.extend(check_jobs(&config, &findings).await);
+
     let driver = config.driver.to_string();
     if driver.starts_with("memory:") {
         findings.push(Finding::warning(
@@ -51,14 +47,41 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
     printed
 }
 
-/// Returns false if connecting may fail, or create or migrate a database. A diagnosis leaves nothing behind.
-fn allows_connecting(finding: &Finding) -> bool {
-    let is_schema = ["schema", "schema version", "tables"].contains(&finding.check);
-    match finding.status {
-        FindingStatus::Problem => finding.check == "persistence",
-        FindingStatus::Good => !finding.found.contains("when a program connects"),
-        FindingStatus::Unknown | FindingStatus::Warning => !is_schema,
+/// Runs the checks that need a connection, or says why they cannot run.
+async fn check_jobs(config: &Config, so_far: &[Finding]) -> Vec<Finding> {
+    let not_checked = |why: &str, fix: &str| {
+        let found = format!("jobs, workers, limits, batches and keys were not checked: {why}");
+        vec![Finding::unknown("jobs", found, fix)]
+    };
+    let again = "fix the problems above, and run this again";
+
+    // A diagnosis leaves nothing behind.
+    if so_far.iter().any(|finding| finding.needs_migration) {
+        let fix = "run `goqueue migrate`, and then this again";
+        return not_checked("the database has to be created or updated first", fix);
     }
+    // A second try would only wait for the same timeout.
+    if so_far
+        .iter()
+        .any(|one| one.check == "reachable" && one.status == FindingStatus::Problem)
+    {
+        return not_checked("the backend cannot be reached", again);
+    }
+
+    let mut config = config.clone();
+    config.is_for_diagnosis = true;
+    let queue = match Queue::connect(&config).await {
+        Ok(queue) => queue,
+        Err(error) => return not_checked(&error.to_string(), again),
+    };
+
+    let mut findings = super::limit::diagnose(&queue).await;
+    findings.extend(super::fleet::diagnose(&queue).await);
+    findings.extend(super::stalled::diagnose(&queue).await);
+    findings.extend(super::problems::diagnose(&queue).await);
+    findings.extend(super::keys::diagnose(&queue).await);
+    let _ = queue.close().await;
+    findings
 }
 
 fn report(driver: &str, findings: &[Finding]) -> String {

@@ -3,21 +3,15 @@
 use std::collections::BTreeSet;
 
 use goqueue::{
-    Config, Queue,
+    Queue,
     driver::{ConnectionLimits, Finding},
 };
 
 const CHECK: &str = "fleet";
 
 /// Returns nothing if the server has no such limit, or no worker is running.
-pub(super) async fn diagnose(config: &Config) -> Option<Finding> {
-    let checked = async {
-        let queue = Queue::connect(config).await?;
-        let finding = check(&queue).await;
-        let _ = queue.close().await;
-        finding
-    };
-    checked.await.unwrap_or_else(|error| {
+pub(super) async fn diagnose(queue: &Queue) -> Option<Finding> {
+    check(queue).await.unwrap_or_else(|error| {
         let fix = "run `goqueue workers`";
         Some(Finding::unknown(CHECK, error.to_string(), fix))
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use goqueue::{
-    Config, Queue,
+    Queue,
     driver::Finding,
     key_usage::{KeyUsage, Uses},
 };
@@ -15,9 +15,9 @@ const CHECK: &str = "encryption";
 const TIME: Duration = Duration::from_secs(30);
 
 /// Returns nothing without `[encryption]`, since it reads all jobs.
-pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
+pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     let (mut names, mut write) = (Vec::new(), String::new());
-    for setting in config.settings() {
+    for setting in queue.config().settings() {
         if let Some(name) = setting.key.strip_prefix("encryption.keys.") {
             names.push(name.to_owned());
         } else if setting.key == "encryption.write" {
@@ -27,13 +27,7 @@ pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
     if names.is_empty() {
         return Vec::new();
     }
-    let read = async {
-        let queue = Queue::connect(config).await?;
-        let usage = queue.key_usage(TIME).await;
-        let _ = queue.close().await;
-        usage
-    };
-    match read.await {
+    match queue.key_usage(TIME).await {
         Ok(usage) => findings(&names, &write, &usage),
         Err(error) => vec![Finding::unknown(CHECK, error.to_string(), "run this again")],
     }

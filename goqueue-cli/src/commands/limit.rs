@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use goqueue::{Config, Queue, config::MAX_HOLD, driver::Finding, web::report::limits::Limits};
+use goqueue::{Queue, config::MAX_HOLD, driver::Finding, web::report::limits::Limits};
 
 use crate::{
     args::{
@@ -191,9 +191,9 @@ fn unknown_queues(
 }
 
 /// Checks the queues of all limits. Returns nothing if there are no limits.
-pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
+pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     const CHECK: &str = "limits";
-    let check = async |queue: &Queue| {
+    let check = async {
         let limits = queue.limits().await?;
         if limits.is_empty() {
             return Ok(Vec::new());
@@ -210,13 +210,7 @@ pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
         }
         Ok(findings)
     };
-    let checked: goqueue::Result<_> = async {
-        let queue = Queue::connect(config).await?;
-        let findings = check(&queue).await;
-        let _ = queue.close().await;
-        findings
-    }
-    .await;
+    let checked: goqueue::Result<_> = check.await;
     match checked {
         Ok(findings) => findings,
         Err(goqueue::Error::Unsupported { .. }) => Vec::new(),

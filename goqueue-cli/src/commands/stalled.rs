@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use goqueue::{
-    Config, Error, Queue,
+    Error, Queue,
     driver::{Finding, InspectCapability, PageRequest},
 };
 use tokio::time::timeout;
@@ -13,14 +13,8 @@ const CHECK: &str = "batches";
 const TIME: Duration = Duration::from_secs(15);
 
 /// Returns nothing if none is running, or the backend cannot look up jobs.
-pub(super) async fn diagnose(config: &Config) -> Vec<Finding> {
-    let checked = async {
-        let queue = Queue::connect(config).await?;
-        let findings = check(&queue).await;
-        let _ = queue.close().await;
-        findings
-    };
-    match checked.await {
+pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
+    match check(queue).await {
         Ok(findings) => findings,
         Err(Error::Unsupported { .. }) => Vec::new(),
         Err(error) => vec![Finding::unknown(CHECK, error.to_string(), "run this again")],

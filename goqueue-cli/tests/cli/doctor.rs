@@ -54,6 +54,7 @@ async fn servers_that_are_well_have_nothing_to_mend(kind: Kind) {
         .iter()
         .filter(|(_, status)| status == "problem" || status == "unknown")
         .filter(|(check, _)| !is_excused(check))
+        .filter(|(check, _)| !(kind.is_sqs() && check == "blind spot"))
         .collect();
     assert!(bad.is_empty(), "{answer:#}");
     let expected: &[&str] = match kind {
@@ -97,7 +98,12 @@ async fn servers_that_are_well_have_nothing_to_mend(kind: Kind) {
     }
     if status("persistence") != Some("problem") {
         let text = place.run(&["doctor"]).out();
-        assert!(text.ends_with(", 0 problems\n"), "{text}");
+        let end = if kind.is_sqs() {
+            ", 0 problems, 1 unknown\n"
+        } else {
+            ", 0 problems\n"
+        };
+        assert!(text.ends_with(end), "{text}");
     }
     place.leave().await;
 }

@@ -129,6 +129,9 @@ pub struct Config {
     tables: DriverTables,
     sources: settings::Sources,
     passwords: password::Passwords,
+    /// Set by `goqueue doctor`. Drivers then accept a server that is unsafe for new jobs.
+    #[doc(hidden)]
+    pub is_for_diagnosis: bool,
 }
 
 /// Settings of a worker.
@@ -205,6 +208,7 @@ impl Default for Config {
             encryption: encryption::Encryption::default(),
             tables: DriverTables::default(),
             sources: settings::Sources::default(),
+            is_for_diagnosis: false,
             passwords: password::Passwords::default(),
         }
     }

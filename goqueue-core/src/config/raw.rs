@@ -239,6 +239,7 @@ impl TryFrom<RawConfig> for Config {
             },
             tables: DriverTables::default(),
             sources: Sources::default(),
+            is_for_diagnosis: false,
         })
     }
 }

@@ -22,6 +22,8 @@ pub struct Finding {
     pub found: String,
     /// How to fix it. `None` only if there is nothing to fix.
     pub fix: Option<String>,
+    /// Whether connecting would create or migrate the database. A diagnosis then does not connect.
+    pub needs_migration: bool,
 }
 
 /// The status of a [`Finding`].
@@ -64,6 +66,7 @@ impl Finding {
             status: FindingStatus::Good,
             found: found.into(),
             fix: None,
+            needs_migration: false,
         }
     }
 
@@ -82,12 +85,20 @@ impl Finding {
         Self::bad(check, FindingStatus::Problem, found.into(), fix.into())
     }
 
+    /// Marks a finding about a database that connecting would create or migrate.
+    #[must_use]
+    pub fn before_migration(mut self) -> Self {
+        self.needs_migration = true;
+        self
+    }
+
     fn bad(check: &'static str, status: FindingStatus, found: String, fix: String) -> Self {
         Self {
             check,
             status,
             found,
             fix: Some(fix),
+            needs_migration: false,
         }
     }
 }

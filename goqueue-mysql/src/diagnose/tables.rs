@@ -148,7 +148,8 @@ fn version(state: &State, settings: &MysqlConfig) -> Finding {
             CHECK,
             found,
             format!("{fix}, or let the first program that connects do it"),
-        );
+        )
+        .before_migration();
     }
     Finding::problem(CHECK, found, fix)
 }
