@@ -268,6 +268,16 @@ pub(crate) const ALL: &[Service] = &[
         )],
     },
     Service {
+        name: "prometheus",
+        crates: &["goqueue-cli"],
+        install: &["conda", "prometheus", "2.34.0"],
+        ready: NO_SERVER,
+        variables: &[(
+            "GOQUEUE_TEST_PROMETHEUS",
+            "{cache}/conda/prometheus-2.34.0/bin/prometheus",
+        )],
+    },
+    Service {
         name: "languages",
         crates: &["goqueue-cli"],
         install: &["languages"],

@@ -20,6 +20,7 @@ mod fleet;
 mod gate;
 mod golden;
 mod groups;
+mod health;
 mod history;
 mod input;
 #[cfg(unix)]

@@ -21,9 +21,9 @@ use super::{
 };
 
 /// A running `goqueue serve`.
-struct Served {
+pub(super) struct Served {
     process: Child,
-    address: String,
+    pub(super) address: String,
 }
 
 impl Drop for Served {
@@ -34,7 +34,7 @@ impl Drop for Served {
 }
 
 impl Served {
-    fn start(place: &Place) -> Self {
+    pub(super) fn start(place: &Place) -> Self {
         Self::by(place.command(&["serve", "--listen", "127.0.0.1:0"]))
     }
 

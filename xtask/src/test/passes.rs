@@ -20,6 +20,7 @@ const EXTRAS: &[&str] = &[
     "localstack",
     "pgbouncer",
     "sentinel",
+    "cli health::prometheus::",
     // They run the examples in Python and Node.
     "cli languages::",
     // trybuild compiles the dependencies again.
@@ -67,6 +68,7 @@ pub(super) const PASSES: [Pass; 5] = [
             "chromium",
             "clients",
             "languages",
+            "prometheus",
         ],
         aliases: &[],
         runs: |test| (is_extra(test) || test.is_repetition) && !needs_mysql9(test),

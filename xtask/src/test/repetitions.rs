@@ -24,6 +24,7 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::given_up::a_step_that_has_timed_out_does_not_run_after",
     "runtime waits::restarts::a_worker_may_be_lost_at_each_call",
     // With many seeds.
+    "cli health::random::",
     "memory c26_generated::",
     "runtime shares::busy_queues_get_their_weights",
     "runtime suspects::exactly_the_jobs_that_kill_workers",
@@ -31,6 +32,7 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::identity::two_waits_for_one_key",
     // At a size that shows how the costs grow.
     "c28_selections::a_cancellation_starts_and_fails_no_job",
+    "cli health::costs::the_calls_of_a_scrape",
     "facade scale::",
     "log consumers::a_backlog_of_keys",
     "memory c12_bulk::failures_within_a_batch",

@@ -1,0 +1,335 @@
+//! The situations of queues and job names.
+
+use std::time::Duration;
+
+use goqueue::{
+    QueueName, Schedule,
+    codec::Keys,
+    driver::{ClaimRequest, QueueShare, Selection},
+    limit::Limit,
+    middleware::{CircuitBreakerLayer, RateLimitLayer},
+    prelude::*,
+    select::State,
+};
+
+use super::super::{
+    scene::Scene,
+    service::{Fault, Mail, Report, pass},
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+pub(super) async fn fix_and_run_retries(scene: &Scene) {
+    scene.fix();
+    let retries = scene.queue.jobs().state(State::Retrying);
+    retries.run_now().await.unwrap();
+}
+
+pub(super) async fn fix_and_stop_runs(scene: &Scene) {
+    scene.fix();
+    let runs = scene.queue.jobs().state(State::Running);
+    runs.stop_runs().await.unwrap();
+}
+
+async fn retry_dead_letters(scene: &Scene) {
+    let inspect = scene.queue.inspect().unwrap();
+    let mail = QueueName::new("mail").unwrap();
+    inspect.requeue_dead(&mail, Selection::All).await.unwrap();
+}
+
+/// Lets jobs succeed until the history has them.
+async fn succeed_first(scene: &Scene) {
+    scene.enqueue(50, Mail::Taking(100)).await;
+    pass(20).await;
+}
+
+pub(super) async fn every_run_of_a_backlog_times_out(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.concurrency(4).timeout(20 * SECOND));
+    succeed_first(scene).await;
+    scene.fail(Fault::Hang);
+    scene.enqueue(600, Mail::Taking(100)).await;
+    fix_and_run_retries(scene)
+}
+
+pub(super) async fn a_circuit_breaker_is_open(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.layer(CircuitBreakerLayer::new(5, 30 * SECOND)));
+    succeed_first(scene).await;
+    scene.fail(Fault::Error);
+    scene.enqueue(60, Mail::Taking(100)).await;
+    async { scene.fix() }
+}
+
+pub(super) async fn every_run_behind_a_rate_layer_fails(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.layer(RateLimitLayer::new(1, 5 * SECOND)));
+    scene.fail(Fault::Error);
+    scene.enqueue(100, Mail::Taking(100)).await;
+    async { scene.fix() }
+}
+
+pub(super) async fn one_service_is_down_for_two_queues(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::Error);
+    scene.enqueue(10, Mail::Taking(100)).await;
+    scene.queue.enqueue_all([Report; 10]).await.unwrap();
+    fix_and_run_retries(scene)
+}
+
+pub(super) async fn jobs_fail_until_they_die(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.retry(RetryPolicy::constant(20 * SECOND).max_attempts(3)));
+    scene.fail(Fault::Error);
+    scene.keep_enqueuing(2, Mail::Taking(100));
+    async {
+        fix_and_run_retries(scene).await;
+        retry_dead_letters(scene).await;
+    }
+}
+
+pub(super) async fn more_jobs_die_than_were_deleted(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::Permanent);
+    scene.enqueue(40, Mail::Taking(100)).await;
+    pass(20).await;
+
+    let inspect = scene.queue.inspect().unwrap();
+    let mail = QueueName::new("mail").unwrap();
+    assert_eq!(
+        inspect.delete_dead(&mail, Selection::All).await.unwrap(),
+        40
+    );
+    scene.enqueue(10, Mail::Taking(100)).await;
+    async {
+        scene.fix();
+        retry_dead_letters(scene).await;
+    }
+}
+
+pub(super) async fn one_hang_stops_three_queues(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.queue("mail", 1).queue("news", 1).queue("reports", 1));
+    scene.fail(Fault::Hang);
+    scene.enqueue(40, Mail::Taking(100)).await;
+    pass(1).await;
+
+    scene
+        .queue
+        .enqueue(Mail::Taking(100))
+        .queue("news")
+        .await
+        .unwrap();
+    scene.queue.enqueue(Report).await.unwrap();
+    fix_and_stop_runs(scene)
+}
+
+pub(super) async fn a_few_runs_hang_and_no_job_waits(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    succeed_first(scene).await;
+    scene.fail(Fault::Hang);
+    scene.enqueue(3, Mail::Taking(100)).await;
+    fix_and_stop_runs(scene)
+}
+
+pub(super) async fn a_retry_blocks_its_ordering_key(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::SlowRetry);
+    scene.keep_enqueuing(3, Mail::Unaffected(100));
+    for _ in 0..51 {
+        let mail = scene.queue.enqueue(Mail::Taking(100));
+        mail.ordering_key("ann").await.unwrap();
+    }
+    fix_and_run_retries(scene)
+}
+
+pub(super) async fn every_run_crashes_its_worker(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.concurrency(8).max_lost_workers(1_000));
+    scene.fail(Fault::Crash);
+    scene.enqueue(20, Mail::Taking(100)).await;
+    async { scene.fix() }
+}
+
+/// The concurrency of the queue stands in for a worker that runs each of these jobs alone.
+pub(super) async fn suspects_run_beside_free_slots(scene: &Scene) -> impl Future<Output = ()> {
+    scene.enqueue(40, Mail::Taking(20_000)).await;
+    for _ in 0..2 {
+        let share = QueueShare::new(QueueName::new("mail").unwrap(), 40);
+        let claim = ClaimRequest::new(vec![share], SECOND);
+        scene.queue.driver().claim(claim).await.unwrap();
+        pass(2).await;
+    }
+
+    scene.worker(|worker| worker.queue_concurrency("mail", 1).max_lost_workers(1_000));
+    async {
+        scene.worker(|worker| worker.max_lost_workers(1_000));
+    }
+}
+
+pub(super) async fn a_queue_never_gets_its_turn(scene: &Scene) -> impl Future<Output = ()> {
+    scene.enqueue(1_000, Mail::Taking(1_000)).await;
+    scene.queue.enqueue(Report).await.unwrap();
+    scene.worker(|worker| {
+        worker
+            .concurrency(1)
+            .queue("mail", 2)
+            .queue("reports", 1)
+            .strict()
+    });
+    async {
+        scene.worker(|worker| worker);
+    }
+}
+
+pub(super) async fn the_last_worker_dies_with_work_for_it(
+    scene: &Scene,
+) -> impl Future<Output = ()> {
+    let process = scene.worker(|worker| worker);
+    let every = Schedule::every(30 * SECOND);
+    scene
+        .queue
+        .set_schedule("often", every, scene.queue.enqueue(Report))
+        .await
+        .unwrap();
+    succeed_first(scene).await;
+
+    process.kill().await;
+    scene.keep_enqueuing(1, Mail::Taking(100));
+    scene.queue.enqueue(Report).await.unwrap();
+    async {
+        scene.worker(|worker| worker);
+    }
+}
+
+pub(super) async fn a_queue_has_no_worker(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene
+        .queue
+        .enqueue(Mail::Taking(100))
+        .queue("mial")
+        .await
+        .unwrap();
+    async {
+        scene.worker(|worker| worker.queue("mial", 1));
+    }
+}
+
+pub(super) async fn no_worker_has_the_handler(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene
+        .queue
+        .enqueue_raw("mail.sned", "{}")
+        .queue("mail")
+        .await
+        .unwrap();
+    async {
+        scene.queue.jobs().name("mail.sned").cancel().await.unwrap();
+    }
+}
+
+pub(super) async fn the_workers_lack_a_key(scene: &Scene) -> impl Future<Output = ()> {
+    let producer = scene.queue.with_codec(Keys::new("new", [7; 32]));
+    let process = scene.worker(|worker| worker);
+    producer
+        .enqueue_all([Mail::Unaffected(100); 3])
+        .await
+        .unwrap();
+    async move {
+        process.kill().await;
+        let worker = Worker::builder(&producer)
+            .only_registered()
+            .register::<Mail>();
+        tokio::spawn(worker.build().unwrap().run());
+    }
+}
+
+pub(super) async fn there_are_too_few_workers(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.concurrency(2));
+    scene.keep_enqueuing(8, Mail::Taking(5_000));
+    async {
+        scene.worker(|worker| worker);
+    }
+}
+
+pub(super) async fn an_hourly_quota_is_used_up(scene: &Scene) {
+    let quota = Limit::new(["mail"]).rate("10/1h".parse().unwrap());
+    scene.queue.set_limit("quota", quota).await.unwrap();
+    scene.worker(|worker| worker);
+    scene.keep_enqueuing(5, Mail::Taking(100));
+}
+
+pub(super) async fn a_queue_is_paused_and_has_no_worker(scene: &Scene) {
+    scene.queue.pause("mail").await.unwrap();
+    scene.keep_enqueuing(5, Mail::Taking(100));
+}
+
+pub(super) async fn a_group_is_held_and_has_no_worker(scene: &Scene) {
+    scene.queue.hold_group("mail", "acme", None).await.unwrap();
+    for _ in 0..10 {
+        let mail = scene.queue.enqueue(Mail::Taking(100));
+        mail.group("acme").group_concurrency(2).await.unwrap();
+    }
+}
+
+pub(super) async fn one_tenant_imports_more_and_more(scene: &Scene) {
+    scene.worker(|worker| worker.concurrency(4));
+    scene.keep_enqueuing(2, Mail::Taking(100));
+
+    let queue = scene.queue.clone();
+    tokio::spawn(async move {
+        loop {
+            let mail = queue.enqueue(Mail::Taking(10_000));
+            mail.group("acme").group_concurrency(4).await.unwrap();
+            pass(1).await;
+        }
+    });
+}
+
+pub(super) async fn a_large_backlog_shrinks(scene: &Scene) {
+    scene.worker(|worker| worker.concurrency(4));
+    scene.enqueue(600, Mail::Taking(5_000)).await;
+    scene.keep_enqueuing(4, Mail::Taking(5_000));
+}
+
+pub(super) async fn a_job_is_retried_once_in_a_quiet_queue(scene: &Scene) {
+    scene.worker(|worker| worker.retry(RetryPolicy::constant(240 * SECOND)));
+    scene.enqueue(1, Mail::FailingOnce).await;
+}
+
+pub(super) async fn handlers_poll_by_snoozing(scene: &Scene) {
+    scene.worker(|worker| worker);
+    scene.enqueue(20, Mail::Polling).await;
+}
+
+pub(super) async fn jobs_sleep_or_are_delayed(scene: &Scene) {
+    scene.worker(|worker| worker.concurrency(2));
+    scene.enqueue(20, Mail::Sleeping).await;
+    scene
+        .queue
+        .enqueue(Report)
+        .delay(3_600 * SECOND)
+        .await
+        .unwrap();
+    for mail in [Mail::Sleeping, Mail::Taking(100)] {
+        scene.queue.enqueue(mail).ordering_key("ann").await.unwrap();
+    }
+}
+
+pub(super) async fn a_rate_layer_snoozes_a_backlog(scene: &Scene) {
+    scene.worker(|worker| worker.layer(RateLimitLayer::new(1, 300 * SECOND)));
+    scene.enqueue(30, Mail::Taking(100)).await;
+}
+
+pub(super) async fn one_worker_is_killed_and_replaced(scene: &Scene) {
+    let process = scene.worker(|worker| worker.concurrency(4));
+    scene.enqueue(200, Mail::Taking(20_000)).await;
+    pass(150).await;
+    process.kill().await;
+    scene.worker(|worker| worker.concurrency(4));
+}
+
+pub(super) async fn a_queue_is_resumed_after_a_deploy(scene: &Scene) {
+    scene.queue.pause("mail").await.unwrap();
+    scene.enqueue(100, Mail::Taking(40_000)).await;
+    pass(600).await;
+
+    scene.worker(|worker| worker.concurrency(4));
+    scene.worker(|worker| worker.concurrency(4));
+    pass(10).await;
+    scene.queue.resume("mail").await.unwrap();
+}

@@ -1,0 +1,185 @@
+//! One table of incidents and harmless situations. The page, the command and the gauge have to
+//! agree on each, and each command that a problem suggests has to be valid.
+
+mod jobs;
+mod others;
+
+use std::collections::BTreeSet;
+
+use goqueue::{JobId, web::report::problems::Problems};
+use tokio::time::Instant;
+
+use super::{scene::Scene, service::pass};
+use crate::places::{Kind, Place};
+
+/// The seconds between two checks. They meet every phase of the reports and of a minute.
+const STEP: u64 = 13;
+/// For how many seconds each situation is watched. That is longer than any deadline.
+const WATCHED: u64 = 480;
+
+/// Each function creates its situation. That of an incident returns what ends it.
+macro_rules! table {
+    (
+        incidents { $($module:ident::$name:ident: $kind:literal, $within:literal, $text:literal;)* }
+        harmless { $($quiet_module:ident::$quiet:ident;)* }
+    ) => {
+        $(#[tokio::test(start_paused = true)]
+        async fn $name() {
+            let scene = Scene::new(seed(stringify!($name)));
+            let cure = $module::$name(&scene).await;
+            is_reported(&scene, $kind, $within, $text).await;
+            cure.await;
+            ends(&scene).await;
+        })*
+        $(#[tokio::test(start_paused = true)]
+        async fn $quiet() {
+            let scene = Scene::new(seed(stringify!($quiet)));
+            $quiet_module::$quiet(&scene).await;
+            stays_quiet(&scene).await;
+        })*
+    };
+}
+
+// An incident has the kind of its only box, the seconds within which that shows, and a part of it.
+table! {
+    incidents {
+        jobs::every_run_of_a_backlog_times_out: "failing", 180, "typically after 20s";
+        jobs::a_circuit_breaker_is_open: "failing", 180, "its circuit breaker is open";
+        jobs::every_run_behind_a_rate_layer_fails: "failing", 180, "connection refused";
+        jobs::one_service_is_down_for_two_queues: "failing", 180, "`report.build` in queue `reports`";
+        jobs::jobs_fail_until_they_die: "failing", 180, "died in the last hour";
+        jobs::more_jobs_die_than_were_deleted: "dead_letters", 180, "10 jobs died";
+        jobs::one_hang_stops_three_queues: "stalled", 180, "queue `news` wait";
+        jobs::a_few_runs_hang_and_no_job_waits: "stalled", 180, "3 jobs may hang";
+        jobs::a_retry_blocks_its_ordering_key: "stalled", 180, "behind a failed job";
+        jobs::every_run_crashes_its_worker: "stalled", 180, "workers get lost";
+        jobs::suspects_run_beside_free_slots: "stalled", 180, "lost 2 or more workers";
+        jobs::a_queue_never_gets_its_turn: "stalled", 180, "start none of its jobs";
+        jobs::the_last_worker_dies_with_work_for_it: "no_worker", 180, "is overdue by";
+        jobs::a_queue_has_no_worker: "no_worker", 180, "no worker serves queue `mial`";
+        jobs::no_worker_has_the_handler: "no_worker", 180, "handler for `mail.sned`";
+        jobs::the_workers_lack_a_key: "failing", 180, "lack the key";
+        jobs::there_are_too_few_workers: "growing", 420, "keeps growing";
+        others::an_endpoint_answers_only_429: "failing", 180, "answers 429";
+        others::a_cron_job_hangs: "schedules", 180, "1 job may hang";
+        others::a_cron_job_waits_for_its_retry: "schedules", 180, "has failed after 1 attempt";
+        others::the_last_worker_dies_before_a_schedule: "schedules", 180, "no worker is running";
+        others::a_consumer_fails_on_every_message: "failing", 180, "card declined";
+        others::a_consumer_hangs: "stalled", 180, "has not advanced";
+        others::a_consumer_is_too_slow: "growing", 420, "falls further behind";
+        others::a_consumer_rejects_a_message: "dead_messages", 180, "1 dead message";
+        others::a_group_has_no_consumer: "no_subscriber", 180, "has no subscriber";
+    }
+    harmless {
+        jobs::an_hourly_quota_is_used_up;
+        jobs::a_queue_is_paused_and_has_no_worker;
+        jobs::a_group_is_held_and_has_no_worker;
+        jobs::one_tenant_imports_more_and_more;
+        jobs::a_large_backlog_shrinks;
+        jobs::a_job_is_retried_once_in_a_quiet_queue;
+        jobs::handlers_poll_by_snoozing;
+        jobs::jobs_sleep_or_are_delayed;
+        jobs::a_rate_layer_snoozes_a_backlog;
+        jobs::one_worker_is_killed_and_replaced;
+        jobs::a_queue_is_resumed_after_a_deploy;
+        others::a_cron_job_is_known_to_outlast_its_interval;
+        others::a_schedule_and_the_queue_of_another_are_paused;
+        others::a_consumer_works_off_a_backlog;
+        others::a_consumer_postpones_its_message;
+    }
+}
+
+fn seed(name: &str) -> u64 {
+    let offset = std::env::var("GOQUEUE_TEST_FIRST_SEED").map_or(0, |seed| seed.parse().unwrap());
+    name.len() as u64 + offset
+}
+
+/// Returns the kinds of problems for the page, the command and the gauge.
+async fn kinds(scene: &Scene, found: &Problems) -> [Vec<String>; 3] {
+    assert_eq!(found.unchecked, [""; 0]);
+    [
+        scene.kinds_on_page().await,
+        found.problems.iter().map(|one| one.kind.into()).collect(),
+        scene.kinds_in_gauge().await.into_iter().collect(),
+    ]
+}
+
+async fn is_reported(scene: &Scene, kind: &str, within: u64, text: &str) {
+    let began = Instant::now();
+    let mut shown_after = None;
+    let mut said = BTreeSet::new();
+    while began.elapsed().as_secs() < WATCHED {
+        pass(STEP).await;
+        let found = scene.found().await;
+        let kinds = kinds(scene, &found).await;
+        let found = found.problems;
+        let seconds = began.elapsed().as_secs();
+
+        if seconds >= within {
+            assert_eq!(kinds, [[kind]; 3], "after {seconds}s: {found:#?}");
+        }
+        if found.is_empty() {
+            assert_eq!(shown_after, None, "green again after {seconds}s");
+        } else {
+            shown_after.get_or_insert(seconds);
+        }
+        said.extend(found.iter().flat_map(|one| [one.text(), one.fix.clone()]));
+    }
+    println!("shown after {}s", shown_after.unwrap());
+
+    assert!(said.iter().any(|one| one.contains(text)), "{said:#?}");
+    let quoted = said
+        .iter()
+        .flat_map(|one| one.split('`').skip(1).step_by(2));
+    are_valid(quoted.filter(|one| one.starts_with("goqueue "))).await;
+}
+
+/// Runs each form of a command once, on an empty database.
+async fn are_valid(commands: impl Iterator<Item = &str>) {
+    let place = Place::new(Kind::Sqlite).await;
+    let id = JobId::new().to_string();
+    let mut forms = BTreeSet::new();
+    for command in commands {
+        if !forms.insert(command.replace(|c: char| c.is_ascii_hexdigit() || "sm".contains(c), "")) {
+            continue;
+        }
+        let command = command.replace(" ID", &format!(" {id}"));
+        let answer = place.run(&Vec::from_iter(command.split(' ').skip(1)));
+        let asks_to_confirm = answer.stderr.contains("pass `--yes` to confirm");
+        assert!(
+            answer.code != Some(2) || asks_to_confirm,
+            "{command}: {answer:?}"
+        );
+    }
+    place.leave().await;
+}
+
+async fn ends(scene: &Scene) {
+    for _ in 0..WATCHED / STEP {
+        pass(STEP).await;
+        if kinds(scene, &scene.found().await)
+            .await
+            .iter()
+            .all(Vec::is_empty)
+        {
+            return;
+        }
+    }
+    panic!("still reported: {:#?}", scene.found().await.problems);
+}
+
+async fn stays_quiet(scene: &Scene) {
+    for check in 1..=WATCHED / STEP {
+        pass(STEP).await;
+        let is_quiet = kinds(scene, &scene.found().await)
+            .await
+            .iter()
+            .all(Vec::is_empty);
+        assert!(
+            is_quiet,
+            "after {}s: {:#?}",
+            check * STEP,
+            scene.found().await.problems
+        );
+    }
+}

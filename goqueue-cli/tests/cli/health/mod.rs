@@ -1,0 +1,10 @@
+//! The one test of health, as the first page, the commands and the gauge show it.
+
+mod backends;
+mod costs;
+mod incidents;
+#[cfg(unix)]
+mod prometheus;
+mod random;
+mod scene;
+mod service;

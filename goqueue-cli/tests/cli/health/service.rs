@@ -1,0 +1,184 @@
+//! A service on virtual time: its jobs, its workers, and the ways in which they fail.
+
+use std::{
+    future::pending,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use goqueue::{WorkerBuilder, driver::Driver, prelude::*};
+use goqueue_conformance::wrap::{FaultyDriver, Op};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::Notify, task::JoinHandle, time::sleep};
+
+/// How long a crashed worker takes to start again.
+const RESTART: u64 = 3;
+
+pub(super) async fn pass(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Error,
+    /// Fails, and asks for a retry in an hour.
+    SlowRetry,
+    Permanent,
+    Panic,
+    Hang,
+    /// Kills the worker, a second into the run.
+    Crash,
+}
+
+/// What the handlers depend on.
+#[derive(Default)]
+pub(super) struct Dependency(Mutex<Option<Fault>>);
+
+impl Dependency {
+    pub(super) fn set(&self, fault: Option<Fault>) {
+        *self.0.lock().unwrap() = fault;
+    }
+
+    pub(super) fn fault(&self) -> Option<Fault> {
+        *self.0.lock().unwrap()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Mail {
+    /// Meets the fault, or else takes so many milliseconds.
+    Taking(u64),
+    /// The same, in a step.
+    InStep(u64),
+    /// Takes so many milliseconds, whatever the fault.
+    Unaffected(u64),
+    FailingOnce,
+    /// Asks every ten seconds for something that never comes. Some of these requests fail.
+    Polling,
+    Sleeping,
+}
+
+impl Job for Mail {
+    const NAME: &'static str = "mail.send";
+    const QUEUE: &'static str = "mail";
+}
+
+impl Handler for Mail {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        match self {
+            Self::Taking(millis) => work(&cx, millis).await,
+            Self::InStep(millis) => cx.step("send", || work(&cx, millis)).await,
+            Self::Unaffected(millis) => {
+                sleep(Duration::from_millis(millis)).await;
+                Ok(())
+            }
+            Self::FailingOnce if cx.attempt() == 1 => Err("mailbox is busy".into()),
+            Self::FailingOnce => Ok(()),
+            Self::Polling
+                if cx.attempt() == 1 && cx.now() > cx.enqueued_at() + Duration::from_secs(100) =>
+            {
+                Err("connection reset".into())
+            }
+            Self::Polling => Err(JobError::snooze(Duration::from_secs(10))),
+            Self::Sleeping => cx.sleep("a day", Duration::from_secs(86_400)).await,
+        }
+    }
+}
+
+/// A second job name with the same dependency.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Report;
+
+impl Job for Report {
+    const NAME: &'static str = "report.build";
+    const QUEUE: &'static str = "reports";
+}
+
+impl Handler for Report {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        work(&cx, 100).await
+    }
+}
+
+async fn work(cx: &JobContext, millis: u64) -> JobResult {
+    match cx.state::<Arc<Dependency>>()?.fault() {
+        None => sleep(Duration::from_millis(millis)).await,
+        Some(Fault::Error) => return Err("connection refused".into()),
+        Some(Fault::SlowRetry) => {
+            return Err(JobError::retry_in(Duration::from_secs(3_600), "closed"));
+        }
+        Some(Fault::Permanent) => return Err(JobError::permanent("no such mailbox")),
+        // Unlike `panic!`, this prints nothing.
+        Some(Fault::Panic) => std::panic::resume_unwind(Box::new("index out of bounds")),
+        Some(Fault::Hang) => pending().await,
+        Some(Fault::Crash) => {
+            pass(1).await;
+            cx.state::<Arc<Notify>>()?.notify_one();
+            pending().await
+        }
+    }
+    Ok(())
+}
+
+/// A worker that starts again after a crash.
+pub(super) struct Process {
+    supervisor: JoinHandle<()>,
+    crash: Arc<Notify>,
+}
+
+impl Process {
+    pub(super) fn start(
+        backend: &Arc<dyn Driver>,
+        dependency: &Arc<Dependency>,
+        configure: impl Fn(WorkerBuilder) -> WorkerBuilder + Send + 'static,
+    ) -> Self {
+        let backend = Arc::clone(backend);
+        let dependency = Arc::clone(dependency);
+        let crash = Arc::new(Notify::new());
+        let crashed = Arc::clone(&crash);
+
+        let supervisor = tokio::spawn(async move {
+            loop {
+                let driver = FaultyDriver::new(Arc::clone(&backend));
+                let connection = driver.faults();
+                let builder = Worker::builder(&Queue::new(driver)).only_registered();
+                let builder = builder.register::<Mail>().register::<Report>();
+                let builder = builder
+                    .state(Arc::clone(&dependency))
+                    .state(Arc::clone(&crashed));
+                let worker = tokio::spawn(configure(builder).build().unwrap().run());
+
+                // A killed process releases nothing, so it loses its connection first.
+                crashed.notified().await;
+                for op in [
+                    Op::Push,
+                    Op::Claim,
+                    Op::Extend,
+                    Op::Settle,
+                    Op::Maintain,
+                    Op::State,
+                ] {
+                    connection.fail(op, usize::MAX);
+                }
+                connection.fail(Op::StateWrite, usize::MAX);
+                worker.abort();
+
+                // Other jobs of the same run have asked for a crash too.
+                let _ = tokio::time::timeout(Duration::from_secs(RESTART), async {
+                    loop {
+                        crashed.notified().await;
+                    }
+                })
+                .await;
+            }
+        });
+        Self { supervisor, crash }
+    }
+
+    /// Kills the worker for good.
+    pub(super) async fn kill(&self) {
+        self.crash.notify_one();
+        pass(1).await;
+        self.supervisor.abort();
+    }
+}
