@@ -22,6 +22,7 @@ mod full_redis;
 mod gate;
 mod golden;
 mod groups;
+mod health;
 mod history;
 mod input;
 #[cfg(unix)]
