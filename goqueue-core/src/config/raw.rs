@@ -92,8 +92,8 @@ struct RawWorker {
     /// are cancelled and return to their queues. Default: `"20s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     shutdown_grace: Duration,
-    /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes before it becomes a dead
-    /// letter: at least 1. Default: `3`.
+    /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes: at least 1. It becomes a dead
+    /// letter once it has lost that many, and was alone in the last one. Default: `3`.
     max_lost_workers: u32,
     /// How long a job with an [unknown name](retries-and-dead-letters.md#unknown-job-names) waits for a worker that has
     /// its handler. Then it becomes a dead letter. Default: `"1d"`.

@@ -205,8 +205,8 @@ impl WorkerBuilder {
     /// | three or more, none of them while it ran alone | The worker waits up to 20 s, runs it alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
     ///
     /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. Once it
-    /// has lost more than the limit, the worker stops and releases the jobs that outlast those 20 s. A job never becomes a dead
-    /// letter because its worker is killed during a shutdown.
+    /// has lost more than the limit, the worker stops and releases the jobs that outlast those 20 s. A worker that is killed
+    /// while its shutdown waits for a job's [blocking work](crate::JobContext::blocking) does not count for that job.
     ///
     /// With a limit of 1, no job runs again after a lost worker, whatever the cause was.
     ///

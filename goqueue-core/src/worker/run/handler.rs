@@ -3,7 +3,13 @@
 //! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
 //! failure, since it most likely only reports the stop. The exception is a run that an operator stops, which is meant to fail.
 
-use std::{any::Any, future::poll_fn, panic::AssertUnwindSafe, pin::pin, time::Duration};
+use std::{
+    any::Any,
+    future::{pending, poll_fn},
+    panic::AssertUnwindSafe,
+    pin::pin,
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
@@ -12,6 +18,7 @@ use tower::Service;
 use super::{
     decision::{Decision, decide, shortened},
     stopping::{has_timed_out, has_yielded_to_shutdown},
+    suspects::deploys,
 };
 use crate::{
     context::{Interruption, JobContext, RunningJob},
@@ -42,7 +49,8 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         let (job, name) = (context.id(), context.name());
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
         // Also when the worker stops: if the job were released, its next run could begin beside the thread.
-        shared.threads.track_future(threads).await;
+        let threads = shared.threads.track_future(threads);
+        Box::pin(wait_for_threads(shared, running, threads)).await;
     }
     running.attachments.iter().for_each(|value| value.end());
     let Some(answer) = answer else {
@@ -79,6 +87,20 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         }
     }
     decision
+}
+
+/// Waits for the threads that a run has left behind. A shutdown in that time may end with a kill.
+async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Future<Output = ()>) {
+    let excuse = async {
+        shared.stop.cancelled().await;
+        deploys::excuse(shared, job).await;
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        () = threads => {}
+        never = excuse => never,
+    }
 }
 
 /// Returns whether an answer does not count, because the handler was stopped.

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// How long a mark is kept. If no worker gets the job by then, it runs alone once more.
-const KEPT: Duration = Duration::from_secs(14 * 24 * 3600);
+pub(super) const KEPT: Duration = Duration::from_secs(14 * 24 * 3600);
 
 pub(crate) const SUSPECT: RecordKind = RecordKind {
     name: "suspect",

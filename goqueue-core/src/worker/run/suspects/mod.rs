@@ -9,6 +9,7 @@
 //! mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
 
 mod deliveries;
+pub(super) mod deploys;
 mod mark;
 mod trial;
 
@@ -49,7 +50,11 @@ pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
     if !shared.queue.capabilities().lost_deliveries {
         return limit_of_suspect(shared, job).is_some();
     }
-    job.lost() > 0 && job.lost() >= shared.settings.max_lost_workers - 1
+    is_near_limit(shared, job.lost())
+}
+
+fn is_near_limit(shared: &Shared, lost: u32) -> bool {
+    lost > 0 && lost >= shared.settings.max_lost_workers - 1
 }
 
 /// Returns the position of the suspect that gets the turn.
@@ -89,9 +94,9 @@ fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
 }
 
 /// Returns the number of lost workers minus the limit: 0 at the limit, and `None` below it.
-fn beyond_limit(shared: &Shared, job: &RunningJob) -> Option<u32> {
+fn beyond_limit(shared: &Shared, job: &RunningJob, lost: u32) -> Option<u32> {
     if shared.queue.capabilities().lost_deliveries {
-        job.lost().checked_sub(shared.settings.max_lost_workers)
+        lost.checked_sub(shared.settings.max_lost_workers)
     } else {
         (job.attempt() - 1).checked_sub(limit_of_suspect(shared, job)?)
     }
@@ -128,7 +133,16 @@ pub(super) async fn run_in_turn(
         Refusal::Later(shared.without_store())
     };
 
-    let beyond_limit = beyond_limit(shared, job);
+    let lost = deploys::lost_since(shared, job)
+        .await
+        .map_err(without_store)?;
+    if lost < job.lost() && !is_near_limit(shared, lost) {
+        shared.running.isolation.end_turn(job);
+        admit_again(shared, context, Duration::ZERO).await?;
+        return Ok(run.await);
+    }
+
+    let beyond_limit = beyond_limit(shared, job, lost);
     if beyond_limit.is_some() && mark::was_left(shared, job).await.map_err(without_store)? {
         return Ok(dead_letter(shared, job));
     }
