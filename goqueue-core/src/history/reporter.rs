@@ -54,8 +54,8 @@ pub(crate) struct Reporter {
     /// Sorted.
     names: Vec<String>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
-    /// The queues whose jobs have started [`LATE`] since the ready jobs were last counted.
-    late: Mutex<BTreeSet<QueueName>>,
+    /// The queues with runs since the ready jobs were last counted, and whether those began [`LATE`].
+    recent: Mutex<BTreeMap<QueueName, bool>>,
     /// Stays here until it is stored, so that sending may fail or be dropped at any point.
     unsent: tokio::sync::Mutex<Option<Unsent>>,
 }
@@ -125,7 +125,7 @@ impl Reporter {
             queue: builder.queue.patient(),
             names: registry.names(),
             counted: Mutex::default(),
-            late: Mutex::default(),
+            recent: Mutex::default(),
             unsent: tokio::sync::Mutex::default(),
         }
     }
@@ -159,10 +159,9 @@ impl Reporter {
 
     /// Makes no call unless the worker is behind.
     async fn count_backlogs(&self, shared: &Shared) -> Result<()> {
-        let mut queues = mem::take(&mut *self.late.lock());
-        if shared.settings.times_runs && shared.is_overloaded() {
-            queues.extend(shared.settings.queue_names());
-        }
+        let recent = mem::take(&mut *self.recent.lock()).into_iter();
+        let behind = recent.filter(|(_, is_late)| *is_late || shared.is_overloaded());
+        let queues = BTreeSet::from_iter(behind.map(|(queue, _)| queue));
         let Some(store) = self.queue.optional_store().filter(|_| !queues.is_empty()) else {
             return Ok(());
         };
@@ -198,13 +197,10 @@ impl Reporter {
             for (name, totals) in names {
                 let name = name.map_or(OTHER, |name| self.names[name].as_str());
                 report.queues.add(queue.as_str(), name, &totals);
-                if totals
-                    .wait
-                    .percentiles()
-                    .is_some_and(|wait| wait.p50 >= LATE)
-                {
-                    self.late.lock().insert(queue.clone());
-                }
+
+                let waits = totals.wait.percentiles();
+                let is_late = waits.is_some_and(|wait| wait.p50 >= LATE);
+                *self.recent.lock().entry(queue.clone()).or_default() |= is_late;
             }
         }
         report

@@ -21,10 +21,11 @@ async fn calls(fault: Option<Fault>, backlog: usize) -> u64 {
     let scene = Scene::new(0);
     scene.dependency.set(fault);
     let process = scene.worker(|worker| worker.concurrency(2));
-    for _ in 0..backlog / 1_000 {
-        scene.enqueue(1_000, Mail::Taking(1_000)).await;
+    for enqueued in (0..backlog).step_by(1_000) {
+        scene
+            .enqueue(1_000.min(backlog - enqueued), Mail::Taking(1_000))
+            .await;
     }
-    scene.enqueue(1, Mail::Taking(1_000)).await;
     pass(300).await;
 
     let (queue, calls) = counting::counted(&scene.queue);
@@ -41,7 +42,7 @@ async fn calls(fault: Option<Fault>, backlog: usize) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn the_calls_of_a_scrape_do_not_grow_with_the_backlog() {
     let jobs = std::env::var("GOQUEUE_TEST_JOBS").map_or(6_000, |jobs| jobs.parse().unwrap());
-    println!("idle: {} calls", calls(None, 0).await);
+    println!("idle: {} calls", calls(None, 1).await);
 
     for fault in [None, Some(Fault::Hang), Some(Fault::SlowRetry)] {
         let few = calls(fault, FEW.max(jobs / 10)).await;

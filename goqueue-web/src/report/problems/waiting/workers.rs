@@ -92,7 +92,7 @@ pub(super) async fn lost(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Op
         let running = evidence.running(line).await?.jobs.iter();
         jobs.extend(running.filter(|job| is_lost(evidence, job) && !is_long(job)));
     }
-    if jobs.is_empty() && is_down && can_start && !workers.is_empty() {
+    if jobs.is_empty() && is_down && !workers.is_empty() {
         let ready = evidence.ready(line).await?.jobs.iter();
         jobs.extend(ready.filter(|job| is_lost(evidence, job)));
     }
