@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::fleet::{Fleet, MINUTE, SECOND, Work};
-use crate::wrap::{FaultyDriver, Op};
+use crate::wrap::{Faults, FaultyDriver, Op};
 
 #[tokio::test(start_paused = true)]
 async fn a_long_job_survives_any_number_of_deploys() {
