@@ -71,7 +71,9 @@ const REPETITIONS: &[&str] = &[
     "log handlers::a_handler_that_hangs",
     "runtime batches::duplicates::rows_stay_unique",
     "runtime incidents::crashes::a_job_that_takes_long",
+    "runtime incidents::crashes::long_jobs_survive",
     "runtime incidents::crashes::mails_go_on_beside_long",
+    "runtime incidents::crashes::the_killer_is_found",
     "runtime waits::given_up::a_pinned_step",
     // In real time, with the default lease and grace period.
     "facade incidents::",

@@ -1,7 +1,10 @@
 //! Reports the dead letters of the last hour.
 
 use super::{Cure, Problem, Problems};
-use crate::{causes::Causes, report::human::counted};
+use crate::{
+    causes::Causes,
+    report::{human::counted, json::QueueLine},
+};
 
 const RETRY: &str = "goqueue dead retry --all-queues --newer-than 1h";
 
@@ -58,4 +61,20 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
     // The fix is for all queues, and released versions have left this empty.
     problem.queue = None;
     found.problems.push(problem);
+}
+
+/// Returns a problem for all dead letters, whose ages are unknown.
+pub(super) fn by_count(lines: &[QueueLine]) -> Option<Problem> {
+    let with_dead = || lines.iter().filter(|line| line.dead > 0);
+    let jobs: u64 = with_dead().map(|line| line.dead).sum();
+
+    let mut problem = Problem::new(
+        "dead_letters",
+        format!("{} died", counted(jobs, "job")),
+        "their errors were not read".into(),
+        "see why with `goqueue queues`, then retry or delete them".into(),
+        Cure::Failures,
+    );
+    with_dead().for_each(|line| problem.add_queue(&line.queue));
+    (jobs > 0).then_some(problem)
 }

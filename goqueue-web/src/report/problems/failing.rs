@@ -9,7 +9,7 @@ use goqueue_core::{
 };
 
 use super::{
-    Cure, FAILURES, PATIENCE, Problem, Problems,
+    Cure, FAILURES, MINUTE, PATIENCE, Problem, Problems,
     evidence::{Evidence, is_row_of},
     progress::{Streak, as_planned, covers, is_recent},
 };
@@ -138,12 +138,21 @@ impl Name<'_> {
         let running = evidence.running(self.line).await?;
         let mut jobs = Vec::from_iter(evidence.scheduled(self.line));
         jobs.extend(ready.jobs.iter().chain(&running.jobs));
-        let has_unread =
-            ready.has_more || running.has_more || evidence.seen.causes.is_partial(&self.line.queue);
+
+        // Jobs that were not read may have any name. They only count while runs of this one still
+        // end badly, or else a name whose jobs were cancelled would be reported for an hour.
+        let last = self.streak.last();
+        let has_unread = (ready.has_more
+            || running.has_more
+            || evidence.seen.causes.is_partial(&self.line.queue))
+            && last.is_none_or(|step| is_recent(step, evidence.now()));
 
         let failed = self.failed_among(&jobs);
         if self.streak.refused() > self.streak.failed() {
-            let is_left = has_unread || jobs.iter().any(|job| covers(self.name, &job.name));
+            let until = last.map_or(0, |step| step.at + MINUTE);
+            let was_refused =
+                |job: &&SeenJob| covers(self.name, &job.name) && job.enqueued_at < until;
+            let is_left = has_unread || jobs.iter().any(was_refused);
             return Ok(Vec::from_iter(is_left.then(|| self.refused(&failed))));
         }
 
@@ -180,7 +189,10 @@ impl Name<'_> {
         let Some(last) = self.streak.last() else {
             return false;
         };
-        self.line.dead == 0 && last.runs.dead > 0 && is_recent(last, evidence.now())
+
+        // After a single burst, an operator may just have deleted the dead letters.
+        let keeps_dying = last.runs.dead > 0 && self.streak.has_repeated();
+        self.line.dead == 0 && keeps_dying && is_recent(last, evidence.now())
     }
 
     fn refused(&self, failed: &[&SeenJob]) -> Outage {

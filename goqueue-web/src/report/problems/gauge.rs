@@ -17,12 +17,9 @@ use tokio::{
 };
 
 use super::{KINDS, Overview, Problems};
-use crate::report::can_page;
 
 /// How long a result is used.
 const FRESH: Duration = Duration::from_secs(5);
-/// The same if the backend has to receive all dead letters to list them, as SQS has.
-const FRESH_AFTER_SCAN: Duration = Duration::from_secs(60);
 
 /// The kind for errors that have prevented a check.
 const UNCHECKED: &str = "unchecked";
@@ -123,18 +120,12 @@ impl ProblemGauge {
 
         let overview = Overview::read_quickly(queue, names, log).await?;
         let counts = ProblemCounts::of(&overview.found);
-        let has_dead = overview.queues.iter().any(|row| row.line.dead > 0);
-        let fresh = if has_dead && !can_page(queue) {
-            FRESH_AFTER_SCAN
-        } else {
-            FRESH
-        };
-        *last = Some((Instant::now() + fresh, counts.clone()));
+        *last = Some((Instant::now() + FRESH, counts.clone()));
 
         // Another process may have the permission that this one lacks.
         if is_shared
             && overview.found.unchecked.is_empty()
-            && let Err(error) = store(queue, "problems", &counts, fresh).await
+            && let Err(error) = store(queue, "problems", &counts, FRESH).await
         {
             tracing::debug!(%error, "failed to store the problems for other processes");
         }
@@ -142,7 +133,7 @@ impl ProblemGauge {
     }
 }
 
-/// Its kind is that of the records that describe processes, which a move leaves behind.
+/// Uses the kind of the reports of workers, since `goqueue move` does not copy those.
 fn key(id: &str) -> RecordKey {
     RecordKey::new("worker", id)
 }

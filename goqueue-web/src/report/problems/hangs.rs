@@ -1,7 +1,7 @@
 //! Explains waiting work by runs that do not end.
 //!
-//! If a run had ended, a waiting job would have taken its place. So nothing has ended for as long
-//! as the youngest run in the way has lasted, and the reports of the workers tell how long that is.
+//! A waiting job would have taken the place of any run that ended. So the age of the youngest run
+//! that keeps it waiting, which the workers report, is the time since a run has last ended.
 
 use std::{
     cmp::Reverse,
@@ -208,7 +208,7 @@ async fn check_names(
 ) -> Result<()> {
     let queue = &line.queue;
     let rows = evidence.rows(queue);
-    let is_last_word = |job: &&SeenJob| {
+    let has_no_later_success = |job: &&SeenJob| {
         let own = rows.iter().filter(|row| is_row_of(row, &job.name));
         let mut progress = own
             .flat_map(|row| &row.points)
@@ -219,7 +219,9 @@ async fn check_names(
         !progress.any(|at| at.at > started_at + REPORT_DELAY || is_recent(at, evidence.now()))
     };
     let running = evidence.running_if_any_is_long(line).await?.iter();
-    let runs = running.filter(|job| !hangs.has(job)).filter(is_last_word);
+    let runs = running
+        .filter(|job| !hangs.has(job))
+        .filter(has_no_later_success);
 
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
     for job in overdue(evidence, runs.collect()).await? {

@@ -333,3 +333,44 @@ pub(super) async fn a_queue_is_resumed_after_a_deploy(scene: &Scene) {
     pass(10).await;
     scene.queue.resume("mail").await.unwrap();
 }
+
+pub(super) async fn failing_jobs_were_cancelled_beside_a_backlog(scene: &Scene) {
+    // More than one check reads.
+    let reports = scene.queue.enqueue_all(vec![Report; 300]).queue("mail");
+    scene.worker(|worker| worker.concurrency(1));
+    scene.fail(Fault::Error);
+    scene.enqueue(6, Mail::Taking(100)).await;
+    pass(30).await;
+
+    scene.queue.jobs().queue("mail").cancel().await.unwrap();
+    scene.fix();
+    let quota = Limit::new(["mail"]).rate("1/1h".parse().unwrap());
+    scene.queue.set_limit("quota", quota).await.unwrap();
+    pass(5).await;
+    reports.await.unwrap();
+    pass(180).await;
+}
+
+pub(super) async fn dead_letters_were_deleted(scene: &Scene) {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::Permanent);
+    scene.enqueue(6, Mail::Taking(100)).await;
+    pass(20).await;
+
+    let inspect = scene.queue.inspect().unwrap();
+    let mail = QueueName::new("mail").unwrap();
+    inspect.delete_dead(&mail, Selection::All).await.unwrap();
+}
+
+pub(super) async fn one_key_has_a_long_run_and_another_a_short_retry(scene: &Scene) {
+    scene.worker(|worker| worker.retry(RetryPolicy::constant(20 * SECOND)));
+    for mail in [Mail::Taking(300_000), Mail::Taking(100)] {
+        let mail = scene.queue.enqueue(mail).timeout(600 * SECOND);
+        mail.ordering_key("ann").await.unwrap();
+    }
+    pass(120).await;
+
+    for mail in [Mail::FailingOnce, Mail::Taking(100)] {
+        scene.queue.enqueue(mail).ordering_key("bob").await.unwrap();
+    }
+}

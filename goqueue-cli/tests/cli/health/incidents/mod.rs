@@ -82,6 +82,9 @@ table! {
         jobs::a_rate_layer_snoozes_a_backlog;
         jobs::one_worker_is_killed_and_replaced;
         jobs::a_queue_is_resumed_after_a_deploy;
+        jobs::failing_jobs_were_cancelled_beside_a_backlog;
+        jobs::dead_letters_were_deleted;
+        jobs::one_key_has_a_long_run_and_another_a_short_retry;
         others::a_cron_job_is_known_to_outlast_its_interval;
         others::a_schedule_and_the_queue_of_another_are_paused;
         others::a_consumer_works_off_a_backlog;

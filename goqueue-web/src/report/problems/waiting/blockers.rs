@@ -17,7 +17,9 @@ use crate::{
     },
 };
 
-/// Reports the retries for whose keys one of the first ready jobs waits, and returns such runs.
+/// Looks for jobs that block the ordering key of one of the first ready jobs. Reports those that
+/// wait for a retry, and returns those that have been running for too long.
+///
 /// A job that sleeps or was delayed keeps its key on purpose.
 pub(super) async fn check_keys(
     evidence: &Evidence<'_>,
@@ -51,9 +53,10 @@ pub(super) async fn check_keys(
 
 /// Returns whether a job's key is blocked for longer than by the first, short pauses.
 fn is_slow_retry(evidence: &Evidence<'_>, line: &QueueLine, job: &SeenJob) -> bool {
+    let is_old = job.enqueued_at.saturating_add(PATIENCE) <= evidence.now();
     let is_slow = millis(job.due_in) >= PATIENCE
         || u64::from(job.attempts) >= FAILURES
-        || !evidence.has_progress(&line.queue);
+        || (is_old && !evidence.has_progress(&line.queue));
     job.state == State::Retrying && has_waited(line) && is_slow
 }
 

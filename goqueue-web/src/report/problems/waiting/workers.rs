@@ -76,7 +76,8 @@ pub(super) async fn lost(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Op
     let workers = evidence.workers_of(queue);
     let mut jobs = Vec::new();
 
-    // Workers run such jobs alone, so others may wait beside free slots while a few succeed.
+    // A worker is closed for a part of such a job's run, and those of 0.1.6 for all of it. So other
+    // jobs may wait beside free slots while a few succeed.
     let can_start = evidence.backlog(line).is_some_and(|own| own.startable > 0);
     if can_start && has_waited(line) && workers.iter().any(|worker| has_free_slot(worker)) {
         let running = &evidence.running(line).await?.jobs;
