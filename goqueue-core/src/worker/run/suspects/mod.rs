@@ -26,7 +26,7 @@ use tokio::{
     task::yield_now,
     time::{Instant, sleep},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 pub(crate) use self::mark::SUSPECT;
 use self::{deliveries::limit_of_suspect, trial::Trial};
@@ -166,13 +166,13 @@ pub(super) async fn run_in_turn(
     // In a task of its own, so that the worker also opens beside a handler that blocks its thread.
     let ended = CancellationToken::new();
     let trial = trial.conduct(Arc::clone(shared), Arc::clone(job), is_alone, ended.clone());
-    let trial = shared.tasks.spawn(trial.boxed());
-    let end = ended.drop_guard();
+    // If dropping the handler panics, the job is lost as in a crash, so its mark has to stay.
+    let trial = AbortOnDropHandle::new(shared.tasks.spawn(trial.boxed()));
     // Tokio keeps a new task for the thread that spawned it, so it has to start before the handler.
     yield_now().await;
 
     let decision = run.await;
-    drop(end);
+    ended.cancel();
     // The mark has to be gone before the job is settled, and can be delivered again.
     let _ = trial.await;
     Ok(decision)
