@@ -119,13 +119,20 @@ struct RawRetry {
     #[serde(deserialize_with = "given_duration")]
     initial_delay: Option<Duration>,
     /// The factor from one delay to the next: at least 1.0, which makes all delays equal. Default: `2.0`.
+    #[serde(deserialize_with = "given_number")]
     multiplier: Option<f64>,
     /// The longest delay. Default: `"6h"`.
     #[serde(deserialize_with = "given_duration")]
     max_delay: Option<Duration>,
     /// Shortens each delay by a random share of up to this value, so that jobs which failed together are not retried
     /// together: 0.0 to 1.0. Default: 0.2, or none if you set `initial_delay`, `multiplier` or `max_delay`.
+    #[serde(deserialize_with = "given_number")]
     jitter: Option<f64>,
+}
+
+/// Unlike a plain `Option`, refuses `inf` and `nan`, which arrive as null.
+fn given_number<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<f64>, D::Error> {
+    f64::deserialize(input).map(Some)
 }
 
 fn given_duration<'de, D: serde::Deserializer<'de>>(
