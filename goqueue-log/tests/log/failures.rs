@@ -80,7 +80,8 @@ async fn an_outage_of_an_hour_kills_no_message_and_keeps_each_key_in_order() {
         own.lock().push(message.id.to_string());
         Ok(())
     });
-    let report = run_for(consumer, 2 * 3600).await;
+    // An attempt just before the end of the outage is followed by a delay of up to 4,096 s.
+    let report = run_for(consumer, 3600 + 4200).await;
     assert_eq!((report.acked, report.dead_lettered), (6, 0));
     let mut done = done.lock().clone();
     done.sort_by_key(|id| id.as_bytes()[0]);
@@ -91,7 +92,16 @@ async fn an_outage_of_an_hour_kills_no_message_and_keeps_each_key_in_order() {
 async fn a_consumer_has_the_retries_of_a_job() {
     let log = orders(&["a"]).await;
     let other_settings = billing(&log).configure(|config| config.batch_size = 5);
-    assert_eq!(pauses(other_settings, 100).await, [2, 4, 8, 16, 32]);
+    let with_jitter = pauses(other_settings, 100).await;
+    let planned = [2, 4, 8, 16, 32];
+    assert_eq!(with_jitter.len(), planned.len());
+    for (pause, planned) in with_jitter.into_iter().zip(planned) {
+        assert!((planned * 4 / 5..=planned).contains(&pause), "{pause}");
+    }
+
+    let exact = Config::from_toml("retry.jitter = 0.0").unwrap();
+    let log = orders(&["a"]).await.with_config(exact);
+    assert_eq!(pauses(billing(&log), 100).await, planned);
 
     let log = orders(&["a"]).await;
     let rarely = billing(&log).configure(|config| {

@@ -179,7 +179,7 @@ async fn a_handler_that_outlasts_the_grace_period_or_the_future_spends_no_attemp
     run_for(noting(&log, &notes, Duration::ZERO), 10).await;
     assert_eq!(
         notes.all(),
-        ["a1#1 at 0", "a1#1 at 40", "a1#1 at 51", "a2#1 at 51"]
+        ["a1#1 at 0", "a1#1 at 30", "a1#1 at 41", "a2#1 at 41"]
     );
 }
 

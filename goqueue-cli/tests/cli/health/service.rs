@@ -114,7 +114,7 @@ async fn work(cx: &JobContext, millis: u64) -> JobResult {
         Some(Fault::Crash) => {
             pass(1).await;
             cx.state::<Arc<Notify>>()?.notify_one();
-            pending().await
+            pending::<()>().await;
         }
     }
     Ok(())

@@ -94,12 +94,12 @@ async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Futur
     let excuse = async {
         shared.stop.cancelled().await;
         deploys::excuse(shared, job).await;
-        pending().await
+        pending::<()>().await;
     };
     tokio::select! {
         biased;
         () = threads => {}
-        never = excuse => never,
+        () = excuse => {}
     }
 }
 

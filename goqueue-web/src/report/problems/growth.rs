@@ -126,7 +126,7 @@ mod tests {
     fn a_backlog_grows_if_its_lowest_counts_keep_rising() {
         assert!(grows(&[10, 20, 30, 40, 50]));
         assert!(grows(&[
-            90, 70, 50, 30, 120, 100, 80, 60, 150, 130, 110, 90
+            100, 80, 60, 40, 20, 130, 110, 90, 70, 50, 160, 140, 120, 100, 80
         ]));
 
         assert!(!grows(&[10, 20, 30, 40]), "too short");
