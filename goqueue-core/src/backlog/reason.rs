@@ -150,6 +150,8 @@ pub enum Reason {
         /// The name of the endpoint.
         endpoint: String,
     },
+    /// It has lost several workers, and waits for other jobs that may have crashed them.
+    Suspect,
 }
 
 /// Formats a time. The format ends with the year 9999.
@@ -240,6 +242,10 @@ impl fmt::Display for Reason {
                     "Its endpoint `{endpoint}` has as many jobs as it may accept."
                 )
             }
+            Self::Suspect => write!(
+                f,
+                "It has lost several workers. Workers try such jobs one after the other."
+            ),
             Self::NoWorker => write!(f, "No worker has reported that it serves its queue."),
             Self::WorkersBusy => write!(f, "All workers of its queue are busy."),
             Self::Turn => write!(f, "It is ready, and waits for its turn."),

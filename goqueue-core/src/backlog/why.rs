@@ -19,7 +19,10 @@ use crate::{
     store::millis,
     system::unix_millis,
     wait::{StepInfo, StepKind, StepState},
-    worker::{OVERLOADED, monitor::info::WorkerInfo},
+    worker::{
+        OVERLOADED,
+        monitor::{info::WorkerInfo, runs::Fleet},
+    },
 };
 
 const AT_ONCE: usize = 16;
@@ -28,7 +31,7 @@ const AT_ONCE: usize = 16;
 #[derive(Default)]
 struct Surroundings {
     pause: OnceCell<Option<PauseInfo>>,
-    workers: OnceCell<Option<Vec<WorkerInfo>>>,
+    fleet: OnceCell<Option<Fleet>>,
     limits: OnceCell<Vec<LimitInfo>>,
 }
 
@@ -159,17 +162,23 @@ impl Queue {
             let due_in_ms = millis(info.due_in);
             reasons.push(Reason::Scheduled { due_in_ms });
         }
-        let workers = around.workers.get_or_try_init(|| self.workers_of(name));
-        let workers = workers.await?;
+
+        let fleet = around.fleet.get_or_try_init(|| self.fleet_of(name));
+        let fleet = fleet.await?.as_ref();
+        if is_scheduled && fleet.is_some_and(|fleet| fleet.is_waiting_suspect(id)) {
+            reasons.push(Reason::Suspect);
+        }
+
+        let workers = fleet.map(|fleet| fleet.workers.as_slice());
         let is_in_wait = matches!(reasons.first(), Some(Reason::Signal { .. }));
-        if let Some(workers) = workers.as_ref().filter(|_| !is_in_wait) {
+        if let Some(workers) = workers.filter(|_| !is_in_wait) {
             reasons.extend(of_endpoint(workers, (&job_name, name)));
         }
         if !is_scheduled {
             let limits = around.limits.get_or_try_init(|| super::limits(self));
             let own = limits.await?.iter().filter(|info| info.limit.covers(name));
             reasons.extend(own.cloned().filter_map(of_limit));
-            reasons.extend(of_workers(workers.as_deref(), reasons.is_empty()));
+            reasons.extend(of_workers(workers, reasons.is_empty()));
         }
         Ok(Some(reasons))
     }
@@ -217,14 +226,14 @@ impl Queue {
         }
     }
 
-    /// Returns `None` if workers cannot report themselves.
-    async fn workers_of(&self, queue: &QueueName) -> Result<Option<Vec<WorkerInfo>>> {
+    /// Returns the workers of a queue, or `None` if workers cannot report themselves.
+    async fn fleet_of(&self, queue: &QueueName) -> Result<Option<Fleet>> {
         if self.optional_store().is_none() {
             return Ok(None);
         }
-        let mut workers = self.workers().await?;
-        workers.retain(|worker| worker.queues.contains(queue));
-        Ok(Some(workers))
+        let mut fleet = self.fleet().await?;
+        fleet.workers.retain(|worker| worker.queues.contains(queue));
+        Ok(Some(fleet))
     }
 }
 

@@ -15,6 +15,7 @@ use async_trait::async_trait;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobId, JobResult, Queue, QueueName, Result, Worker,
     WorkerBuilder,
+    backlog::Reason,
     driver::{
         Capabilities, Claim, ClaimRequest, Driver, LeaseOutcome, PageRequest, QueueShare,
         ReserveRequest, Settlement, StateStore, Verdict,
@@ -282,6 +283,30 @@ async fn a_suspect_waits_only_seconds_for_a_long_job() {
         assert_eq!(handle.stats().finished(), 2);
     };
     worker.run_until(checks).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_that_waits_for_another_one_says_so() {
+    let queue = Queue::new(MemoryDriver::new());
+    let jobs = queue.enqueue_all(vec![healthy(SECOND * 50); 2]).await;
+    let ids = Vec::from_iter(jobs.unwrap().iter().map(|job| job.id()));
+    lose_all(&queue, 2).await;
+
+    let check = async {
+        sleep(SECOND * 30).await;
+        let mut reasons = Vec::new();
+        for id in ids {
+            reasons.extend(queue.why_waiting("default", id).await.unwrap().unwrap());
+        }
+        let is_told = matches!(reasons[..], [Reason::Scheduled { .. }, Reason::Suspect]);
+        assert!(is_told, "{reasons:?}");
+    };
+    worker(&queue)
+        .build()
+        .unwrap()
+        .run_until(check)
+        .await
+        .unwrap();
 }
 
 /// Makes the queue's job a suspect. Returns a worker that gets it while a job of 8 seconds runs.

@@ -200,9 +200,9 @@ impl WorkerBuilder {
     /// | the job has lost | what happens |
     /// | --- | --- |
     /// | one worker | It runs again like any other job. |
-    /// | two workers | It is a *suspect*, and each worker runs one suspect at a time. The worker waits up to 6 s for its other jobs to end, and then runs the suspect alone for up to 5 s. After that, it starts other jobs beside it. |
+    /// | two workers | It is a *suspect*, and each worker runs one suspect at a time. The worker waits up to 6 s for its other jobs to end, and then runs the suspect alone for up to 5 s. After that, it starts other jobs beside it. If the suspect has run for a minute and another one waits, it is *cleared*: its losses so far no longer count, and the next one starts. That happens once for each job. |
     /// | three or more, one of them while it ran alone | It becomes a dead letter with the reason `worker_lost`. |
-    /// | three or more, none of them while it ran alone | The worker waits up to 20 s, runs it alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
+    /// | three or more, none of them while it ran alone | The worker releases its cleared jobs, and waits up to 20 s for the others. It runs the suspect alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
     ///
     /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. Once it
     /// has lost more than the limit, the worker stops and releases the jobs that outlast those 20 s. A worker that is killed

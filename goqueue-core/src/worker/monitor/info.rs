@@ -6,7 +6,7 @@ use tokio::{sync::Mutex, time::Instant};
 use super::runs::ReportedRun;
 use crate::{
     error::Result,
-    job::QueueName,
+    job::{JobId, QueueName},
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
     sorted::Order,
@@ -66,6 +66,10 @@ pub struct WorkerInfo {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub(super) jobs: Vec<ReportedRun>,
+    /// The suspects that it has recently put off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub(super) suspects: Vec<JobId>,
 }
 
 impl WorkerInfo {

@@ -112,6 +112,7 @@ async fn report(
         handles: reported_names(shared),
         lacks: shared.run.unknown.stranded(),
         jobs: runs::longest(shared),
+        suspects: shared.running.isolation.waiting(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
     };
     if let Some(Place { number, version }) = places.held.clone()

@@ -77,6 +77,7 @@ pub struct Fleet {
     #[doc(hidden)]
     pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
+    suspects: BTreeSet<JobId>,
 }
 
 impl Fleet {
@@ -90,6 +91,14 @@ impl Fleet {
     /// Returns all reported runs. Each worker reports the 250 jobs that it has run longest.
     pub fn runs(&self) -> impl Iterator<Item = &JobRun> {
         self.runs.values()
+    }
+
+    /// Returns whether a worker has recently put off this job, because it has lost
+    /// [several workers](crate::WorkerBuilder::max_lost_workers) and has to wait for its turn.
+    /// Each worker reports up to 100 such jobs.
+    #[must_use]
+    pub fn is_waiting_suspect(&self, job: JobId) -> bool {
+        self.suspects.contains(&job)
     }
 }
 
@@ -111,8 +120,10 @@ impl Queue {
         let mut by_report = Vec::from_iter(&mut workers);
         by_report.order_by_key(|worker| worker.reported_at);
         let mut runs = BTreeMap::new();
+        let mut suspects = BTreeSet::new();
         for worker in by_report {
             worker.handles.clear();
+            suspects.extend(mem::take(&mut worker.suspects));
             for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
                 let started_at = worker.reported_at.saturating_sub(lasted);
                 let run = JobRun {
@@ -131,6 +142,7 @@ impl Queue {
             without_handler,
             lost,
             runs,
+            suspects,
         })
     }
 

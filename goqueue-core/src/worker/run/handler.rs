@@ -18,7 +18,7 @@ use tower::Service;
 use super::{
     decision::{Decision, decide, shortened},
     stopping::{has_timed_out, has_yielded_to_shutdown},
-    suspects::deploys,
+    suspects::excuses,
 };
 use crate::{
     context::{Interruption, JobContext, RunningJob},
@@ -93,7 +93,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
 async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Future<Output = ()>) {
     let excuse = async {
         shared.stop.cancelled().await;
-        deploys::excuse(shared, job).await;
+        excuses::excuse_shutdown(shared, job).await;
         pending::<()>().await;
     };
     tokio::select! {

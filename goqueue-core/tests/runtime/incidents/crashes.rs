@@ -6,14 +6,22 @@ use tokio::time::sleep;
 
 use super::fleet::{Fleet, MINUTE, SECOND, Work};
 
-/// Runs a burst beside a mail each second. Returns the number of crashes and the longest wait of a
-/// mail.
+#[derive(Debug)]
+struct Incident {
+    crashes: usize,
+    /// Of a mail.
+    longest_wait: Duration,
+    /// Until the last job of the burst has ended, rounded up to minutes.
+    length: Duration,
+}
+
+/// Runs a burst beside a mail each second.
 async fn burst(
     workers: usize,
     neighbours: Duration,
     killer: Duration,
     mail_queue: &'static str,
-) -> (usize, Duration) {
+) -> Incident {
     let mut fleet = Fleet::new();
     let mut jobs = Vec::new();
     for _ in 0..15 {
@@ -30,45 +38,64 @@ async fn burst(
     assert_eq!(fleet.dead_after(&jobs).await, [killer].into());
 
     let seen = fleet.seen.lock();
-    println!("{} crashes; {:?}", seen.crashes, seen.longest_wait);
-    (seen.crashes, seen.longest_wait)
-}
-
-async fn mails_go_on(workers: usize, neighbours: Duration, mail_queue: &'static str) {
-    let (crashes, wait) = burst(workers, neighbours, SECOND / 2, mail_queue).await;
-    assert_eq!(crashes, 3, "the default of `max_lost_workers`");
-    assert!(wait <= SECOND * 10, "{wait:?}");
+    let incident = Incident {
+        crashes: seen.crashes,
+        longest_wait: seen.longest_wait,
+        length: fleet.elapsed(),
+    };
+    println!("{incident:?}");
+    incident
 }
 
 #[tokio::test(start_paused = true)]
 async fn mails_go_on_beside_short_neighbours() {
     for workers in [1, 3] {
         for neighbours in [SECOND, SECOND * 30] {
-            mails_go_on(workers, neighbours, "mail").await;
-            mails_go_on(workers, neighbours, "default").await;
+            for mail_queue in ["mail", "default"] {
+                let seen = burst(workers, neighbours, SECOND / 2, mail_queue).await;
+                assert_eq!(seen.crashes, 3, "the default of `max_lost_workers`");
+                assert!(seen.longest_wait <= SECOND * 10, "{seen:?}");
+            }
         }
     }
 }
 
+/// One after the other, the neighbours would take five hours.
+async fn long_neighbours_overlap(workers: usize) {
+    let seen = burst(workers, MINUTE * 10, SECOND / 2, "mail").await;
+    // One more than the limit, if the killer's first turn comes beside cleared jobs.
+    assert!(seen.crashes <= 4, "{seen:?}");
+    assert!(seen.longest_wait <= SECOND * 10, "{seen:?}");
+    assert!(seen.length <= MINUTE * 75, "{seen:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn mails_go_on_beside_long_neighbours_with_one_worker() {
-    mails_go_on(1, MINUTE * 10, "mail").await;
+    long_neighbours_overlap(1).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn mails_go_on_beside_long_neighbours_with_three_workers() {
-    mails_go_on(3, MINUTE * 10, "mail").await;
+    long_neighbours_overlap(3).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_job_that_takes_long_to_crash_is_found_too() {
     for (workers, longest) in [(1, SECOND * 90), (3, SECOND * 10)] {
-        for killer in [SECOND * 20, SECOND * 65, MINUTE * 5] {
-            let (crashes, wait) = burst(workers, SECOND * 30, killer, "mail").await;
-            // One more than the limit, and one for each that comes while the worker is open.
-            assert!(crashes <= 6 && wait <= longest, "{crashes}, {wait:?}");
+        // One more than the limit, and one for each that comes while the worker is open. Two more
+        // if the killer is cleared first.
+        for (killer, crashes) in [(SECOND * 20, 6), (SECOND * 65, 8), (MINUTE * 5, 8)] {
+            let seen = burst(workers, SECOND * 30, killer, "mail").await;
+            assert!(seen.crashes <= crashes, "{seen:?}");
+            assert!(seen.longest_wait <= longest, "{seen:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_neighbours_survive_a_killer_that_outlasts_its_first_turn() {
+    let seen = burst(1, MINUTE * 10, MINUTE * 3, "mail").await;
+    assert!(seen.longest_wait <= SECOND * 90, "{seen:?}");
 }
 
 #[tokio::test(start_paused = true)]

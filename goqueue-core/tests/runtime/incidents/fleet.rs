@@ -147,6 +147,10 @@ impl Fleet {
         })
     }
 
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
     /// Enqueues a mail each second.
     pub(super) fn send_mails(&mut self, to: &'static str) {
         let queue = self.queue.clone();

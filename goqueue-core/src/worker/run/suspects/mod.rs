@@ -2,14 +2,14 @@
 //!
 //! A job becomes a *suspect* when one more lost worker would make it a dead letter. A worker runs one
 //! suspect at a time, which has the *turn*. It puts off all other suspects, so no two of them are
-//! lost together again.
+//! lost together again. A suspect that has run for a minute is *cleared*, and passes the turn on.
 //!
 //! For a part of the turn the worker is *closed*: it starts no other job. Once the suspect is alone,
 //! a *mark* in the state store says so, until the worker opens again. Only a job that has left its
 //! mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
 
 mod deliveries;
-pub(super) mod deploys;
+pub(super) mod excuses;
 mod mark;
 mod trial;
 
@@ -29,12 +29,15 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 pub(crate) use self::mark::SUSPECT;
-use self::{deliveries::limit_of_suspect, trial::Trial};
+use self::{
+    deliveries::limit_of_suspect,
+    trial::{Trial, Turn},
+};
 use super::{admission::ask, decision::Decision};
 use crate::{
     context::{JobContext, RunningJob},
     dead_letter::DeadReason,
-    error::Result,
+    error::{Error, Result},
     retry::jitter,
     worker::{
         Shared,
@@ -88,9 +91,13 @@ fn can_put_off(shared: &Shared) -> bool {
 /// Returns a suspect to its queue until the turn may be free. The longer the current turn has
 /// lasted, the less often suspects come back to ask.
 fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
-    let since = shared.running.isolation.since_last_turn();
-    let half = since.clamp(PUT_OFF.0, PUT_OFF.1) / 2;
-    Refusal::Later(half + jitter(half, job.started))
+    let isolation = &shared.running.isolation;
+    let half = isolation.since_last_turn().clamp(PUT_OFF.0, PUT_OFF.1) / 2;
+    let delay = half + jitter(half, job.started);
+    let delay = delay.min(isolation.rest_of_break().unwrap_or(delay));
+
+    isolation.note_waiting(job.lease().id, delay);
+    Refusal::Later(delay)
 }
 
 /// Returns the number of lost workers minus the limit: 0 at the limit, and `None` below it.
@@ -128,14 +135,8 @@ pub(super) async fn run_in_turn(
     context: &JobContext,
     run: impl Future<Output = Decision>,
 ) -> Result<Decision, Refusal> {
-    let without_store = |error| {
-        tracing::warn!(%error, job = %context.id(), "failed to isolate job");
-        Refusal::Later(shared.without_store())
-    };
-
-    let lost = deploys::lost_since(shared, job)
-        .await
-        .map_err(without_store)?;
+    let lost = excuses::counted_losses(shared, job).await;
+    let lost = lost.map_err(|error| without_store(shared, job, &error))?;
     if lost < job.lost() && !is_near_limit(shared, lost) {
         shared.running.isolation.end_turn(job);
         admit_again(shared, context, Duration::ZERO).await?;
@@ -143,15 +144,31 @@ pub(super) async fn run_in_turn(
     }
 
     let beyond_limit = beyond_limit(shared, job, lost);
-    if beyond_limit.is_some() && mark::was_left(shared, job).await.map_err(without_store)? {
-        return Ok(dead_letter(shared, job));
+    if beyond_limit.is_some() {
+        let was_alone = mark::was_left(shared, job).await;
+        if was_alone.map_err(|error| without_store(shared, job, &error))? {
+            return Ok(dead_letter(shared, job));
+        }
     }
     if !job.has_turn() {
         return Err(put_off(shared, job));
     }
 
-    let trial = Trial::of(beyond_limit, can_put_off(shared));
-    let _lock = unless_stopped(shared, job, lock_runtime(shared, job)).await??;
+    // Only once, or a job that takes longer than a minute to crash would never be found.
+    let may_be_cleared = lost > 0 && lost == job.lost();
+    let trial = Trial::of(beyond_limit, can_put_off(shared), may_be_cleared);
+    let turn = begin(shared, job, context, trial).await?;
+    Ok(run_on_trial(shared, turn, run).await)
+}
+
+/// Waits until the suspect is alone, for as long as its trial allows.
+async fn begin(
+    shared: &Arc<Shared>,
+    job: &Arc<RunningJob>,
+    context: &JobContext,
+    trial: Trial,
+) -> Result<Turn, Refusal> {
+    let lock = unless_stopped(shared, job, lock_runtime(shared, job)).await??;
     tracing::warn!(
         job = %job.lease().id, name = context.name(), queue = %job.lease().queue, lost = job.lost(),
         "job may have killed its workers; running it alone"
@@ -160,22 +177,45 @@ pub(super) async fn run_in_turn(
     let is_alone = unless_stopped(shared, job, trial.wait_until_alone(shared, job)).await?;
     admit_again(shared, context, trial.patience).await?;
     if is_alone {
-        mark::set(shared, job).await.map_err(without_store)?;
+        let marked = mark::set(shared, job).await;
+        marked.map_err(|error| without_store(shared, job, &error))?;
     }
 
+    Ok(Turn {
+        trial,
+        shared: Arc::clone(shared),
+        job: Arc::clone(job),
+        is_marked: is_alone,
+        ended: CancellationToken::new(),
+        _lock: lock,
+    })
+}
+
+/// Awaits the run of a suspect, while its turn opens and closes the worker.
+async fn run_on_trial(
+    shared: &Shared,
+    turn: Turn,
+    run: impl Future<Output = Decision>,
+) -> Decision {
+    let ended = turn.ended.clone();
+
     // In a task of its own, so that the worker also opens beside a handler that blocks its thread.
-    let ended = CancellationToken::new();
-    let trial = trial.conduct(Arc::clone(shared), Arc::clone(job), is_alone, ended.clone());
-    // If dropping the handler panics, the job is lost as in a crash, so its mark has to stay.
-    let trial = AbortOnDropHandle::new(shared.tasks.spawn(trial.boxed()));
+    // If dropping the handler panics, the job is lost as in a crash. The task is then aborted, so
+    // that the mark stays.
+    let turn = AbortOnDropHandle::new(shared.tasks.spawn(turn.conduct().boxed()));
     // Tokio keeps a new task for the thread that spawned it, so it has to start before the handler.
     yield_now().await;
 
     let decision = run.await;
     ended.cancel();
     // The mark has to be gone before the job is settled, and can be delivered again.
-    let _ = trial.await;
-    Ok(decision)
+    let _ = turn.await;
+    decision
+}
+
+fn without_store(shared: &Shared, job: &RunningJob, error: &Error) -> Refusal {
+    tracing::warn!(%error, job = %job.lease().id, "failed to isolate job");
+    Refusal::Later(shared.without_store())
 }
 
 /// Awaits `wait`, unless the worker or the job is stopped first.

@@ -6,10 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::OwnedMutexGuard,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 use tokio_util::sync::CancellationToken;
 
-use super::mark;
+use super::{excuses, is_suspect, mark};
 use crate::{
     context::{Interruption, RunningJob},
     retry::jitter,
@@ -22,6 +25,8 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(6);
 const FIRST_ALONE: Duration = Duration::from_secs(5);
 /// The longest time for both, which keeps the wait of other jobs below ten seconds.
 const FIRST_CLOSED: Duration = Duration::from_secs(9);
+/// After this time it may be cleared, so that long suspects do not wait for each other for hours.
+const FIRST_TURN: Duration = Duration::from_secs(60);
 
 /// In a later trial, how long it waits for other jobs.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -40,6 +45,8 @@ pub(super) struct Trial {
     pub(super) patience: Duration,
     /// Whether the worker then stops and releases those that are left.
     stops_long_jobs: bool,
+    /// Whether the suspect passes the turn on after [`FIRST_TURN`].
+    may_be_cleared: bool,
     closed: Closed,
 }
 
@@ -54,7 +61,7 @@ enum Closed {
 
 impl Trial {
     /// Returns the trial of a suspect. `beyond_limit` is `None` below its limit, and 0 at it.
-    pub(super) fn of(beyond_limit: Option<u32>, can_put_off: bool) -> Self {
+    pub(super) fn of(beyond_limit: Option<u32>, can_put_off: bool, may_be_cleared: bool) -> Self {
         let (closed, patience) = match (can_put_off, beyond_limit) {
             (true, None) => (Closed::AtTheStart, FIRST_PATIENCE),
             (true, Some(_)) => (Closed::Repeatedly, PATIENCE),
@@ -68,6 +75,7 @@ impl Trial {
         Self {
             patience,
             stops_long_jobs,
+            may_be_cleared: may_be_cleared && closed == Closed::AtTheStart,
             closed,
         }
     }
@@ -75,6 +83,17 @@ impl Trial {
     /// Waits for the other jobs of the closed worker. Returns whether they have all ended.
     pub(super) async fn wait_until_alone(self, shared: &Shared, job: &RunningJob) -> bool {
         let running = &shared.running;
+        let release = |is_meant: &dyn Fn(&RunningJob) -> bool| {
+            let others = running.matching(|other| other.key != job.key);
+            for other in others.iter().filter(|other| is_meant(other)) {
+                other.stop(Interruption::Revoked);
+            }
+        };
+
+        // Cleared suspects are known to be long, and one more crash would make them suspects again.
+        if self.closed == Closed::Repeatedly {
+            release(&|other| other.lost() > 0 && is_suspect(shared, other));
+        }
         if timeout(self.patience, running.alone(job)).await.is_ok() {
             return true;
         }
@@ -83,94 +102,116 @@ impl Trial {
         }
 
         tracing::warn!(job = %job.lease().id, "releasing the other jobs, so that this one runs alone");
-        for other in running.matching(|other| other.key != job.key) {
-            other.stop(Interruption::Revoked);
-        }
+        release(&|_| true);
         running.alone(job).await;
         true
     }
+}
 
-    /// Opens and closes the worker until the run has `ended`, and then removes the suspect's mark.
-    pub(super) async fn conduct(
-        self,
-        shared: Arc<Shared>,
-        job: Arc<RunningJob>,
-        mut is_marked: bool,
-        ended: CancellationToken,
-    ) {
-        let run = Run {
-            shared: &shared,
-            ended: &ended,
-        };
-        let isolation = &shared.running.isolation;
+/// The turn of a suspect whose handler runs.
+pub(super) struct Turn {
+    pub(super) trial: Trial,
+    pub(super) shared: Arc<Shared>,
+    pub(super) job: Arc<RunningJob>,
+    pub(super) is_marked: bool,
+    /// Cancelled when the run has ended.
+    pub(super) ended: CancellationToken,
+    /// Keeps the other workers of this runtime from running a suspect.
+    pub(super) _lock: OwnedMutexGuard<()>,
+}
 
-        loop {
-            if is_marked
-                && run
-                    .during(sleep(self.time_alone(&shared, &job)))
-                    .await
-                    .is_none()
-            {
-                break;
-            }
-            is_marked = is_marked && !unmark(&shared, &job).await;
-            if self.closed == Closed::Throughout {
-                isolation.end_turn(&job);
-            } else {
-                isolation.open(&job);
-            }
-
-            if self.closed != Closed::Repeatedly || run.during(sleep(OPEN)).await.is_none() {
-                break;
-            }
-
-            isolation.close(&job);
-            shared.interrupt_claim();
-            tracing::info!(job = %job.lease().id, "running job alone again");
-            match run.during(self.wait_until_alone(&shared, &job)).await {
-                Some(true) => is_marked = mark::set(&shared, &job).await.is_ok(),
-                Some(false) => {}
-                None => break,
-            }
-        }
+impl Turn {
+    /// Opens and closes the worker until the run has ended or the suspect is cleared.
+    pub(super) async fn conduct(mut self) {
+        let began = Instant::now();
+        let has_opened = self.open_and_close().await.is_some();
 
         // A worker that is killed while it stops is not lost because of this job, so the mark goes
         // then too.
-        if is_marked {
-            unmark(&shared, &job).await;
+        self.unmark().await;
+
+        if has_opened && self.trial.may_be_cleared && self.pass_on(began).await.is_some() {
+            return;
+        }
+        self.ended.cancelled().await;
+    }
+
+    /// Returns when the worker is open for good, or `None` if the run or the worker ends first.
+    async fn open_and_close(&mut self) -> Option<()> {
+        loop {
+            if self.is_marked {
+                self.during_run(sleep(self.time_alone())).await?;
+            }
+            self.unmark().await;
+
+            let isolation = &self.shared.running.isolation;
+            match self.trial.closed {
+                Closed::Throughout => isolation.end_turn(&self.job),
+                Closed::AtTheStart | Closed::Repeatedly => isolation.open(&self.job),
+            }
+            if self.trial.closed != Closed::Repeatedly {
+                return Some(());
+            }
+
+            self.during_run(sleep(OPEN)).await?;
+            self.close_again().await?;
         }
     }
 
-    fn time_alone(self, shared: &Shared, job: &RunningJob) -> Duration {
-        match self.closed {
+    async fn close_again(&mut self) -> Option<()> {
+        let Self { shared, job, .. } = &*self;
+        shared.running.isolation.close(job);
+        shared.interrupt_claim();
+        tracing::info!(job = %job.lease().id, "running job alone again");
+
+        let is_alone = self.trial.wait_until_alone(shared, job);
+        if self.during_run(is_alone).await? {
+            self.is_marked = mark::set(shared, job).await.is_ok();
+        }
+        Some(())
+    }
+
+    /// Clears the suspect once it has run for long enough and another one asks for the turn.
+    /// Returns `None` if the run or the worker ends first.
+    async fn pass_on(&self, began: Instant) -> Option<()> {
+        let isolation = &self.shared.running.isolation;
+        self.during_run(sleep_until(began + FIRST_TURN)).await?;
+
+        loop {
+            self.during_run(isolation.wanted()).await?;
+            if excuses::clear(&self.shared, &self.job).await {
+                isolation.end_turn(&self.job);
+                return Some(());
+            }
+        }
+    }
+
+    fn time_alone(&self) -> Duration {
+        match self.trial.closed {
             Closed::AtTheStart => {
-                let waited = shared.running.isolation.since_last_turn();
+                let waited = self.shared.running.isolation.since_last_turn();
                 FIRST_ALONE.min(FIRST_CLOSED.saturating_sub(waited))
             }
-            Closed::Repeatedly => ALONE + jitter(ALONE, job.started),
+            Closed::Repeatedly => ALONE + jitter(ALONE, self.job.started),
             Closed::Throughout => Duration::MAX,
         }
     }
-}
 
-/// Removes the mark, and returns whether it is gone. It stays if the lease has expired, which
-/// counts as a lost worker: a job can cause that by blocking the runtime.
-async fn unmark(shared: &Shared, job: &RunningJob) -> bool {
-    // After a blocked runtime, the task that watches the leases may not have run yet.
-    let is_lost =
-        job.interruption() == Some(Interruption::LeaseLost) || job.expires_at() <= Instant::now();
-    !is_lost && mark::remove(shared, job).await
-}
+    /// Removes the mark. It stays if the lease has expired, which counts as a lost worker: a job
+    /// can cause that by blocking the runtime.
+    async fn unmark(&mut self) {
+        let job = &self.job;
 
-/// The run of a suspect, as its trial sees it.
-struct Run<'a> {
-    shared: &'a Shared,
-    ended: &'a CancellationToken,
-}
+        // After a blocked runtime, the task that watches the leases may not have run yet.
+        let is_lost = job.interruption() == Some(Interruption::LeaseLost)
+            || job.expires_at() <= Instant::now();
+        if self.is_marked && !is_lost {
+            self.is_marked = !mark::remove(&self.shared, job).await;
+        }
+    }
 
-impl Run<'_> {
     /// Awaits `wait`. Returns `None` if the run ends first, or the worker begins to stop.
-    async fn during<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+    async fn during_run<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.ended.cancelled() => None,
