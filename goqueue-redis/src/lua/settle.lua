@@ -4,6 +4,27 @@
 -- milliseconds, and the error. For `dead` the error begins with the reason, in a line of its own.
 -- Returns the positions, from 1, of leases that were lost.
 local now = clock()
+
+-- On a server that is out of memory, the errors of an outage would take many times the memory of
+-- their jobs. So they are cut. The server only tells that it is full before the first write.
+local SHORT_ERROR = 200
+local function is_full()
+  local reply = redis.pcall('SETRANGE', leases .. ':probe', 0, '')
+  return type(reply) == 'table' and string.find(reply.err or '', 'OOM', 1, true) ~= nil
+end
+local cuts_errors = false
+for i = 4, #ARGV, 4 do
+  if #ARGV[i] > SHORT_ERROR then
+    cuts_errors = is_full()
+    break
+  end
+end
+
+-- Cuts at a space, which splits neither a character nor a URL with a password.
+local function shortened(error)
+  return (string.match(string.sub(error, 1, SHORT_ERROR), '^(.*[ \n])') or '') .. '…'
+end
+
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', leases, '')
 
@@ -53,6 +74,9 @@ for i = #ARGV - 3, 1, -4 do
   local lease, verdict, delay, error = unpack(ARGV, i, i + 3)
   local record = redis.call('HGET', running, lease)
   if record then
+    if cuts_errors and #error > SHORT_ERROR then
+      error = shortened(error)
+    end
     local due = delay ~= '0' and now + delay + 1 or now
     unindex(lease)
     verdicts[verdict](verdict == 'ack' and keys_of(record) or decode(record, now), due, error)

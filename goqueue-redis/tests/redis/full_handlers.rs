@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use goqueue_core::{
     BulkHandler, Config, Handler, Job, JobContext, JobError, JobResult, Jobs, Queue, Worker,
-    WorkerHandle, bulk, driver::QueueStats, queue::on_behalf_of_job,
+    WorkerHandle, bulk,
+    dead_letter::DeadReason,
+    driver::{JobState, PageRequest, QueueStats},
+    queue::on_behalf_of_job,
 };
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +40,9 @@ enum Act {
     Endless,
     /// Two jobs like itself.
     Multiply,
+    /// Fails with an error of 4 KB.
+    Fail,
+    Die,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -107,6 +113,8 @@ impl Handler for Page {
                     .await?;
             },
             Act::Multiply => drop(queue.enqueue_all([self.clone(), self]).await?),
+            Act::Fail => return Err(JobError::retry_in(HOUR, "état: ".repeat(600))),
+            Act::Die => return Err(JobError::permanent("état: ".repeat(600))),
         }
         Ok(())
     }
@@ -214,6 +222,32 @@ async fn no_job_fails_whatever_it_stores() {
             full.stats("default").await
         );
         full.drained().await;
+    }
+}
+
+#[tokio::test]
+async fn errors_are_cut_only_while_the_server_is_full() {
+    for is_full in [true, false] {
+        let full = Full::with(vec![page(Act::Fail, 0), page(Act::Die, 0)], "").await;
+        if !is_full {
+            full.server.ask("CONFIG SET maxmemory 0").await;
+        }
+        full.start(&["default"]).await;
+        let has_failed = |stats: QueueStats| (stats.scheduled, stats.dead) == (1, 1);
+        until(async || has_failed(full.stats("default").await)).await;
+
+        let inspect = full.queue.inspect().unwrap();
+        let name = queue("default");
+        let retries = inspect.peek(&name, JobState::Scheduled, PageRequest::first(1));
+        let retry = retries.await.unwrap().items.remove(0);
+        let letters = inspect.dead_letters(&name, PageRequest::first(1));
+        let letter = letters.await.unwrap().items.remove(0);
+
+        assert_eq!(letter.reason, DeadReason::Permanent);
+        for error in [retry.last_error.unwrap(), letter.error] {
+            assert!(error.starts_with("état: état: "), "{error}");
+            assert_eq!(error.len() < 210, is_full, "{error}");
+        }
     }
 }
 
