@@ -7,12 +7,21 @@ groups:
     rules:
       # Needs no `for`, since goqueue waits itself before it reports a problem.
       - alert: GoqueueProblem
-        expr: max by (kind, queue) (goqueue_problems{kind!="unchecked"}) > 0
+        expr: max by (kind, queue) (goqueue_problems{kind!~"unchecked|dead_letters|dead_messages"}) > 0
         labels:
           severity: critical
         annotations:
           summary: "goqueue reports {{ $labels.kind }}{{ with $labels.queue }} in queue {{ . }}{{ end }}"
           description: "The dashboard and `goqueue queues` show the cause, and how to fix it."
+
+      # Nobody has to get up for these. If all jobs of a name keep dying, GoqueueProblem fires.
+      - alert: GoqueueDeadLetters
+        expr: max by (kind, queue) (goqueue_problems{kind=~"dead_letters|dead_messages"}) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "goqueue has {{ $labels.kind }}{{ with $labels.queue }} in queue {{ . }}{{ end }}"
+          description: "The dashboard and `goqueue queues` show their errors."
 
       - alert: GoqueueUnchecked
         expr: max by (job) (goqueue_problems{kind="unchecked"}) > 0

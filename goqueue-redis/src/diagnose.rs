@@ -98,7 +98,7 @@ async fn explain_memory(driver: &RedisDriver, infos: &[Info], findings: &mut [Fi
             memory.found += &format!(": about {parts}");
             memory.fix = Some(format!("raise `maxmemory`, or {fix}"));
         }
-        Err(error) => memory.found += &format!("; by what is unknown: {error}"),
+        Err(error) => memory.found += &format!("; failed to find out what fills it: {error}"),
     }
 }
 

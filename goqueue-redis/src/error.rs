@@ -56,12 +56,14 @@ pub(crate) const IS_REPLICA: &str = "expected a primary, got a replica";
 pub(crate) const NO_RESP3: &str = "expected a server with RESP3, got one that rejects `HELLO 3`: use Redis 6.2 or \
                                    later or Valkey, and no proxy that has only RESP2";
 
+const READ_ONLY: &str = "the server is a read-only replica";
+
 /// Explains the codes whose text from the server is unclear.
 const EXPLAINED: [(&str, &str); 5] = [
     ("CLUSTERDOWN", "part of the cluster is down"),
     ("LOADING", "the server is still loading its data"),
     ("OOM", "the server is out of memory"),
-    ("READONLY", "the server is a read-only replica"),
+    ("READONLY", READ_ONLY),
     ("WRONGTYPE", "a key of the queue has an unexpected type"),
 ];
 
@@ -106,6 +108,11 @@ pub(crate) fn is_cross_slot(error: &Error) -> bool {
     ["crossslot", "same slot", "same hash slot"]
         .iter()
         .any(|part| text.contains(part))
+}
+
+/// Returns whether the server has refused a write because it is a replica.
+pub(crate) fn is_read_only(error: &Error) -> bool {
+    error.to_string().contains(READ_ONLY)
 }
 
 /// Returns whether an error says that a command does not exist, or that the user lacks a permission.

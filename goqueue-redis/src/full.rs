@@ -12,10 +12,11 @@ use goqueue_core::{
 };
 use redis::cmd;
 
-use crate::{driver::Inner, scripts::key};
+use crate::{driver::Inner, error::is_read_only, scripts::key};
 
 impl Inner {
-    /// Fails if the node of one of the queues is full, or a random one, as records go to all nodes.
+    /// Fails if the node of one of the queues is full or read-only, or a random one, as records go
+    /// to all nodes.
     pub(crate) async fn check_room(&self, queues: &[QueueName]) -> Result<()> {
         let mut tags = vec![random_token().to_string()];
         if self.is_sharded() {
@@ -29,7 +30,8 @@ impl Inner {
         });
         // Other errors are left to the calls that follow.
         let mut errors = join_all(calls).await.into_iter().filter_map(Result::err);
-        errors.find(Error::is_backend_full).map_or(Ok(()), Err)
+        let refusal = errors.find(|error| error.is_backend_full() || is_read_only(error));
+        refusal.map_or(Ok(()), Err)
     }
 
     /// Stores the promised ones of the jobs that a full server has refused.

@@ -12,7 +12,11 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
         Err(error) => return vec![failed(&error.to_string())],
     };
 
-    let problems = found.problems.iter();
+    // The driver's own finding also says what fills the backend.
+    let problems = found
+        .problems
+        .iter()
+        .filter(|one| one.kind != "backend_full");
     let warnings = problems.map(|one| Finding::warning(one.kind, one.text(), one.fix.clone()));
     let mut findings = Vec::from_iter(warnings.chain(found.unchecked.iter().map(failed)));
     if findings.is_empty() {

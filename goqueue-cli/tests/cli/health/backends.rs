@@ -151,6 +151,9 @@ async fn doctor_says_what_fills_redis_and_checks_the_jobs_under_any_policy() {
         "{memory}"
     );
 
+    let found = command(&["queues", "--json"]).json();
+    assert_eq!(found["problems"][0]["kind"], "backend_full", "{found:#}");
+
     let advice = memory
         .split('`')
         .find(|part| part.starts_with("goqueue "))
@@ -158,6 +161,14 @@ async fn doctor_says_what_fills_redis_and_checks_the_jobs_under_any_policy() {
     let mut advice = Vec::from_iter(advice.split(' ').skip(1));
     advice.push("--yes");
     assert!(command(&advice).out().contains("500 dead letters"));
+
+    set(&["maxmemory", "0"]);
+    // Its own address, since the server has to follow some primary to be read-only.
+    let mut client = Command::new("redis-cli");
+    run(client.args(["-p", &port, "REPLICAOF", "127.0.0.1", &port])).out();
+    let found: Value = serde_json::from_str(&command(&["queues", "--json"]).stdout).unwrap();
+    let unchecked = found["unchecked"].to_string();
+    assert!(unchecked.contains("read-only replica"), "{found:#}");
 }
 
 on_backends!(a_queue_without_a_worker_or_an_age_is_reported: sqs_with_state);

@@ -53,6 +53,10 @@ pub(super) enum Mail {
     /// Takes so many milliseconds, whatever the fault.
     Unaffected(u64),
     FailingOnce,
+    /// Fails twice, each time after more than a minute.
+    FailingSlowly,
+    /// Always fails, whatever the others do.
+    Misaddressed,
     /// Asks every ten seconds for something that never comes. Some of these requests fail.
     Polling,
     Sleeping,
@@ -73,7 +77,16 @@ impl Handler for Mail {
                 Ok(())
             }
             Self::FailingOnce if cx.attempt() == 1 => Err("mailbox is busy".into()),
+            Self::FailingSlowly if cx.attempt() <= 2 => {
+                pass(70).await;
+                Err("mailbox is busy".into())
+            }
             Self::FailingOnce => Ok(()),
+            Self::FailingSlowly => {
+                pass(70).await;
+                Ok(())
+            }
+            Self::Misaddressed => Err("no such host".into()),
             Self::Polling
                 if cx.attempt() == 1 && cx.now() > cx.enqueued_at() + Duration::from_secs(100) =>
             {

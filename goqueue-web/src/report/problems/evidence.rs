@@ -48,6 +48,7 @@ pub(super) struct Evidence<'a> {
     pub(super) has_reports: bool,
     lists: BTreeMap<&'a str, Lists>,
     limits: OnceCell<Vec<LimitInfo>>,
+    day: OnceCell<History>,
     month: OnceCell<History>,
     time_to_start: OnceCell<()>,
 }
@@ -77,6 +78,7 @@ impl<'a> Evidence<'a> {
             fleet: fleet.unwrap_or_default(),
             lists: lists.collect(),
             limits: OnceCell::new(),
+            day: OnceCell::new(),
             month: OnceCell::new(),
             time_to_start: OnceCell::new(),
         }
@@ -105,6 +107,15 @@ impl<'a> Evidence<'a> {
     pub(super) fn rows(&self, queue: &str) -> Vec<&'a JobRuns> {
         let all = self.history().map(|history| rows_of(history, queue));
         all.unwrap_or_default()
+    }
+
+    /// Returns the same for the last day.
+    pub(super) async fn rows_of_day(&self, queue: &str) -> Result<Vec<&JobRuns>> {
+        if self.history().is_none() {
+            return Ok(Vec::new());
+        }
+        let read = || self.queue.history(Period::Day).into_future();
+        Ok(rows_of(self.day.get_or_try_init(read).await?, queue))
     }
 
     /// Returns whether some run of a queue has ended recently, in any way.

@@ -10,8 +10,8 @@ use goqueue_core::{
 
 use super::{
     Cure, FAILURES, MINUTE, PATIENCE, Problem, Problems,
-    evidence::{Evidence, is_row_of},
-    progress::{Streak, as_planned, covers, is_recent},
+    evidence::{Evidence, has_waited, is_row_of},
+    progress::{Streak, as_planned, covers, has_succeeded_beside_failures, is_recent},
 };
 use crate::{
     causes::{CauseKey, SeenJob},
@@ -21,6 +21,9 @@ use crate::{
     },
     select::quoted,
 };
+
+/// A single job may have bad luck twice.
+const FAILURES_OF_ONE_JOB: u64 = 3;
 
 /// The jobs of one name in one queue. The name may be the pattern of a handler.
 struct Name<'a> {
@@ -129,7 +132,30 @@ impl Name<'_> {
 
         // Slow runs give few failures. One is enough if it has kept a whole queue waiting.
         let stops_queue = is_waiting && self.streak.failed() > 0;
-        self.streak.has_lasted(now) && (self.streak.has_repeated() || stops_queue)
+        let is_no_chance = failed.len() > 1
+            || self.streak.refused() > 0
+            || self.streak.failed() >= FAILURES_OF_ONE_JOB;
+        let keeps_failing = self.streak.has_repeated() && is_no_chance;
+        self.streak.has_lasted(now) && (keeps_failing || stops_queue)
+    }
+
+    /// Returns whether these few jobs fail for reasons of their own, as a webhook to one wrong
+    /// address does: other jobs of the name have succeeded meanwhile.
+    async fn are_exceptions(&self, evidence: &Evidence<'_>, failed: &[&SeenJob]) -> Result<bool> {
+        let Some(newest) = failed.iter().map(|job| job.enqueued_at).max() else {
+            return Ok(false);
+        };
+        if failed.len() as u64 >= FAILURES || has_waited(self.line) {
+            return Ok(false);
+        }
+
+        let has_succeeded =
+            |row: &JobRuns| is_row_of(row, self.name) && has_succeeded_beside_failures(row, newest);
+        if self.row.is_some_and(has_succeeded) {
+            return Ok(true);
+        }
+        let day = evidence.rows_of_day(&self.line.queue).await?;
+        Ok(day.into_iter().any(has_succeeded))
     }
 
     /// Explains the runs of a suspicious name. Returns nothing if none of its jobs is left.
@@ -156,6 +182,11 @@ impl Name<'_> {
             return Ok(Vec::from_iter(is_left.then(|| self.refused(&failed))));
         }
 
+        let keeps_dying = self.keeps_dying(evidence);
+        if !has_unread && !keeps_dying && self.are_exceptions(evidence, &failed).await? {
+            return Ok(Vec::new());
+        }
+
         let mut by_name = BTreeMap::<_, Vec<_>>::new();
         for job in failed {
             by_name.entry(&job.name).or_default().push(job);
@@ -168,8 +199,8 @@ impl Name<'_> {
         let has_failed =
             |job: &&SeenJob| job.earlier_attempts() > 0 && covers(self.name, &job.name);
         let is_left = (has_unread || jobs.iter().any(has_failed)) && self.may_retry(evidence);
-        if outages.is_empty() && (is_left || self.vanishes(evidence)) {
-            outages.push(self.without_errors());
+        if outages.is_empty() && (is_left || keeps_dying) {
+            outages.push(self.without_retries(evidence));
         }
         Ok(outages)
     }
@@ -184,15 +215,16 @@ impl Name<'_> {
         latest.retried > latest.succeeded && last.is_some_and(|at| is_recent(at, evidence.now()))
     }
 
-    /// Returns whether its jobs die without a dead letter here, as they do with a sink.
-    fn vanishes(&self, evidence: &Evidence<'_>) -> bool {
+    /// Returns whether its jobs go on dying, and none succeeds.
+    fn keeps_dying(&self, evidence: &Evidence<'_>) -> bool {
         let Some(last) = self.streak.last() else {
             return false;
         };
 
-        // After a single burst, an operator may just have deleted the dead letters.
-        let keeps_dying = last.runs.dead > 0 && self.streak.has_repeated();
-        self.line.dead == 0 && keeps_dying && is_recent(last, evidence.now())
+        // A few deaths and a single burst are reported as dead letters, unless a sink takes those.
+        let are_many = self.line.dead == 0 || self.streak.dead() >= FAILURES;
+        let goes_on = self.streak.has_repeated() && is_recent(last, evidence.now());
+        last.runs.dead > 0 && are_many && goes_on
     }
 
     fn refused(&self, failed: &[&SeenJob]) -> Outage {
@@ -222,7 +254,8 @@ impl Name<'_> {
         }
     }
 
-    fn without_errors(&self) -> Outage {
+    /// Describes a name of which no job that waits for a retry was found.
+    fn without_retries(&self, evidence: &Evidence<'_>) -> Outage {
         let queue = &self.line.queue;
         let latest = self.latest();
         let slow = latest
@@ -230,11 +263,18 @@ impl Name<'_> {
             .filter(|times| times.p50 >= Duration::from_secs(1));
         let after = slow.map(|times| format!(", typically after {}", age(times.p50)));
 
+        let causes = evidence.seen.causes.of_queue(queue).into_iter();
+        let deaths = causes.filter(|one| one.all.last_hour > 0 && covers(self.name, &one.name));
+        let errors = match deaths.max_by_key(|one| one.all.last) {
+            Some(newest) => format!("the last job died of the error \"{}\"", newest.error),
+            None => "the logs of the workers have the errors".into(),
+        };
+
         let mut problem = Problem::new(
             "failing",
             title(queue, self.name),
             format!(
-                "{} of its last {} have failed{}, and the logs of the workers have the errors",
+                "{} of its last {} have failed{}, and {errors}",
                 count(latest.failed()),
                 counted(latest.finished(), "run"),
                 after.unwrap_or_default()
@@ -327,11 +367,7 @@ fn title(queue: &str, name: &str) -> String {
 
 /// Adds a problem to an earlier one with the same cause.
 fn join(first: &mut Problem, other: Problem) {
-    for queue in &other.queues {
-        first.add_queue(queue);
-    }
-    first.add_also(other.title);
-    first.names.extend(other.names);
+    first.join(other);
 
     // The button runs the jobs of one name, and the page of the failures has one for each.
     if matches!(first.cure, Cure::RunNow(_)) {

@@ -25,6 +25,10 @@ use crate::{
     select::{Selector, quoted},
 };
 
+/// How long a run may last if no earlier one has succeeded. This is as long as an outage may go
+/// unnoticed, so that the first runs of a slow job type are seldom taken for a hang.
+pub(super) const FIRST_RUN: Duration = Duration::from_secs(150);
+
 /// Work that waits for the same runs.
 struct Hang {
     /// The kind, the queue and the title of each piece of work. The first one names the problem.
@@ -113,7 +117,8 @@ impl Hang {
         };
         let queue = shared(runs.iter().map(|long| long.queue.as_str()));
         let fix = format!(
-            "stop and retry them with `goqueue stop-run {}{}`, and give their type a `timeout`",
+            "if they do hang, stop and retry them with `goqueue stop-run {}{}`; in any case, give \
+             their type a `timeout`",
             queue.map_or("--all-queues".into(), quoted),
             selector.arguments()
         );
@@ -145,19 +150,31 @@ pub(super) fn is_long(job: &SeenJob) -> bool {
 /// Returns the long runs, except those that are known to be long: by a timeout of their own, or by
 /// the history of their name.
 pub(super) async fn overdue(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Result<Vec<SeenJob>> {
-    let mut overdue = Vec::new();
-    for job in runs {
-        let lasted = job.run.as_ref().map(|run| run.running_for());
-        if is_long(job) && lasted > job.timeout {
-            let usual = evidence
-                .usual_time(job.queue.as_str(), Some(&job.name))
-                .await?;
-            if lasted > usual.map(|time| time.saturating_mul(2)) {
-                overdue.push(job.clone());
-            }
+    let has_outlasted_timeout =
+        |job: &&SeenJob| job.run.as_ref().map(|run| run.running_for()) > job.timeout;
+    let runs = runs.into_iter().filter(has_outlasted_timeout);
+    unusual(evidence, runs.collect()).await
+}
+
+/// Returns the runs that last far longer than earlier ones of their name. A timeout only counts if
+/// there are none.
+pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Result<Vec<SeenJob>> {
+    let mut unusual = Vec::new();
+    for job in runs.into_iter().filter(|job| is_long(job)) {
+        let usual = evidence.usual_time(job.queue.as_str(), Some(&job.name));
+        let longest = match usual.await? {
+            Some(time) => time.saturating_mul(2),
+            None => job.timeout.unwrap_or(FIRST_RUN),
+        };
+        if job
+            .run
+            .as_ref()
+            .is_some_and(|run| run.running_for() > longest)
+        {
+            unusual.push(job.clone());
         }
     }
-    Ok(overdue)
+    Ok(unusual)
 }
 
 /// Returns the overdue runs of the groups that have more jobs, and whose places long runs take.

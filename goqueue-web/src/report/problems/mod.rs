@@ -9,6 +9,7 @@
 //! All evidence is in the backend, so a command that runs once finds the same as a dashboard that
 //! has been watching.
 
+mod backend;
 mod deaths;
 mod evidence;
 mod failing;
@@ -51,7 +52,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(10);
 const MAX_ALSO: usize = 5;
 
 /// Every value of [`Problem::kind`].
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 9] = [
     "failing",
     "stalled",
     "no_worker",
@@ -60,6 +61,7 @@ const KINDS: [&str; 8] = [
     "schedules",
     "dead_messages",
     "no_subscriber",
+    "backend_full",
 ];
 
 /// What is wrong, and what could not be checked.
@@ -80,7 +82,7 @@ pub struct Problems {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// `failing`, `stalled`, `no_worker`, `growing`, `dead_letters`, `schedules`, `dead_messages` or `no_subscriber`.
+    /// `failing`, `stalled`, `no_worker`, `growing`, `dead_letters`, `schedules`, `dead_messages`, `no_subscriber` or `backend_full`.
     pub kind: &'static str,
     /// The queue, if the problem concerns a single one.
     pub queue: Option<String>,
@@ -170,6 +172,15 @@ impl Problem {
         }
     }
 
+    /// Adds a later problem with the same cause.
+    fn join(&mut self, other: Self) {
+        for queue in &other.queues {
+            self.add_queue(queue);
+        }
+        self.add_also(other.title);
+        self.names.extend(other.names);
+    }
+
     pub(crate) fn concerns(&self, queue: &str) -> bool {
         self.queues.iter().any(|own| own == queue)
     }
@@ -231,6 +242,8 @@ pub(crate) async fn find(queue: &Queue, seen: &Observed<'_>) -> Problems {
 }
 
 async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) {
+    backend::find(queue, found).await;
+
     let evidence = Evidence::read(queue, seen, found).await;
     if seen.last_hour.is_none() {
         return failing::find(&evidence, found).await;

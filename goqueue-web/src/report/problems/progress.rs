@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use goqueue_core::history::{JobRuns, Point, Runs};
 
-use super::{MINUTE, PATIENCE};
+use super::{MINUTE, PATIENCE, REPORT_DELAY};
 use crate::report::json::millis;
 
 /// Returns whether a job name is this one, or matches this pattern of a handler.
@@ -32,6 +32,12 @@ pub(super) fn is_progress(runs: &Runs) -> bool {
 /// Returns whether a run of this step may have ended within [`PATIENCE`].
 pub(super) fn is_recent(point: &Point, now: u64) -> bool {
     point.at + MINUTE + PATIENCE > now
+}
+
+/// Returns whether a run has succeeded after this time, and not before the first failure.
+pub(super) fn has_succeeded_beside_failures(row: &JobRuns, after: u64) -> bool {
+    let mut since_failure = row.points.iter().skip_while(|one| one.runs.failed() == 0);
+    since_failure.any(|one| one.runs.succeeded > 0 && one.at > after + REPORT_DELAY)
 }
 
 /// The runs of a job name since its last progress.
@@ -59,6 +65,10 @@ impl Streak {
 
     pub(super) fn failed(&self) -> u64 {
         self.steps.iter().map(|one| one.runs.failed()).sum()
+    }
+
+    pub(super) fn dead(&self) -> u64 {
+        self.steps.iter().map(|one| one.runs.dead).sum()
     }
 
     pub(super) fn refused(&self) -> u64 {

@@ -103,6 +103,27 @@ pub(super) async fn more_jobs_die_than_were_deleted(scene: &Scene) -> impl Futur
     }
 }
 
+pub(super) async fn every_job_dies_at_once(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::Permanent);
+    scene.keep_enqueuing(1, Mail::Taking(100));
+    async {
+        scene.fix();
+        retry_dead_letters(scene).await;
+    }
+}
+
+pub(super) async fn a_hang_under_a_long_timeout_stops_its_queue(
+    scene: &Scene,
+) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    succeed_first(scene).await;
+    scene.fail(Fault::Hang);
+    let mails = scene.queue.enqueue_all([Mail::Taking(100); 40]);
+    mails.timeout(3_600 * SECOND).await.unwrap();
+    fix_and_stop_runs(scene)
+}
+
 pub(super) async fn one_hang_stops_three_queues(scene: &Scene) -> impl Future<Output = ()> {
     scene.worker(|worker| worker.queue("mail", 1).queue("news", 1).queue("reports", 1));
     scene.fail(Fault::Hang);
@@ -145,16 +166,37 @@ pub(super) async fn every_run_crashes_its_worker(scene: &Scene) -> impl Future<O
     async { scene.fix() }
 }
 
-/// The concurrency of the queue stands in for a worker that runs each of these jobs alone.
-pub(super) async fn suspects_run_beside_free_slots(scene: &Scene) -> impl Future<Output = ()> {
-    scene.enqueue(40, Mail::Taking(20_000)).await;
+pub(super) async fn one_crash_stops_two_queues(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker.concurrency(8).max_lost_workers(1_000));
+    scene.fail(Fault::Crash);
+    scene.enqueue(20, Mail::Taking(100)).await;
+    scene.queue.enqueue_all([Report; 20]).await.unwrap();
+    async { scene.fix() }
+}
+
+/// Enqueues jobs that have lost two workers.
+async fn enqueue_suspects(scene: &Scene, mail: Mail) {
+    scene.enqueue(40, mail).await;
     for _ in 0..2 {
         let share = QueueShare::new(QueueName::new("mail").unwrap(), 40);
         let claim = ClaimRequest::new(vec![share], SECOND);
         scene.queue.driver().claim(claim).await.unwrap();
         pass(2).await;
     }
+}
 
+pub(super) async fn suspects_wait_for_their_turn(scene: &Scene) -> impl Future<Output = ()> {
+    enqueue_suspects(scene, Mail::Taking(200_000)).await;
+    scene.worker(|worker| worker);
+    scene.keep_enqueuing(2, Mail::Taking(100));
+    async {
+        scene.queue.jobs().queue("mail").cancel().await.unwrap();
+    }
+}
+
+/// The concurrency of the queue stands in for a worker of 0.1.6, which runs each suspect alone.
+pub(super) async fn suspects_run_beside_free_slots(scene: &Scene) -> impl Future<Output = ()> {
+    enqueue_suspects(scene, Mail::Taking(20_000)).await;
     scene.worker(|worker| worker.queue_concurrency("mail", 1).max_lost_workers(1_000));
     async {
         scene.worker(|worker| worker.max_lost_workers(1_000));
@@ -289,6 +331,26 @@ pub(super) async fn a_large_backlog_shrinks(scene: &Scene) {
 pub(super) async fn a_job_is_retried_once_in_a_quiet_queue(scene: &Scene) {
     scene.worker(|worker| worker.retry(RetryPolicy::constant(240 * SECOND)));
     scene.enqueue(1, Mail::FailingOnce).await;
+}
+
+pub(super) async fn a_job_fails_slowly_twice_in_a_quiet_queue(scene: &Scene) {
+    scene.worker(|worker| worker);
+    scene.enqueue(1, Mail::FailingSlowly).await;
+}
+
+pub(super) async fn one_job_keeps_failing_while_a_few_others_succeed(scene: &Scene) {
+    scene.worker(|worker| worker.retry(RetryPolicy::constant(40 * SECOND).max_attempts(1_000)));
+    scene.enqueue(1, Mail::Misaddressed).await;
+    pass(120).await;
+    scene.enqueue(1, Mail::Taking(100)).await;
+
+    // The success leaves the history of the last hour while the page is watched.
+    pass(3_400).await;
+}
+
+pub(super) async fn the_first_jobs_of_a_type_take_two_minutes(scene: &Scene) {
+    scene.worker(|worker| worker.concurrency(4));
+    scene.enqueue(40, Mail::Taking(120_000)).await;
 }
 
 pub(super) async fn handlers_poll_by_snoozing(scene: &Scene) {

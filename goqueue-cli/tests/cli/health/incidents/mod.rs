@@ -49,10 +49,14 @@ table! {
         jobs::one_service_is_down_for_two_queues: "failing", 180, "`report.build` in queue `reports`";
         jobs::jobs_fail_until_they_die: "failing", 180, "died in the last hour";
         jobs::more_jobs_die_than_were_deleted: "dead_letters", 180, "10 jobs died";
+        jobs::every_job_dies_at_once: "failing", 180, "died of the error \"no such mailbox\"";
+        jobs::a_hang_under_a_long_timeout_stops_its_queue: "stalled", 180, "32 jobs may hang";
         jobs::one_hang_stops_three_queues: "stalled", 180, "queue `news` wait";
         jobs::a_few_runs_hang_and_no_job_waits: "stalled", 180, "3 jobs may hang";
         jobs::a_retry_blocks_its_ordering_key: "stalled", 180, "behind a failed job";
         jobs::every_run_crashes_its_worker: "stalled", 180, "workers get lost";
+        jobs::one_crash_stops_two_queues: "stalled", 180, "queue `reports`";
+        jobs::suspects_wait_for_their_turn: "stalled", 180, "one after the other";
         jobs::suspects_run_beside_free_slots: "stalled", 180, "lost 2 or more workers";
         jobs::a_queue_never_gets_its_turn: "stalled", 180, "start none of its jobs";
         jobs::the_last_worker_dies_with_work_for_it: "no_worker", 180, "is overdue by";
@@ -77,6 +81,9 @@ table! {
         jobs::one_tenant_imports_more_and_more;
         jobs::a_large_backlog_shrinks;
         jobs::a_job_is_retried_once_in_a_quiet_queue;
+        jobs::a_job_fails_slowly_twice_in_a_quiet_queue;
+        jobs::one_job_keeps_failing_while_a_few_others_succeed;
+        jobs::the_first_jobs_of_a_type_take_two_minutes;
         jobs::handlers_poll_by_snoozing;
         jobs::jobs_sleep_or_are_delayed;
         jobs::a_rate_layer_snoozes_a_backlog;

@@ -1,6 +1,7 @@
 //! Finds the queues whose due jobs do not get on, and asks what is in their way.
 
 mod blockers;
+mod crashes;
 mod workers;
 
 use std::time::Duration;
@@ -35,26 +36,28 @@ pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut
             .extend(names.map(|name| workers::no_handler(name)));
     }
 
+    let mut crashes = crashes::find(evidence, found).await;
     for line in evidence.active() {
-        let checked = check(evidence, line, hangs, found).await;
+        let checked = check(evidence, line, crashes.as_mut(), hangs, found).await;
         found.unless_failed(
             &format!("check why jobs of queue `{}` wait", line.queue),
             checked,
         );
     }
+    found.problems.extend(crashes);
 }
 
 async fn check(
     evidence: &Evidence<'_>,
     line: &QueueLine,
+    crashes: Option<&mut Problem>,
     hangs: &mut Hangs,
     found: &mut Problems,
 ) -> Result<()> {
-    if let Some(problem) = workers::lost(evidence, line).await? {
-        found.problems.push(problem);
-        return Ok(());
-    }
-    if line.ready == 0 {
+    let has_crashes = crashes
+        .as_ref()
+        .is_some_and(|one| one.concerns(&line.queue));
+    if line.ready == 0 || has_crashes {
         return Ok(());
     }
     let Some(backlog) = evidence.backlog(line) else {
@@ -66,7 +69,11 @@ async fn check(
     let is_served = !evidence.workers_of(&line.queue).is_empty();
     let mut runs = Vec::new();
     if !keeps_ending(evidence, line) && evidence.has_overdue_jobs(line).await? {
-        if is_served {
+        if let Some(crashes) = crashes.filter(|one| crashes::stop(evidence, one, line)) {
+            crashes.add_queue(&line.queue);
+            crashes.add_also(format!("jobs of queue `{}` wait", line.queue));
+            return Ok(());
+        } else if is_served {
             runs = check_slots(evidence, line, found).await?;
         } else if !evidence.has_activity(&line.queue) {
             // Otherwise a deploy may just be replacing all workers.
@@ -115,7 +122,8 @@ async fn check_slots(
         running.extend(evidence.running_if_any_is_long(rival).await?);
     }
     if !running.is_empty() && running.iter().all(|job| is_long(job)) {
-        return hangs::overdue(evidence, running).await;
+        // Nothing gets on, so this cannot wait for their timeouts.
+        return hangs::unusual(evidence, running).await;
     }
 
     let is_explained = found.problems.iter().any(|one| one.concerns(&line.queue));
