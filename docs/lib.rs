@@ -8,6 +8,9 @@ mod guides {
     #[doc = include_str!("src/concepts.md")]
     mod concepts {}
 
+    #[doc = include_str!("src/changing-a-job-type.md")]
+    mod changing_a_job_type {}
+
     #[doc = include_str!("src/coming-from.md")]
     mod coming_from {}
 

@@ -21,7 +21,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | attribute | description | default |
 /// | --- | --- | --- |
 /// | `name = "mail.welcome"` | the name stored with every job: 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. May be a constant, and have constants or `{variant}` in braces | the type's name in `snake_case` |
-/// | `aliases = ["mail.hello"]` | former names of the type, whose stored jobs it runs as well | none |
+/// | `aliases = ["mail.hello"]` | former names of the type, whose stored jobs, schedule and unique keys it keeps | none |
 /// | `queue = "mail"` | the default queue of the jobs: 1 to 64 ASCII letters, digits, `_`, `-` or `.`. May be a constant | `default` |
 /// | `max_attempts = 5` | the maximum number of attempts, at least 1 | the worker's setting |
 /// | `timeout = "30s"` | the timeout of one run | the worker's setting |

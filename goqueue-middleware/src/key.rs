@@ -25,7 +25,7 @@ type KeyOf = dyn Fn(&JobRequest) -> Option<String> + Send + Sync;
 pub(crate) enum Key {
     /// All jobs have the same key.
     Same,
-    /// The job type's name.
+    /// The job type's present name.
     Name,
     /// The result of a function; `None` exempts the job.
     By(Arc<KeyOf>),
@@ -35,7 +35,7 @@ impl Key {
     pub(crate) fn of<'a>(&self, request: &'a JobRequest) -> Option<Cow<'a, str>> {
         match self {
             Key::Same => Some(Cow::Borrowed("")),
-            Key::Name => Some(Cow::Borrowed(request.name())),
+            Key::Name => Some(Cow::Borrowed(request.context().present_name())),
             Key::By(key) => key(request).map(Cow::Owned),
         }
     }

@@ -21,6 +21,7 @@ use crate::{
     error::{during, failed},
     maintain, migrate, push,
     reader::Reader,
+    routing::holder_of,
     settle,
     writer::Writer,
 };
@@ -127,6 +128,14 @@ impl SqliteDriver {
         let reader = Arc::clone(&self.0.reader);
         let answer = blocking(move || reader.read(query)).await?;
         answer.map_err(|error| during(operation, Arc::new(error)))
+    }
+
+    /// Returns whether a job has this unique key. Blocks the thread.
+    pub(crate) fn is_key_taken(&self, queue: &QueueName, key: &str) -> Result<bool> {
+        let find = |connection: &Connection| holder_of(connection, queue.as_str(), key);
+        let holder = self.0.reader.read(find);
+        let holder = holder.map_err(|error| during("read a unique key", Arc::new(error)))?;
+        Ok(holder.is_some())
     }
 }
 

@@ -11,7 +11,7 @@ use goqueue_core::{
 };
 use rusqlite::{Connection, OptionalExtension, params};
 
-use crate::{SqliteDriver, push::job_id, writer::Tx};
+use crate::{SqliteDriver, push::job_id, time, writer::Tx};
 
 /// The distance between the ranges of two priorities; see `0005_routes.sql`.
 const STEP: i64 = 100_000_000_000_000_000;
@@ -41,6 +41,17 @@ fn ready_priorities(tx: &Tx<'_>, queue: &str) -> rusqlite::Result<ReadyPrioritie
     Ok(ReadyPriorities::new([high?, normal?, low?], sorted == MOST))
 }
 
+/// Returns the job that has a unique key.
+pub(crate) fn holder_of(
+    connection: &Connection,
+    queue: &str,
+    key: &str,
+) -> rusqlite::Result<Option<JobId>> {
+    let mut find = connection.prepare_cached(sql!("key_holder"))?;
+    let holder = find.query_row(params![queue, key, time::now()], |row| row.get(0));
+    Ok(holder.optional()?.map(job_id))
+}
+
 #[async_trait]
 impl Routing for SqliteDriver {
     fn supports(&self, feature: Feature) -> bool {
@@ -63,13 +74,10 @@ impl Routing for SqliteDriver {
 
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
         let (queue, key) = (queue.to_string(), key.to_owned());
-        let find = self.writer().run("read a unique key", move |tx| {
-            let mut holder = tx.connection.prepare_cached(sql!("key_holder"))?;
-            holder
-                .query_row(params![queue, key, tx.now], |row| row.get(0))
-                .optional()
-        });
-        Ok(find.await?.map(job_id))
+
+        // Not through the writer, which would wait for the caller's own transaction.
+        let find = move |connection: &Connection| holder_of(connection, &queue, &key);
+        self.read("read a unique key", find).await
     }
 
     async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {

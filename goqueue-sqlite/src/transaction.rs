@@ -86,7 +86,16 @@ impl EnqueueInTransaction<'_> {
             return Err(refusal(queue.capabilities().driver));
         };
         client::check_file(connection.path().unwrap_or_default(), driver.path())?;
-        let job = enqueue.into_new_job()?;
+
+        // On another connection, since a transaction that has only read cannot wait for a writer.
+        let mut job = enqueue.into_new_job()?;
+        for key in job.former_keys() {
+            if driver.is_key_taken(&job.queue, &key)? {
+                job.adopt_key(key);
+                break;
+            }
+        }
+
         let stored = push::push_one(connection, &job);
         match stored.map_err(|error| during("enqueue in a transaction", Arc::new(error)))? {
             PushOutcome::Stored => Ok(Enqueued::Stored(job.id)),

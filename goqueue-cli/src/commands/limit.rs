@@ -2,7 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use goqueue::{Queue, config::MAX_HOLD, driver::Finding, web::report::limits::Limits};
+use goqueue::{
+    Queue, QueueName,
+    config::MAX_HOLD,
+    driver::Finding,
+    web::report::{can_page, limits::Limits, quick_counts},
+};
 
 use crate::{
     args::{
@@ -112,11 +117,38 @@ async fn list(queue: &Queue, output: Output) -> Result {
         }
     }
     table.print()?;
+    note_uncounted(queue, &all).await;
+
     if all.limits.iter().all(|limit| limit.holders.is_empty()) {
         return Ok(());
     }
     output::text("\n")?;
     holders.print()
+}
+
+/// Says so if the queues of a limit run more jobs than its permits explain.
+async fn note_uncounted(queue: &Queue, all: &Limits) {
+    // SQS counts a job that waits for a retry as running.
+    if !can_page(queue) {
+        return;
+    }
+
+    for limit in &all.limits {
+        let Some(concurrency) = limit.concurrency else {
+            continue;
+        };
+        let names = Vec::from_iter(limit.queues.iter().flat_map(QueueName::new));
+        let counts = quick_counts(queue, &names).await.unwrap_or_default();
+
+        // A worker uses a permit again before it has settled the last job.
+        let running: u64 = counts.iter().map(|one| one.line.running).sum();
+        if running > u64::from(concurrency) + u64::from(limit.permits) {
+            say!(
+                "note: {running} jobs are running under limit `{}`; those that started before it was set are not counted",
+                limit.name
+            );
+        }
+    }
 }
 
 async fn set(queue: &Queue, args: Set) -> Result {
@@ -126,7 +158,9 @@ async fn set(queue: &Queue, args: Set) -> Result {
         .await?
         .into_iter()
         .find(|info| info.name == *name);
-    let mut limit = known.map(|info| info.limit).unwrap_or_default();
+    let before = known.map(|info| info.limit).unwrap_or_default();
+
+    let mut limit = before.clone();
     if !args.queues.is_empty() {
         limit.queues = args.queues.into_iter().map(String::from).collect();
     } else if limit.queues.is_empty() {
@@ -147,6 +181,11 @@ async fn set(queue: &Queue, args: Set) -> Result {
             say!("warning: {warning}");
         }
     }
+    let is_new = before.concurrency.is_none() || before.queues != limit.queues;
+    if limit.concurrency.is_some() && is_new {
+        say!("note: jobs that are already running are not counted, so more may run until they end");
+    }
+
     let numbers = [
         limit.concurrency.map(|jobs| format!("concurrency {jobs}")),
         limit.rate.map(|rate| format!("rate {rate}")),

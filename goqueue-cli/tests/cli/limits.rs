@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use goqueue::prelude::*;
+use goqueue::{
+    QueueName,
+    driver::{ClaimRequest, QueueShare},
+    prelude::*,
+};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::timeout};
 
@@ -116,5 +120,22 @@ async fn a_limit_on_an_unknown_queue_is_reported(kind: Kind) {
             "{found}"
         );
     }
+    place.leave().await;
+}
+
+on_backends!(a_new_limit_says_that_it_does_not_count_running_jobs: sqlite);
+async fn a_new_limit_says_that_it_does_not_count_running_jobs(kind: Kind) {
+    let place = Place::new(kind).await;
+    let queue = place.queue().await;
+    let jobs = std::iter::repeat_with(|| Charge).take(8);
+    queue.enqueue_all(jobs).await.unwrap();
+    let share = QueueShare::new(QueueName::new("cards").unwrap(), 8);
+    let claim = ClaimRequest::new(vec![share], PATIENCE);
+    queue.driver().claim(claim).await.unwrap();
+
+    let set = place.run(&["limit", "set", "bank", "--queues=cards", "--concurrency=3"]);
+    assert!(set.stderr.contains("are not counted"), "{set:?}");
+    let list = place.run(&["limit", "list"]);
+    assert!(list.stderr.contains("8 jobs are running"), "{list:?}");
     place.leave().await;
 }

@@ -153,7 +153,7 @@ pub struct WorkerConfig {
     pub timeout: Option<Duration>,
     /// How many workers may be lost with a job before it becomes a dead letter.
     pub max_lost_workers: u32,
-    /// How long a job waits for a worker with a handler for it before it becomes a dead letter.
+    /// How long a job waits for a worker that has its handler and can read its payload, before it becomes a dead letter.
     pub unknown_job_timeout: Duration,
     /// The queues to serve and their weights. If empty, the queues of the worker's job types and
     /// `default`.

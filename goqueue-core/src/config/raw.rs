@@ -96,7 +96,8 @@ struct RawWorker {
     /// letter once it has lost that many, and was alone in the last one. Default: `3`.
     max_lost_workers: u32,
     /// How long a job with an [unknown name](retries-and-dead-letters.md#unknown-job-names) waits for a worker that has
-    /// its handler. Then it becomes a dead letter. Default: `"1d"`.
+    /// its handler, and one with an [unreadable payload](changing-a-job-type.md#old-and-new-workers) for a worker that can read it.
+    /// Then it becomes a dead letter. Default: `"1d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     unknown_job_timeout: Duration,
     /// Whether a worker [reserves short jobs](operation-details.md#reserving-ahead) shortly before it has slots for them. Default: `true`.

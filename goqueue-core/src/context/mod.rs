@@ -35,7 +35,7 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 use crate::{
     codec::{DecodeError, undecodable_payload},
     error::Result,
-    job::{Envelope, Headers, Job, JobError, JobId},
+    job::{Envelope, Headers, Job, JobError, JobId, aliases, from_payload},
     queue::Queue,
     retry::RetryPolicy,
 };
@@ -80,6 +80,8 @@ pub(crate) struct Plan {
     pub(crate) timeout: Option<Duration>,
     /// The payload as JSON, if the stored one is encoded.
     pub(crate) decoded: Result<Option<String>, DecodeError>,
+    /// Whether the job may wait for another worker if its type cannot read the payload.
+    pub(crate) may_leave_unreadable: bool,
 }
 
 impl JobContext {
@@ -144,6 +146,13 @@ impl JobContext {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.0.envelope.name
+    }
+
+    /// Returns the present name of the job type. It differs from [`name`](Self::name) if the job
+    /// was stored under an [alias](Job::ALIASES).
+    #[must_use]
+    pub fn present_name(&self) -> &str {
+        aliases::present(self.name()).unwrap_or(self.name())
     }
 
     /// Returns the queue the job was reserved from.
@@ -221,7 +230,7 @@ impl JobContext {
     /// Deserializes the payload.
     pub(crate) fn job<T: Job>(&self) -> Result<T, JobError> {
         let is_encoded = self.0.envelope.is_encoded();
-        serde_json::from_str(self.payload_json())
+        from_payload(self.payload_json())
             .map_err(|error| undecodable_payload(T::NAME, &error, is_encoded))
     }
 

@@ -12,7 +12,7 @@ use crate::{
     driver::{RecordKey, Removal},
     ending::Cause,
     error::{Error, Result},
-    job::{Envelope, JobId, QueueName, check_job_name},
+    job::{Envelope, JobId, QueueName, aliases, check_job_name},
     queue::Queue,
     store::{Entry, Labels, OnMove, Owner, RecordKind, Setting},
     system::now_millis,
@@ -107,6 +107,20 @@ impl Cancellations {
             return None;
         }
         self.by_name(&Envelope::decode(body).ok()?)
+    }
+
+    /// Extends each cancellation by name to the other names of its type. Returns whether that has
+    /// changed the list.
+    pub(super) fn cover_aliases(&mut self) -> bool {
+        let mut has_changed = false;
+        for (name, before) in self.names.clone() {
+            for other in aliases::others(&name) {
+                let own = self.names.entry(other.into()).or_default();
+                has_changed |= *own < before;
+                *own = before.max(*own);
+            }
+        }
+        has_changed
     }
 
     /// Returns false if the list is full.
@@ -251,6 +265,8 @@ impl Queue {
     /// producers: waiting jobs do not start, and running ones are stopped within two seconds. Takes one small
     /// write, however many they are. Dead letters that are requeued later run.
     ///
+    /// If the job type has [aliases](crate::Job::ALIASES), any of its names cancels the jobs of all of them.
+    ///
     /// A waiting job stays in its queue until a worker removes it. Workers begin to look for such jobs within a few seconds.
     /// A new job with the same unique key removes the cancelled one, unless it is enqueued in a transaction. If a worker has the
     /// cancelled job, the enqueue waits up to three seconds for it to stop.
@@ -270,7 +286,9 @@ impl Queue {
             // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
             let before = list.names.entry(name.into()).or_default();
             *before = now.max(*before) + 1;
-            Ok(*before)
+            let before = *before;
+            list.cover_aliases();
+            Ok(before)
         });
         let before = self.within_deadline("cancel", cancel).await?;
         // A job that is enqueued after this call must have a later time. A larger gap comes from the clock of another machine.

@@ -6,7 +6,7 @@
 //!
 //! Taking only the key away would not do: a worker that has not read the cancellation yet could start the job beside the new one.
 
-use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, iter, slice, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
@@ -76,7 +76,12 @@ impl Queue {
     }
 
     /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a cancelled job that stops in time.
-    pub(crate) async fn push_past_cancelled(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
+    pub(crate) async fn push_past_cancelled(
+        &self,
+        mut jobs: Vec<NewJob>,
+    ) -> Result<Vec<PushOutcome>> {
+        self.adopt_former_keys(&mut jobs).await;
+
         let with_keys = jobs.iter().enumerate();
         let with_keys = with_keys.filter(|(_, job)| job.unique.is_some());
         let with_keys = Vec::from_iter(with_keys.map(|(at, job)| (at, job.clone())));
@@ -116,7 +121,9 @@ impl Queue {
     }
 
     /// Likewise for one job with a unique key.
-    pub(crate) async fn push_one_past_cancelled(&self, job: NewJob) -> Result<PushOutcome> {
+    pub(crate) async fn push_one_past_cancelled(&self, mut job: NewJob) -> Result<PushOutcome> {
+        self.adopt_former_keys(slice::from_mut(&mut job)).await;
+
         let outcome = self.push_job(job.clone()).await?;
         if let PushOutcome::Duplicate(holder) = outcome
             && holder != job.id

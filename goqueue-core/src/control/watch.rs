@@ -55,6 +55,8 @@ struct State {
     cancelled: Arc<Lists>,
     /// The lists for which the running jobs were last checked.
     applied: Arc<Lists>,
+    /// The queues whose stored lists lack aliases, which the command does not know.
+    incomplete: Vec<QueueName>,
     /// Held while any job may be paused or cancelled.
     attention: Option<Attention>,
 }
@@ -124,6 +126,10 @@ impl Watch for Controls {
             }
         }
         cancelled.retain(|_, list| !list.is_empty());
+        let lists = cancelled.iter_mut();
+        let incomplete = lists.filter_map(|(queue, list)| list.cover_aliases().then_some(queue));
+        state.incomplete = incomplete.cloned().collect();
+
         let is_active = !paused.is_empty() || cancelled.values().any(Cancellations::cancels_any);
         self.is_active.store(is_active, Ordering::Release);
         state.attention = is_active.then(|| Attention::new(shared));
@@ -160,6 +166,7 @@ impl Watch for Controls {
             let stopped = concurrent::join_all(Vec::from_iter(listed.into_iter().map(stop))).await;
             stopped.into_iter().collect::<Result<()>>()?;
             super::stop::apply(shared, &lists).await?;
+            self.store_aliases(shared).await?;
             self.state.lock().applied = lists;
             Ok(())
         })
@@ -169,6 +176,17 @@ impl Watch for Controls {
 impl Controls {
     pub(super) fn lists(&self) -> Arc<Lists> {
         Arc::clone(&self.state.lock().cancelled)
+    }
+
+    /// Adds the aliases of cancelled names to the stored lists, for the programs that lack the types.
+    async fn store_aliases(&self, shared: &Shared) -> Result<()> {
+        let incomplete = self.state.lock().incomplete.clone();
+        for queue in incomplete {
+            let cover = |list: &mut Cancellations| Ok(list.cover_aliases());
+            let store = shared.queue.store("cancel")?;
+            store.edit(cancellations_key(&queue), cover).await?;
+        }
+        Ok(())
     }
 
     async fn admit(&self, shared: &Shared, context: &JobContext) -> Admission {

@@ -6,6 +6,8 @@
 //! Concurrent calls have no order. So a caller that is overtaken by another one does not try again: its job counts as
 //! replaced by that one, without ever being stored.
 
+use std::slice;
+
 use tokio::time::timeout;
 
 use super::{
@@ -131,7 +133,11 @@ impl Intention {
 impl Queue {
     /// Stores a job that has the option `replace`.
     pub(crate) async fn push_replacing(self, prepared: Result<Prepared>) -> Result<Enqueued> {
-        let (prepared, mut replaced) = (prepared?, Replaced::default());
+        let mut prepared = prepared?;
+        self.adopt_former_keys(slice::from_mut(&mut prepared.job))
+            .await;
+
+        let mut replaced = Replaced::default();
         let store = store(&self, &prepared.job, &mut replaced);
         let stored = self.within_deadline("enqueue", store).await;
         self.report_enqueued(&prepared, &stored);

@@ -4,7 +4,7 @@ use std::{any::TypeId, collections::BTreeMap};
 
 use parking_lot::Mutex;
 
-use super::{Job, MAX_JOB_NAME};
+use super::{Job, MAX_JOB_NAME, aliases};
 
 /// A name that the derive macro joins from constants.
 #[doc(hidden)]
@@ -47,6 +47,10 @@ impl JoinedName {
 pub(crate) fn note_instance<J: Job>() {
     /// The first type of each name; `None` after it was logged.
     static FIRST: Mutex<BTreeMap<&str, Option<(TypeId, &str)>>> = Mutex::new(BTreeMap::new());
+
+    if !J::ALIASES.is_empty() {
+        aliases::note(J::NAME, J::ALIASES, J::NAMES_OF_VARIANTS);
+    }
     if !J::IS_GENERIC {
         return;
     }

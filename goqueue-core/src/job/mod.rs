@@ -26,6 +26,7 @@
 //!
 //! Guide: `docs/src/getting-started.md`. `docs/src/envelope.md` describes the [`Envelope`], the stored form of a job.
 
+pub(crate) mod aliases;
 pub(crate) mod batch_status;
 pub(crate) mod duration;
 pub(crate) mod enqueued;
@@ -40,6 +41,7 @@ pub(crate) mod membership;
 mod names;
 mod options;
 pub(crate) mod parent;
+mod payload;
 mod priority;
 #[doc(hidden)]
 pub mod reserved;
@@ -71,6 +73,7 @@ pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
 pub(crate) use options::{FromType, check_whole_millis};
+pub use payload::from_payload;
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
 pub use tags::{MAX_TAG, MAX_TAGS};
@@ -102,6 +105,10 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
     /// Former names of this type. Its handler also runs the jobs that are stored with them;
     /// [`JobContext::name`] then returns the former name.
+    ///
+    /// The type also keeps its schedule and its unique keys, and
+    /// [`cancel_named`](crate::Queue::cancel_named) cancels its jobs under all names. For each
+    /// alias, enqueueing a job with `unique` or `unique_by` takes one more call.
     const ALIASES: &'static [&'static str] = &[];
 
     /// The default queue for jobs of this type.
@@ -135,7 +142,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     }
 
     /// Returns the options of this job. Keys may depend on the payload. Workers also take attempts, timeout and retry
-    /// policy from here if the stored job has none.
+    /// policy from here, unless the call that enqueued the job has set them.
     fn options(&self) -> JobOptions {
         JobOptions::default()
     }
@@ -144,7 +151,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// knows them without deserializing it.
     #[doc(hidden)]
     fn options_of_payload(json: &str) -> JobOptions {
-        let job = serde_json::from_str::<Self>(json);
+        let job = from_payload::<Self>(json);
         job.map(|job| job.options()).unwrap_or_default()
     }
 }

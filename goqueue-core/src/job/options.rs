@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{ops::Not, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +56,14 @@ impl JobOptions {
             .or(self.retry.and_then(|policy| policy.attempts()))
     }
 
+    pub(crate) fn of_runs(&self) -> RunOptions {
+        RunOptions {
+            max_attempts: self.attempts(),
+            timeout: self.timeout,
+            retry: self.retry,
+        }
+    }
+
     /// Overrides these options with those set in `over`.
     pub(crate) fn overridden_by(mut self, over: JobOptions) -> JobOptions {
         // Attempts in the call's policy override those of the type. Otherwise the type's attempts stay, even if they are part of
@@ -84,12 +92,16 @@ impl JobOptions {
     }
 }
 
-/// Which options of a job only repeat what its type said when a schedule was set. A worker that has the type asks that instead.
+/// Which options of a job only repeat what its type said when the job was stored. A worker that has
+/// the type asks that instead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FromType {
+    #[serde(skip_serializing_if = "Not::not")]
     max_attempts: bool,
+    #[serde(skip_serializing_if = "Not::not")]
     timeout: bool,
+    #[serde(skip_serializing_if = "Not::not")]
     retry: bool,
 }
 
@@ -102,12 +114,22 @@ impl FromType {
         }
     }
 
+    /// Leaves out the options that a hook has changed, since they count as those of the call.
+    pub(crate) fn unless_changed(self, before: RunOptions, after: RunOptions) -> Self {
+        Self {
+            max_attempts: self.max_attempts && before.max_attempts == after.max_attempts,
+            timeout: self.timeout && before.timeout == after.timeout,
+            retry: self.retry && before.retry == after.retry,
+        }
+    }
+
     pub(crate) fn is_none(&self) -> bool {
         *self == Self::default()
     }
 }
 
 /// The options of a job that a worker applies.
+#[derive(Clone, Copy)]
 pub(crate) struct RunOptions {
     pub(crate) max_attempts: Option<u32>,
     pub(crate) timeout: Option<Duration>,
@@ -115,6 +137,21 @@ pub(crate) struct RunOptions {
 }
 
 impl Envelope {
+    /// Returns the attempts, the timeout and the retry policy that came from its type, and those
+    /// that came from the call.
+    pub(crate) fn options_by_origin(&self) -> (JobOptions, JobOptions) {
+        let flags = self.from_type;
+        let part = |is_of_type: bool| JobOptions {
+            max_attempts: self
+                .max_attempts
+                .filter(|_| flags.max_attempts == is_of_type),
+            timeout: self.timeout.filter(|_| flags.timeout == is_of_type),
+            retry: self.retry.filter(|_| flags.retry == is_of_type),
+            ..JobOptions::default()
+        };
+        (part(true), part(false))
+    }
+
     /// Returns its own options, or else those of its type, if the worker has that.
     pub(crate) fn options_of_runs(&self, of_type: Option<JobOptions>) -> RunOptions {
         let outdated = of_type.as_ref().map(|_| self.from_type).unwrap_or_default();

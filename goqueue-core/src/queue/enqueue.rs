@@ -289,6 +289,12 @@ impl Enqueue {
         self
     }
 
+    /// Stores the job under an alias of its type.
+    pub(crate) fn with_name(mut self, name: &str) -> Self {
+        self.draft.name = name.into();
+        self
+    }
+
     /// Keeps the outcome for at least this long.
     pub(crate) fn tracked_at_least(self, keep: Duration) -> Self {
         let options = &self.over.options;

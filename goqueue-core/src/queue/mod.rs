@@ -22,6 +22,7 @@ mod each;
 mod enqueue;
 mod expiry;
 mod finished;
+mod former_keys;
 mod full;
 pub(crate) mod handle;
 mod health;

@@ -51,7 +51,6 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
-    pub(super) from_type: FromType,
     /// Whether the payload is taken from a stored job in its encoded form.
     pub(super) is_encoded: bool,
     /// Whether the job is stored, and a worker pushes it later.
@@ -105,6 +104,8 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     };
     let packed = batch.as_ref().filter(|of| of.role == Role::Start);
     let id = over.id.or(packed.map(|of| of.id.start()));
+    let from_type = FromType::of(&draft.options, &over.options);
+
     let now = queue.now();
     let mut job = IncomingJob {
         enqueued_at: now,
@@ -118,7 +119,10 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
         payload,
         is_deferred: over.is_deferred,
     };
+    let before_hooks = job.options.of_runs();
     queue.hooks().before(&mut job)?;
+    let from_type = from_type.unless_changed(before_hooks, job.options.of_runs());
+
     for name in job.headers.keys() {
         check_header(name)?;
     }
@@ -131,10 +135,15 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     }
     check_options(queue, &job.options, job.delay)?;
     job.options.batch = batch;
-    encode(queue, job, over)
+    encode(queue, job, over, from_type)
 }
 
-fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared> {
+fn encode(
+    queue: &Queue,
+    job: IncomingJob,
+    over: &Overrides,
+    from_type: FromType,
+) -> Result<Prepared> {
     let mut options = job.options;
     let mut envelope = Envelope::at(
         unix_millis(job.enqueued_at),
@@ -161,7 +170,7 @@ fn encode(queue: &Queue, job: IncomingJob, over: &Overrides) -> Result<Prepared>
     if options.unique_until_started {
         envelope.requires.push(UNTIL_STARTED.into());
     }
-    envelope.from_type = over.from_type;
+    envelope.from_type = from_type;
     envelope.tracked_for = options.tracked_for;
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());

@@ -10,14 +10,13 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    job::{Envelope, FromType},
+    job::Envelope,
 };
 
 impl Enqueue {
     /// Validates the job, and returns it without an id and a time. No hook sees it, since hooks add what only holds for one
     /// job, such as an expiry.
-    pub(crate) fn into_template(mut self) -> Result<Envelope> {
-        self.over.from_type = FromType::of(&self.draft.options, &self.over.options);
+    pub(crate) fn into_template(self) -> Result<Envelope> {
         let mut inner = (*self.handle().0).clone();
         inner.hooks = Hooks::default();
         let name = self.draft.name.clone();
@@ -32,22 +31,21 @@ impl Enqueue {
 impl Queue {
     /// Returns a new job with the payload and the options of a template.
     pub(crate) fn enqueue_like(&self, template: &Envelope) -> Enqueue {
+        let (of_type, of_call) = template.options_by_origin();
         let template = template.clone();
         // With the key, hooks see the payload, and the job gets the current key. Without it, the payload stays as it is.
         let plain = self.payload_of(&template);
         let (is_encoded, until_started) = (plain.is_err(), template.is_unique_until_started());
         let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
         job.over.is_encoded = is_encoded;
-        job.over.from_type = template.from_type;
+        job.draft.options = of_type;
+        job.over.options = of_call;
         job.over.queue = Some(template.queue.into());
         job.over.headers = template.headers;
         job.over.due = Due::In(Duration::from_millis(
             template.delayed_for.unwrap_or_default(),
         ));
         let options = &mut job.over.options;
-        options.max_attempts = template.max_attempts;
-        options.timeout = template.timeout;
-        options.retry = template.retry;
         options.ordering_key = template.ordering_key;
         options.unique_key = template.unique_key;
         options.unique_for = template.unique_for;

@@ -199,7 +199,7 @@ where
                 let handler = pin!(handler.map(HandlerResult::into_job_result));
                 run_handler(&cx, handler, false).await
             }
-            Err(error) => Err(error),
+            Err(error) => Err(cx.answer_to_unreadable(error)),
         };
         answer.map_err(JobError::into_boxed)
     })

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::{Schedule, record::Record, run_time::Editor, schedule_key};
+use super::{Schedule, record::Record, renames, run_time::Editor, schedule_key};
 use crate::{
     codec::DecodeError,
     driver,
@@ -52,7 +52,7 @@ impl ScheduleInfo {
         let timetable = record.schedule.timetable().ok();
         Self {
             next: timetable.and_then(|timetable| record.due(&name, &timetable)),
-            name,
+            name: record.renamed_to.clone().unwrap_or(name),
             schedule: record.schedule.clone(),
             is_paused: record.is_paused,
             last_job: record.job.as_ref().map(|job| (job.queue.clone(), job.id)),
@@ -163,6 +163,24 @@ impl Queue {
     }
 
     async fn change_schedule(&self, name: &str, change: Change) -> Result<()> {
+        let changed = self.change_record(name, change).await;
+        if !matches!(
+            changed,
+            Err(Error::Invalid {
+                what: "schedule",
+                ..
+            })
+        ) {
+            return changed;
+        }
+
+        match renames::find(self.store("schedules")?, name).await? {
+            Some((former, _)) => self.change_record(&former, change).await,
+            None => changed,
+        }
+    }
+
+    async fn change_record(&self, name: &str, change: Change) -> Result<()> {
         let store = self.store("schedules")?;
         let unknown = || Error::Invalid {
             what: "schedule",

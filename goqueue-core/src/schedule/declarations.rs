@@ -116,16 +116,31 @@ impl Declaration {
         now: u64,
     ) -> Option<Write> {
         let (name, own) = (&declared.name, &declared.schedule);
-        let write = |record: Record| Some(record.write(name, &own.timetable().ok()?, stored, now));
+        let write = |mut record: Record| {
+            record.note_name(declared, now);
+            Some(record.write(name, &own.timetable().ok()?, stored, now))
+        };
+
         let found =
             stored.map(|stored| Versioned::<Record>::decode_or_warn(&schedule_key(name), stored));
         self.is_unreadable = matches!(found, Some(None));
         let record = match found {
             // New, or the backend has lost it.
-            None => return write(Record::new(own.clone(), now)),
+            None => {
+                return write(Record {
+                    renamed_to: declared.renamed_to.clone(),
+                    ..Record::new(own.clone(), now)
+                });
+            }
             Some(found) => found?.value,
         };
         if record.schedule == *own {
+            if !self.was_stored && record.renamed_to != declared.renamed_to {
+                return write(Record {
+                    is_changed: true,
+                    ..record
+                });
+            }
             (self.was_stored, self.dispute) = (true, None);
             return dispute.map(|_| Write::delete(dispute_key(name)));
         }

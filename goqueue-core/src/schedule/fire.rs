@@ -87,7 +87,17 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
         return Ok(());
     }
     let is_repeated = std::mem::take(&mut record.is_changed) || is_takeover;
-    let make = |slot| (declared.make)(firing.queue, slot);
+
+    record.note_name(declared, now);
+    let former_name = record.former_name(declared);
+    let make = |slot| {
+        let job = (declared.make)(firing.queue, slot);
+        match &former_name {
+            Some(name) => job.with_name(name),
+            None => job,
+        }
+    };
+
     let run = firing.enqueue_due(name, &make, &mut record, &timetable, &mut hold, is_repeated);
     if !run.await? {
         return Ok(());

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Record, ScheduleInfo, record::DECLARED, run_time, schedule_key};
+use super::{Record, ScheduleInfo, record::DECLARED, renames, run_time, schedule_key};
 use crate::{
     driver::{Page, PageRequest},
     error::Result,
     job::check_job_name,
     queue::Queue,
+    sorted::Order,
     store::{Pages, RecordKind, Store, Versioned},
 };
 
@@ -27,10 +28,14 @@ impl Queue {
         while let Some(some) = pages.next(|page| self.schedules_page("", page)).await? {
             all.extend(some);
         }
+
+        // Pages have a renamed schedule in the place of its first name.
+        all.order_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
 
     /// Returns a page of the schedules whose name begins with `prefix`, sorted by name. A page has at most 1,000.
+    /// The schedule of a job type with [aliases](crate::Job::ALIASES) may be in the place of an alias.
     ///
     /// ```
     /// # use goqueue_core::{Queue, Result, driver::PageRequest};
@@ -60,12 +65,12 @@ impl Queue {
         for kind in [run_time::SCHEDULE, DECLARED] {
             found.extend(first_of(store, kind, prefix, after.clone(), limit + 1).await?);
         }
-        let has_more = found.len() > limit;
+        let last = found.keys().nth(limit - 1);
+        let next = last.filter(|_| found.len() > limit).cloned();
+
         let items = found.into_iter().take(limit);
         let items =
             Vec::from_iter(items.map(|(name, record)| ScheduleInfo::new(self, name, &record)));
-        let last = items.last().filter(|_| has_more);
-        let next = last.map(|last| last.name.clone());
         Ok(Page { items, next })
     }
 
@@ -77,7 +82,9 @@ impl Queue {
         let records = self.store("schedules")?.list_all(DECLARED).await?;
         let info =
             |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(self, name, &record.value);
-        Ok(records.into_iter().map(info).collect())
+        let mut all = Vec::from_iter(records.into_iter().map(info));
+        all.order_by(|a, b| a.name.cmp(&b.name));
+        Ok(all)
     }
 
     /// Returns the schedule with this name, if there is one.
@@ -91,8 +98,11 @@ impl Queue {
         }
         let keys = [schedule_key(name), run_time::record_key(name)];
         let found = store.get_all::<Record>(&keys).await?;
-        let record = found.into_iter().flatten().next();
-        Ok(record.map(|record| ScheduleInfo::new(self, name.into(), &record)))
+        let found = match found.into_iter().flatten().next() {
+            Some(record) => Some((name.into(), record)),
+            None => renames::find(store, name).await?,
+        };
+        Ok(found.map(|(name, record)| ScheduleInfo::new(self, name, &record)))
     }
 }
 

@@ -40,6 +40,7 @@ mod hold;
 mod late;
 mod list;
 mod record;
+mod renames;
 pub(crate) mod run_time;
 pub(crate) mod scheduler;
 #[cfg(test)]
@@ -241,7 +242,11 @@ type Make = dyn Fn(&Queue, Slot) -> Enqueue + Send + Sync;
 /// [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) otherwise.
 #[derive(Clone)]
 pub struct Declared {
+    /// The name of its record.
     pub(crate) name: String,
+    /// Its own name, if its record has a former one.
+    renamed_to: Option<String>,
+    aliases: &'static [&'static str],
     pub(crate) schedule: Schedule,
     pub(crate) make: std::sync::Arc<Make>,
     has_group: bool,
@@ -259,7 +264,9 @@ impl Declared {
         make: impl Fn(Slot) -> J + Send + Sync + 'static,
     ) -> Self {
         Self {
+            aliases: if name == J::NAME { J::ALIASES } else { &[] },
             name,
+            renamed_to: None,
             schedule,
             make: std::sync::Arc::new(move |queue, slot| queue.enqueue(make(slot))),
             has_group: J::DERIVES_GROUP,

@@ -61,6 +61,12 @@ pub(crate) struct Record {
     /// The id of the timer of such a schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timer: Option<String>,
+    /// The present name of a declared schedule whose job type was renamed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) renamed_to: Option<String>,
+    /// The name that its jobs keep for old workers, and until when.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former_name: Option<(String, u64)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +93,8 @@ impl Record {
             is_changed: false,
             template: None,
             timer: None,
+            renamed_to: None,
+            former_name: None,
         }
     }
 

@@ -6,12 +6,12 @@
 use std::{collections::HashSet, time::Duration};
 
 use futures_util::future::{BoxFuture, OptionFuture, join};
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::sleep};
 
 use super::{
     Declarations, Declared, HOLD, Hold, Schedule, Slot,
     fire::{SINGLE_CALLS, fire_all},
-    run_time, schedule_key,
+    renames, run_time, schedule_key,
 };
 use crate::{
     concurrent,
@@ -70,6 +70,26 @@ impl Scheduler {
         check_schedules(&builder.queue, &schedules)?;
         Ok(Self(schedules))
     }
+
+    /// Returns the schedules with the names of their records.
+    async fn resolve(&self, shared: &Shared) -> Result<Vec<Declared>> {
+        if self.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        renames::resolve(shared.patient.store("schedules")?, &self.0).await
+    }
+
+    /// The same, but tries until the store answers.
+    async fn resolve_patiently(&self, shared: &Shared) -> Vec<Declared> {
+        let mut backoff = TransientBackoff::new();
+        loop {
+            match self.resolve(shared).await {
+                Ok(schedules) => return schedules,
+                Err(error) => warn_of(shared, &error),
+            }
+            sleep(backoff.next_pause()).await;
+        }
+    }
 }
 
 impl Background for Scheduler {
@@ -78,10 +98,16 @@ impl Background for Scheduler {
             if mode == Mode::Serve && shared.queue.0.fires_schedules {
                 let (passes, single_calls) =
                     (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
-                let chunks = self.0.chunks(CHUNK);
-                let declared = concurrent::join_all(Vec::from_iter(
-                    chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls)),
-                ));
+                let declared = async {
+                    let all = shared
+                        .stop
+                        .run_until_cancelled(self.resolve_patiently(shared));
+                    let all = all.await.unwrap_or_default();
+                    let chunks = all.chunks(CHUNK);
+                    let served = chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls));
+                    concurrent::join_all(Vec::from_iter(served)).await;
+                };
+
                 let has_store = shared.queue.state_store().is_some();
                 let set = has_store.then(|| run_time::serve(shared, &single_calls));
                 join(declared, OptionFuture::from(set)).await;
@@ -96,7 +122,7 @@ impl Background for Scheduler {
                 return Ok(());
             }
             let single_calls = Semaphore::new(SINGLE_CALLS);
-            for chunk in self.0.chunks(CHUNK) {
+            for chunk in self.resolve(shared).await?.chunks(CHUNK) {
                 pass(
                     &shared.queue,
                     chunk,
@@ -136,14 +162,18 @@ async fn serve(shared: &Shared, chunk: &[Declared], passes: &Semaphore, single_c
                 pause.map(|pause| pause.max(SHORTEST_PAUSE))
             }
             Err(error) => {
-                if !error.is_transient() || shared.may_warn_of_store() {
-                    tracing::warn!(%error, "failed to check schedules; retrying");
-                }
+                warn_of(shared, &error);
                 Some(backoff.next_pause())
             }
         };
         drop(permit);
         shared.stop.run_until_cancelled(alarm.wait(pause)).await;
+    }
+}
+
+fn warn_of(shared: &Shared, error: &Error) {
+    if !error.is_transient() || shared.may_warn_of_store() {
+        tracing::warn!(%error, "failed to check schedules; retrying");
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     codec::without_values,
     driver::{DeadLetterInfo, JobInfo},
     error::{Error, Result},
-    job::{Envelope, Job, JobId, QueueName},
+    job::{Envelope, Job, JobId, QueueName, from_payload},
     queue::Queue,
 };
 
@@ -124,7 +124,7 @@ impl SelectedJob {
             action: format!("decode the payload of job {}", job.id),
             source: error.into(),
         })?;
-        let payload = serde_json::from_str(json.get()).map_err(|error| Error::Record {
+        let payload = from_payload(json.get()).map_err(|error| Error::Record {
             record: format!("payload of job {}", job.id),
             source: serde_json::Error::custom(without_values(&error, job.is_encoded())),
         });

@@ -83,7 +83,9 @@ impl Enqueue {
     pub fn store_on(self, connection: Connection<'_>) -> BoxFuture<'_, Result<Enqueued>> {
         Box::pin(async move {
             let queue = self.handle().clone();
-            Ok(store(&queue, connection, &[self.into_new_job()?]).await?[0])
+            let mut jobs = [self.into_new_job()?];
+            queue.adopt_former_keys(&mut jobs).await;
+            Ok(store(&queue, connection, &jobs).await?[0])
         })
     }
 }
@@ -101,7 +103,8 @@ impl EnqueueAll {
     ) -> BoxFuture<'_, Result<Vec<Enqueued>>> {
         let connection = tx.connection_to_store_in();
         Box::pin(async move {
-            let (queue, jobs) = self.into_new_jobs()?;
+            let (queue, mut jobs) = self.into_new_jobs()?;
+            queue.adopt_former_keys(&mut jobs).await;
             store(&queue, connection, &jobs).await
         })
     }

@@ -105,6 +105,11 @@ pub(crate) struct NewChild {
 impl NewChild {
     /// Runs the hooks and validates the child.
     pub(crate) fn prepare(parent: &JobContext, step: &str, job: Enqueue) -> Result<Self> {
+        // It would succeed as soon as the batch is created, before any member has run.
+        if job.starts_batch().is_some() {
+            return Err(job.handle().unsupported("a `BatchStart` as a child"));
+        }
+
         let (queue, job) = (job.handle().clone(), job.prepare()?.job);
         if let Some(key) = job.ordering_key
             && parent.envelope().ordering_key.as_ref() == Some(&key)

@@ -184,8 +184,9 @@ pub(super) fn decode<J: Job>(stored: &[Stored]) -> Vec<J> {
         .iter()
         .filter_map(|one| Some((one.id, one.job.as_ref()?)))
     {
-        if name == J::NAME || J::NAMES_OF_VARIANTS.contains(&name.as_str()) {
-            match serde_json::from_str(payload) {
+        let names = [&[J::NAME], J::ALIASES, J::NAMES_OF_VARIANTS].concat();
+        if names.contains(&name.as_str()) {
+            match goqueue_core::job::from_payload(payload) {
                 Ok(job) => jobs.push(job),
                 Err(error) => panic!(
                     "failed to deserialize payload of job {id} as `{name}`: {error}: {payload}"

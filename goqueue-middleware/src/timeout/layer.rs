@@ -1,5 +1,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use goqueue_core::JobContext;
+
 /// Cancels runs that take too long. They fail with the error [`TimedOut`](super::TimedOut).
 ///
 /// The timeouts of jobs and workers cover the whole stack and need no layer. This one covers only the inner
@@ -22,14 +24,16 @@ impl TimeoutLayer {
         }
     }
 
-    /// Sets another limit for the job type with this name.
+    /// Sets another limit for the job type with this name, including its aliases.
     #[must_use]
     pub fn for_job(mut self, name: impl Into<String>, limit: Duration) -> Self {
         Arc::make_mut(&mut self.of_job).insert(name.into(), limit);
         self
     }
 
-    pub(super) fn limit_of(&self, name: &str) -> Duration {
-        self.of_job.get(name).copied().unwrap_or(self.limit)
+    pub(super) fn limit_of(&self, job: &JobContext) -> Duration {
+        let own = self.of_job.get(job.name());
+        let own = own.or_else(|| self.of_job.get(job.present_name()));
+        own.copied().unwrap_or(self.limit)
     }
 }

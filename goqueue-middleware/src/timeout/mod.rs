@@ -28,7 +28,7 @@ impl TimeoutLayer {
     where
         F: Future<Output = JobResult> + Send + 'static,
     {
-        let limit = self.limit_of(request.name());
+        let limit = self.limit_of(request.context());
         let context = request.context().clone();
         let work = run(request);
         answer(async move {

@@ -4,6 +4,8 @@
 mod applications;
 #[cfg(feature = "memory")]
 mod bulk;
+#[cfg(feature = "memory")]
+mod deploys;
 mod driver_swap;
 mod fleet;
 #[cfg(feature = "memory")]

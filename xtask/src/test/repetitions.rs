@@ -72,6 +72,7 @@ const REPETITIONS: &[&str] = &[
     "runtime batches::duplicates::rows_stay_unique",
     "runtime incidents::crashes::a_job_that_takes_long",
     "runtime incidents::crashes::long_jobs_survive",
+    "runtime incidents::crashes::long_neighbours_survive",
     "runtime incidents::crashes::mails_go_on_beside_long",
     "runtime incidents::crashes::the_killer_is_found",
     "runtime waits::given_up::a_pinned_step",

@@ -313,7 +313,10 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
         b.enqueue(Probe::succeeding(format!("good {n}"))).await;
     }
     let spy = Spy::on(Arc::clone(&b.driver));
-    let worker = b.worker_on(spy.clone(), |w| w.retry(AT_ONCE));
+    // Otherwise the job with the wrong payload waits for a worker with another version of its type.
+    let worker = b.worker_on(spy.clone(), |w| {
+        w.retry(AT_ONCE).unknown_job_timeout(Duration::ZERO)
+    });
     let metrics = worker.reported(7, b.patience()).await;
     let reserved = spy
         .0

@@ -231,6 +231,9 @@ impl WorkerBuilder {
     /// minute for each name. While [another worker](Queue::workers) of the queue has the handler, the job is put back for only a
     /// second, or longer in a backlog, and this time does not count.
     /// If that worker is built on the same [`Queue`], it gets the job directly.
+    ///
+    /// A job whose payload its type cannot deserialize waits for the same time, since a newer worker may be able to. In a
+    /// [drain](Worker::drain), it becomes a dead letter at once.
     pub fn unknown_job_timeout(mut self, timeout: Duration) -> Self {
         self.settings.unknown_job_timeout = timeout;
         self

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Mutex, time::Instant};
@@ -62,6 +62,10 @@ pub struct WorkerInfo {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub(super) lacks: Vec<String>,
+    /// The names of jobs that it keeps releasing since it cannot read their payloads, with an error.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[doc(hidden)]
+    pub(super) unreadable: BTreeMap<String, String>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]

@@ -111,6 +111,7 @@ async fn report(
         endpoints: shared.endpoints(),
         handles: reported_names(shared),
         lacks: shared.run.unknown.stranded(),
+        unreadable: shared.run.unreadable.stranded(),
         jobs: runs::longest(shared),
         suspects: shared.running.isolation.waiting(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),

@@ -72,6 +72,9 @@ pub struct Fleet {
     pub read_at: u64,
     /// The names of jobs that have waited for a minute or more, since no worker has a handler for them.
     pub without_handler: BTreeSet<String>,
+    /// The names of jobs that have waited for a minute or more, since no worker has been able to read
+    /// their payloads. Each has one of the errors.
+    pub unreadable: BTreeMap<String, String>,
     /// The last reports of workers that have ended without a shutdown. Each stays until a new worker
     /// takes its place.
     #[doc(hidden)]
@@ -121,8 +124,10 @@ impl Queue {
         by_report.order_by_key(|worker| worker.reported_at);
         let mut runs = BTreeMap::new();
         let mut suspects = BTreeSet::new();
+        let mut unreadable = BTreeMap::new();
         for worker in by_report {
             worker.handles.clear();
+            unreadable.append(&mut worker.unreadable);
             suspects.extend(mem::take(&mut worker.suspects));
             for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
                 let started_at = worker.reported_at.saturating_sub(lasted);
@@ -140,6 +145,7 @@ impl Queue {
             workers,
             read_at: now,
             without_handler,
+            unreadable,
             lost,
             runs,
             suspects,

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{
     decision::Decision,
     siblings,
-    unknown::{SHORTEST, pause},
+    unknown::{SHORTEST, Seen, Unknown, pause},
 };
 use crate::{
     codec::DecodeError,
@@ -212,59 +212,94 @@ fn spends_attempt(shared: &Shared) -> bool {
     !shared.queue.capabilities().release_without_attempt
 }
 
+/// How long a job has waited for a worker that can run it.
+pub(super) struct Wait {
+    pub(super) seen: Seen,
+    /// The part in which no such worker was known.
+    unhandled: Duration,
+    /// Whether that has reached `worker.unknown_job_timeout`.
+    pub(super) is_over: bool,
+}
+
+impl Wait {
+    /// Notes in `names` that this worker cannot run the job.
+    pub(super) fn of(shared: &Shared, names: &Unknown, context: &JobContext) -> Self {
+        let age = context.now().duration_since(context.enqueued_at());
+        let age = age.unwrap_or_default();
+        let delay = Duration::from_millis(context.envelope().delayed_for.unwrap_or_default());
+        let due_for = age.saturating_sub(delay);
+
+        // Where pauses grow without a limit, a job that comes back may have been away for most of
+        // its life.
+        let away = if spends_attempt(shared) {
+            due_for
+        } else {
+            Duration::ZERO
+        };
+        let mut seen = names.see(context.name(), context.id(), age, away);
+        let mut unhandled = seen.waited.min(names.unhandled_for(context.name()));
+        if shared.settings.skips_time {
+            seen.waited = due_for;
+            unhandled = due_for;
+        }
+
+        // In a large fleet, each of these few deliveries may go to a worker that has never seen
+        // the name.
+        let counted = doubled(context.running().attempt()).min(away);
+        let patience = shared.settings.unknown_job_timeout;
+        Self {
+            seen,
+            unhandled,
+            is_over: unhandled >= patience || counted >= patience.max(LEAST_COUNTED_WAIT),
+        }
+    }
+
+    /// Returns for how long to release the job while no other worker is known to take it.
+    pub(super) fn next_pause(&self, shared: &Shared, running: &RunningJob) -> Duration {
+        let delay = pause_of(shared, running, self.seen.waited);
+        if self.seen.waited.is_zero() {
+            // Workers that restart would otherwise use up the job's deliveries.
+            return delay;
+        }
+
+        let patience = shared.settings.unknown_job_timeout;
+        delay.min(pause(patience.saturating_sub(self.unhandled), true))
+    }
+}
+
 async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobContext) -> Refusal {
     let name = context.name();
-    let age = context.now().duration_since(context.enqueued_at());
-    let age = age.unwrap_or_default();
-    // Where pauses grow without a limit, a job that comes back may have been away for most of its life.
-    let delay = Duration::from_millis(context.envelope().delayed_for.unwrap_or_default());
-    let away = if spends_attempt(shared) {
-        age.saturating_sub(delay)
-    } else {
-        Duration::ZERO
-    };
-    let mut seen = shared.run.unknown.see(name, context.id(), age, away);
-    let patience = shared.settings.unknown_job_timeout;
-    // In a large fleet, each of these few deliveries may go to a worker that has never seen the name.
-    let counted = doubled(running.attempt()).min(away);
+    let wait = Wait::of(shared, &shared.run.unknown, context);
+
     let has_sibling = siblings::with_handler(shared, context).is_some();
     let queue = &running.lease().queue;
     let is_handled = has_sibling || shared.run.others.have_handler(shared, name, queue).await;
-    let mut unhandled = seen.waited.min(shared.run.unknown.unhandled_for(name));
-    if shared.settings.skips_time {
-        seen.waited = age.saturating_sub(delay);
-        unhandled = seen.waited;
-    }
-    if !is_handled && (unhandled >= patience || counted >= patience.max(LEAST_COUNTED_WAIT)) {
+    if !is_handled && wait.is_over {
         let known = shared.run.job_names.join("`, `");
         let error = format!(
             "no handler for job `{name}`: this worker only handles `{known}`, and no other worker took \
              the job within {} (`worker.unknown_job_timeout`); if its type is in a crate `jobs`, add `use jobs as _;`",
-            humantime::format_duration(patience)
+            humantime::format_duration(shared.settings.unknown_job_timeout)
         );
         return Refusal::Decided(Decision::dead(DeadReason::UnknownJob, error));
     }
-    if !is_handled {
-        shared.run.unknown.note_stranded(name);
-    }
-    if seen.is_news && !has_sibling {
+
+    if wait.seen.is_news && !has_sibling {
         tracing::warn!(
             name, job = %context.id(), queue = context.queue(), known = ?shared.run.job_names,
             "no handler for job, leaving it for another worker"
         );
     }
-    let delay = pause_of(shared, running, seen.waited);
-    if is_handled {
-        let paced = shared.run.unknown.pace(name, delay);
-        // Short pauses would keep a drain from ending, or use up the attempts of the job if other processes count them.
-        let must_grow = shared.is_draining()
-            || (spends_attempt(shared) && shared.queue.state_store().is_none());
-        let least = if has_sibling { SHORTEST / 10 } else { SHORTEST };
-        return Refusal::Later(if must_grow { delay } else { paced.max(least) });
+    if !is_handled {
+        shared.run.unknown.note_stranded(name);
+        return Refusal::Later(wait.next_pause(shared, running));
     }
-    if seen.waited.is_zero() {
-        // Workers that restart would otherwise use up the job's deliveries.
-        return Refusal::Later(delay);
-    }
-    Refusal::Later(delay.min(pause(patience - unhandled, true)))
+
+    let delay = pause_of(shared, running, wait.seen.waited);
+    let paced = shared.run.unknown.pace(name, delay);
+    // Short pauses would keep a drain from ending, or use up the attempts of the job if other processes count them.
+    let must_grow =
+        shared.is_draining() || (spends_attempt(shared) && shared.queue.state_store().is_none());
+    let least = if has_sibling { SHORTEST / 10 } else { SHORTEST };
+    Refusal::Later(if must_grow { delay } else { paced.max(least) })
 }

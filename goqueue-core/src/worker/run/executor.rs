@@ -12,6 +12,7 @@ use super::{
     admission::{admit, undecodable},
     handler, siblings,
     suspects::{is_suspect, run_in_turn},
+    unreadable,
 };
 use crate::{
     context::{JobContext, Plan, RunningJob},
@@ -144,6 +145,7 @@ fn plan(
         retry,
         timeout: options.timeout.or(settings.timeout),
         decoded,
+        may_leave_unreadable: unreadable::may_leave(shared),
     };
     JobContext::new(
         job,

@@ -19,6 +19,7 @@ use super::{
     decision::{Decision, decide, shortened},
     stopping::{has_timed_out, has_yielded_to_shutdown},
     suspects::excuses,
+    unreadable,
 };
 use crate::{
     context::{Interruption, JobContext, RunningJob},
@@ -37,7 +38,17 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     if !running.attachments.iter().all(|value| value.begin()) {
         return Decision::released();
     }
+
     let mut answer = call(shared, context).await;
+    if unreadable::was_met(context) {
+        if let Some(delay) = unreadable::pause(shared, context) {
+            running.attachments.iter().for_each(|value| value.end());
+            return Decision::released_for(delay);
+        }
+        // This time the layers get the error.
+        answer = Box::pin(call(shared, context)).await;
+    }
+
     if running.is_run_stopped() && answer.as_ref().is_none_or(is_failure) {
         answer = Some(Err(JobError::from(STOPPED)));
     }

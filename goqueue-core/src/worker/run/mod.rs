@@ -12,6 +12,7 @@ pub(super) mod siblings;
 pub(super) mod stopping;
 pub(super) mod suspects;
 mod unknown;
+mod unreadable;
 
 use std::{
     collections::VecDeque,
@@ -48,6 +49,7 @@ pub(super) struct Stage {
     job_names: Vec<String>,
     state: Arc<StateMap>,
     pub(super) unknown: unknown::Unknown,
+    pub(super) unreadable: unreadable::Unreadable,
     others: OtherWorkers,
     /// Has a permit for each job that may wait for a sibling.
     passing: Semaphore,
@@ -64,6 +66,7 @@ impl Stage {
             registry,
             state: Arc::new(state),
             unknown: unknown::Unknown::default(),
+            unreadable: unreadable::Unreadable::default(),
             others: OtherWorkers::default(),
             passing: Semaphore::new(siblings::MOST_WAITING),
             ready: Mutex::default(),

@@ -11,7 +11,7 @@ use crate::{job::JobId, sorted::set_of};
 /// The minimum and maximum delay of a released job. During a deployment, a worker with the handler
 /// is often available within a second.
 pub(super) const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
+pub(super) const LONGEST: Duration = Duration::from_secs(60);
 /// The time between the returns of two jobs that another worker has the handler for. It keeps a backlog of such jobs from being
 /// claimed and released all the time.
 const PACE: Duration = Duration::from_millis(20);
@@ -28,7 +28,7 @@ const JOBS: usize = 8;
 /// time.
 const MOST: usize = 1_000;
 /// The most names in the report of a worker.
-const REPORTED: usize = 10;
+pub(super) const REPORTED: usize = 10;
 
 /// What this worker lacks: handlers by job name, and features that newer programs require. With the time when each
 /// was first needed.

@@ -264,6 +264,16 @@ pub(super) async fn no_worker_has_the_handler(scene: &Scene) -> impl Future<Outp
     }
 }
 
+pub(super) async fn no_worker_can_read_a_payload(scene: &Scene) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.keep_enqueuing(2, Mail::Taking(100));
+    let newer = scene.queue.enqueue_raw("mail.send", r#""ByPost""#);
+    let id = newer.queue("mail").await.unwrap().id();
+    async move {
+        scene.queue.job("mail", id).cancel().await.unwrap();
+    }
+}
+
 pub(super) async fn the_workers_lack_a_key(scene: &Scene) -> impl Future<Output = ()> {
     let producer = scene.queue.with_codec(Keys::new("new", [7; 32]));
     let process = scene.worker(|worker| worker);

@@ -62,6 +62,7 @@ table! {
         jobs::the_last_worker_dies_with_work_for_it: "no_worker", 180, "is overdue by";
         jobs::a_queue_has_no_worker: "no_worker", 180, "no worker serves queue `mial`";
         jobs::no_worker_has_the_handler: "no_worker", 180, "handler for `mail.sned`";
+        jobs::no_worker_can_read_a_payload: "no_worker", 180, "unknown variant";
         jobs::the_workers_lack_a_key: "failing", 180, "lack the key";
         jobs::there_are_too_few_workers: "growing", 420, "keeps growing";
         others::an_endpoint_answers_only_429: "failing", 180, "answers 429";

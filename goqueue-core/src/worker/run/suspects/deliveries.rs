@@ -47,5 +47,7 @@ fn max_attempts(shared: &Shared, job: &RunningJob) -> Option<u32> {
     let (_, most) = shared
         .settings
         .retry_of(options.retry, options.max_attempts);
-    Some(most)
+
+    // If a deploy has lowered the limit, the deliveries beyond it have not lost their workers.
+    Some(most.max(job.max_attempts.unwrap_or_default()))
 }

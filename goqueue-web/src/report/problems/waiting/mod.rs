@@ -34,6 +34,10 @@ pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut
         found
             .problems
             .extend(names.map(|name| workers::no_handler(name)));
+
+        for (name, error) in &evidence.fleet.unreadable {
+            found.problems.push(workers::no_reader(name, error));
+        }
     }
 
     let mut crashes = crashes::find(evidence, found).await;

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     report::{human::run_text, json::QueueLine},
+    secrets::hide_text,
     select::quoted,
 };
 
@@ -43,6 +44,20 @@ pub(super) fn no_handler(name: &str) -> Problem {
              `goqueue cancel --all-queues --name {}`",
             quoted(name)
         ),
+        Cure::Workers,
+    )
+}
+
+pub(super) fn no_reader(name: &str, error: &str) -> Problem {
+    Problem::new(
+        "no_worker",
+        format!("no worker can read some jobs of `{name}`"),
+        format!(
+            "\"{}\"; they are put off, and become dead letters after `worker.unknown_job_timeout`",
+            hide_text(error)
+        ),
+        "deploy a type that reads their payloads, for example with a default for a new field"
+            .into(),
         Cure::Workers,
     )
 }

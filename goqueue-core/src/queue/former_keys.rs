@@ -1,0 +1,95 @@
+//! Keeps the unique keys of a job type in force after it is renamed.
+//!
+//! Such a key begins with the name of its type. While a job has the key under another name of the
+//! type, a new job asks for that one. So it becomes a duplicate or replaces that job as usual.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+
+use super::Queue;
+use crate::{
+    concurrent,
+    driver::{Feature, NewJob, Routing},
+    job::{Envelope, aliases, reserved::ordering_key_of, shorten_key},
+};
+
+/// How long an enqueue waits for a lookup. A second copy of a job is better than none.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// How many jobs are checked at the same time.
+const AT_ONCE: usize = 16;
+
+impl Queue {
+    /// Gives each job the key that is taken under another name of its type, if there is one. Makes
+    /// no call for types without aliases.
+    pub(crate) fn adopt_former_keys<'a>(&'a self, jobs: &'a mut [NewJob]) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(routing) = self.driver().routing_for(Feature::Replace) else {
+                return;
+            };
+
+            let mut checks = Vec::new();
+            for job in jobs {
+                let keys = job.former_keys();
+                if !keys.is_empty() {
+                    checks.push(adopt(routing, job, keys));
+                }
+            }
+            concurrent::unordered(AT_ONCE, checks).await;
+        })
+    }
+}
+
+async fn adopt(routing: &dyn Routing, job: &mut NewJob, keys: Vec<String>) {
+    for key in keys {
+        let holder = timeout(PATIENCE, routing.key_holder(&job.queue, &key)).await;
+        match holder {
+            Ok(Ok(None)) => {}
+            Ok(Ok(Some(_))) => return job.adopt_key(key),
+            Ok(Err(_)) | Err(_) => {
+                tracing::warn!(job = %job.id, "failed to check the unique key under a former name");
+                return;
+            }
+        }
+    }
+}
+
+impl NewJob {
+    /// Returns the unique keys that this job would have under the [other names](crate::Job::ALIASES)
+    /// of its type.
+    ///
+    /// The queue checks them before it calls the driver. Only a driver that stores the result of
+    /// [`into_new_job`](super::Enqueue::into_new_job) has to do that itself.
+    #[must_use]
+    pub fn former_keys(&self) -> Vec<String> {
+        let key = self.unique.as_ref().map(|unique| &unique.key);
+        let Some((name, value)) = key.and_then(|key| key.split_once('#')) else {
+            return Vec::new();
+        };
+
+        let key_of = |other| {
+            let mut key = format!("{other}#{value}");
+            shorten_key(&mut key);
+            key
+        };
+        aliases::others(name).into_iter().map(key_of).collect()
+    }
+
+    /// Replaces its unique key with one of its [former keys](Self::former_keys) that is taken.
+    pub fn adopt_key(&mut self, key: String) {
+        let (Some(unique), Ok(mut envelope)) = (&mut self.unique, Envelope::decode(&self.body))
+        else {
+            return;
+        };
+
+        // `replace` and `unique_until_started` derive an ordering key from the unique one.
+        if self.ordering_key == Some(ordering_key_of(&unique.key)) {
+            self.ordering_key = Some(ordering_key_of(&key));
+            envelope.ordering_key.clone_from(&self.ordering_key);
+        }
+        envelope.unique_key = Some(key.clone());
+        unique.key = key;
+        self.body = envelope.encode();
+    }
+}

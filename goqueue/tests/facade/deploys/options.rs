@@ -1,0 +1,78 @@
+//! Which options of a stored job follow the type of its worker.
+
+use goqueue::{
+    JobId, QueueName,
+    driver::NewJob,
+    prelude::*,
+    queue::{EnqueueHook, IncomingJob},
+};
+
+use super::{
+    Backend, HOUR,
+    versions::{Act, Build, LongTimeout, Plain, Runs, ShortTimeout},
+};
+
+/// Returns what the handlers of this build see of the stored jobs.
+async fn seen_by(build: Build, queue: &Queue) -> Vec<String> {
+    let runs = Runs::default();
+    let worker = build.worker(queue, &runs, Act::Succeed).concurrency(1);
+    worker.build().unwrap().drain().await.unwrap();
+
+    let runs = runs.lock().unwrap();
+    let seen = runs
+        .iter()
+        .map(|(_, seen)| seen.replace(r#"{"order":7}"#, ""));
+    seen.collect()
+}
+
+struct Patient;
+
+impl EnqueueHook for Patient {
+    fn before(&self, job: &mut IncomingJob) -> Result<(), goqueue::error::BoxError> {
+        job.options_mut().timeout = Some(HOUR * 2);
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_options_of_a_call_a_hook_and_an_earlier_release_stay() {
+    let queue = Backend::Memory.connect().await;
+    let job = |queue: &Queue| queue.enqueue(ShortTimeout::default()).header("label", "");
+    job(&queue).max_attempts(3).await.unwrap();
+    job(&queue).timeout(HOUR).await.unwrap();
+    job(&queue.with_hook(Patient)).await.unwrap();
+
+    let id = JobId::new();
+    let body = format!(
+        r#"{{"v":1,"id":"{id}","name":"receipt","queue":"mail","payload":{{"order":7}},
+            "headers":{{"label":""}},"enqueued_at":1,"timeout":600000}}"#
+    );
+    let released = NewJob {
+        id,
+        queue: QueueName::new("mail").unwrap(),
+        body: body.into(),
+        delay: std::time::Duration::ZERO,
+        ordering_key: None,
+        unique: None,
+    };
+    queue.driver().push(vec![released]).await.unwrap();
+
+    assert_eq!(
+        seen_by(Build::of::<LongTimeout>(), &queue).await,
+        [
+            " within 20m in 3 attempts",
+            " within 60m",
+            " within 120m",
+            " within 10m"
+        ]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_option_that_the_type_has_lost_no_longer_applies() {
+    let queue = Backend::Memory.connect().await;
+    let job = queue.enqueue(ShortTimeout::default());
+    job.header("label", "").await.unwrap();
+
+    assert_eq!(seen_by(Build::of::<Plain>(), &queue).await, [""]);
+}
