@@ -351,10 +351,11 @@ pub(super) async fn a_job_fails_slowly_twice_in_a_quiet_queue(scene: &Scene) {
 pub(super) async fn one_job_keeps_failing_while_a_few_others_succeed(scene: &Scene) {
     scene.worker(|worker| worker.retry(RetryPolicy::constant(40 * SECOND).max_attempts(1_000)));
     scene.enqueue(1, Mail::Misaddressed).await;
-    pass(120).await;
+    pass(1_800).await;
     scene.enqueue(1, Mail::Taking(100)).await;
 
-    // The success leaves the history of the last hour while the page is watched.
+    // The success leaves the history of the last hour while the page is watched. It is then still
+    // in that of the last day, whose steps are half an hour.
     pass(3_400).await;
 }
 
