@@ -87,7 +87,8 @@ impl EnqueueInTransaction<'_> {
         };
         client::check_file(connection.path().unwrap_or_default(), driver.path())?;
 
-        // On another connection, since a transaction that has only read cannot wait for a writer.
+        // On another connection: after a read in this transaction, its first write would fail as
+        // busy instead of waiting for another writer.
         let mut job = enqueue.into_new_job()?;
         for key in job.former_keys() {
             if driver.is_key_taken(&job.queue, &key)? {

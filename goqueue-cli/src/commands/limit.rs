@@ -140,7 +140,8 @@ async fn note_uncounted(queue: &Queue, all: &Limits) {
         let names = Vec::from_iter(limit.queues.iter().flat_map(QueueName::new));
         let counts = quick_counts(queue, &names).await.unwrap_or_default();
 
-        // A worker uses a permit again before it has settled the last job.
+        // Each permit may stand for two jobs: one that runs, and the one before it, which still
+        // counts as running until it is settled.
         let running: u64 = counts.iter().map(|one| one.line.running).sum();
         if running > u64::from(concurrency) + u64::from(limit.permits) {
             say!(

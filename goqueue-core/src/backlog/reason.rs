@@ -152,6 +152,14 @@ pub enum Reason {
     },
     /// It has lost several workers, and waits for other jobs that may have crashed them.
     Suspect,
+    /// No worker has a handler for its name.
+    NoHandler,
+    /// The workers keep putting off jobs of its name, since they cannot read their payloads.
+    #[non_exhaustive]
+    Unreadable {
+        /// The error for one of those jobs.
+        error: String,
+    },
 }
 
 /// Formats a time. The format ends with the year 9999.
@@ -246,6 +254,10 @@ impl fmt::Display for Reason {
                 f,
                 "It has lost several workers. Workers try such jobs one after the other."
             ),
+            Self::NoHandler => write!(f, "No worker has a handler for its name."),
+            Self::Unreadable { error } => {
+                write!(f, "No worker can read some jobs of its name: {error}.")
+            }
             Self::NoWorker => write!(f, "No worker has reported that it serves its queue."),
             Self::WorkersBusy => write!(f, "All workers of its queue are busy."),
             Self::Turn => write!(f, "It is ready, and waits for its turn."),

@@ -70,6 +70,18 @@ fn is_busy(worker: &WorkerInfo) -> bool {
     worker.running >= worker.concurrency || worker.saturation >= OVERLOADED
 }
 
+/// Returns why workers have put off a job.
+fn of_refusals(fleet: &Fleet, id: JobId, name: &str) -> Option<Reason> {
+    if fleet.is_waiting_suspect(id) {
+        Some(Reason::Suspect)
+    } else if fleet.without_handler.contains(name) {
+        Some(Reason::NoHandler)
+    } else {
+        let error = fleet.unreadable.get(name)?.clone();
+        Some(Reason::Unreadable { error })
+    }
+}
+
 /// Returns why the endpoint of a job does not take it, unless one of these workers would run it.
 fn of_endpoint(workers: &[WorkerInfo], job: (&str, &QueueName)) -> Option<Reason> {
     let reason = |worker: &WorkerInfo| {
@@ -165,8 +177,8 @@ impl Queue {
 
         let fleet = around.fleet.get_or_try_init(|| self.fleet_of(name));
         let fleet = fleet.await?.as_ref();
-        if is_scheduled && fleet.is_some_and(|fleet| fleet.is_waiting_suspect(id)) {
-            reasons.push(Reason::Suspect);
+        if matches!(reasons.first(), Some(Reason::Scheduled { .. })) || is_put_off {
+            reasons.extend(fleet.and_then(|fleet| of_refusals(fleet, id, &job_name)));
         }
 
         let workers = fleet.map(|fleet| fleet.workers.as_slice());

@@ -55,7 +55,7 @@ struct State {
     cancelled: Arc<Lists>,
     /// The lists for which the running jobs were last checked.
     applied: Arc<Lists>,
-    /// The queues whose stored lists lack aliases, which the command does not know.
+    /// The queues whose stored lists lack aliases, since a program without the job types has written them.
     incomplete: Vec<QueueName>,
     /// Held while any job may be paused or cancelled.
     attention: Option<Attention>,

@@ -6,17 +6,19 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
+use serde_json::value::RawValue;
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
-    Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, hold::Writes, keep_until,
+    CanRead, Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, hold::Writes, keep_until,
     timetable::Timetable,
 };
 use crate::{
     batch::{creation::start::IN_TURN, records::ledger::Ledger},
     concurrent,
+    driver::JobState,
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{Envelope, JobId, QueueName},
     outcome::JobStatus,
     queue::{Enqueue, Enqueued, Prepared, Queue, push},
     store::{Store, Versioned, millis},
@@ -40,6 +42,22 @@ pub(super) struct Firing<'a> {
     /// The time of the store, and when this worker learned it.
     now: u64,
     since: Instant,
+}
+
+/// The name of a schedule, and where its jobs come from.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) name: &'a str,
+    pub(super) make: &'a (dyn Fn(Slot) -> Enqueue + Sync),
+    pub(super) form: Form<'a>,
+}
+
+/// What the jobs of a schedule look like now.
+#[derive(Clone, Copy)]
+pub(super) enum Form<'a> {
+    Declared(CanRead),
+    /// The job of a schedule that was set at run time.
+    Set(&'a Envelope),
 }
 
 /// Fires declared schedules that the store has just returned, with `now` as its time.
@@ -98,7 +116,12 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
         }
     };
 
-    let run = firing.enqueue_due(name, &make, &mut record, &timetable, &mut hold, is_repeated);
+    let source = Source {
+        name,
+        make: &make,
+        form: Form::Declared(declared.can_read),
+    };
+    let run = firing.enqueue_due(source, &mut record, &timetable, &mut hold, is_repeated);
     if !run.await? {
         return Ok(());
     }
@@ -139,13 +162,13 @@ impl<'a> Firing<'a> {
     /// Looks for each job first if `is_repeated` says that a worker may have enqueued it. That can take long in a large queue.
     pub(super) async fn enqueue_due(
         &self,
-        name: &str,
-        make: &(dyn Fn(Slot) -> Enqueue + Sync),
+        source: Source<'_>,
         record: &mut Record,
         timetable: &Timetable,
         hold: &mut Hold,
         is_repeated: bool,
     ) -> Result<bool> {
+        let Source { name, make, .. } = source;
         let keep = keep_until(timetable.next(self.now), self.now);
         for run in take_due_runs(name, record, timetable, self.now) {
             let overlap = record.schedule.overlap_policy();
@@ -153,6 +176,7 @@ impl<'a> Firing<'a> {
                 && !run.is_requested
                 && let Some(job) = &mut record.job
                 && is_live(self, job).await?
+                && !is_outdated(self, job, source.form).await?
             {
                 tracing::info!(schedule = name, job = %job.id, "the last job of the schedule has not ended; skipping this time");
                 record.skipped += 1;
@@ -324,5 +348,39 @@ async fn is_live(firing: &Firing<'_>, job: &mut LastJob) -> Result<bool> {
             Ledger::new(firing.queue, batch).is_running().await
         }
         _ => Ok(is_live),
+    }
+}
+
+/// Returns whether the last job waits in a former form that workers cannot run, as after a rollback.
+/// The schedule would otherwise skip its times until that job dies.
+async fn is_outdated(firing: &Firing<'_>, last: &LastJob, form: Form<'_>) -> Result<bool> {
+    let queue = firing.queue;
+    if last.batch.is_some() || !queue.can_look_up() {
+        return Ok(false);
+    }
+
+    let _permit = firing.single_calls.acquire().await;
+    let found = queue.job(last.queue.as_str(), last.id).info().await?;
+    let waiting = found.filter(|job| job.state != JobState::Running);
+    let Some(job) = waiting.and_then(|job| Envelope::decode(&job.body).ok()) else {
+        return Ok(false);
+    };
+    let Ok(payload) = queue.payload_of(&job) else {
+        return Ok(false);
+    };
+
+    match form {
+        Form::Declared(can_read) => Ok(!can_read(&job.name, payload.get())),
+        Form::Set(next) => {
+            let has_payload = |own: Box<RawValue>| own.get() == payload.get();
+            if next.name == job.name && queue.payload_of(next).is_ok_and(has_payload) {
+                return Ok(false);
+            }
+
+            // This worker may not have the type, so it asks the others.
+            let fleet = queue.fleet().await?;
+            let lacks_handler = fleet.without_handler.contains(&job.name);
+            Ok(lacks_handler || fleet.unreadable.contains_key(&job.name))
+        }
     }
 }

@@ -35,7 +35,7 @@ impl Queue {
     }
 
     /// Returns a page of the schedules whose name begins with `prefix`, sorted by name. A page has at most 1,000.
-    /// The schedule of a job type with [aliases](crate::Job::ALIASES) may be in the place of an alias.
+    /// Without a prefix, the schedule of a job type with [aliases](crate::Job::ALIASES) may be in the place of an alias.
     ///
     /// ```
     /// # use goqueue_core::{Queue, Result, driver::PageRequest};
@@ -61,14 +61,27 @@ impl Queue {
         }
         let after = page.after.max(just_before(prefix));
         // One more, to know whether there is a next page. A declared schedule hides one that was set with its name.
+        let first = |kind| first_of(store, kind, prefix, after.clone(), limit + 1);
         let mut found = BTreeMap::new();
-        for kind in [run_time::SCHEDULE, DECLARED] {
-            found.extend(first_of(store, kind, prefix, after.clone(), limit + 1).await?);
+        let by_key = |(key, record): (String, Record)| (key.clone(), (key, record));
+        found.extend(first(run_time::SCHEDULE).await?.into_iter().map(by_key));
+        if prefix.is_empty() {
+            found.extend(first(DECLARED).await?.into_iter().map(by_key));
+        } else {
+            // The record of a renamed schedule is not stored under the name that is searched.
+            let is_meant = |name: &String| name.starts_with(prefix) && Some(name) > after.as_ref();
+            let all = store.list_all::<Record>(DECLARED).await?.into_iter();
+            for (key, Versioned { value: record, .. }) in all {
+                let name = record.renamed_to.clone().unwrap_or_else(|| key.clone());
+                if is_meant(&name) {
+                    found.insert(name, (key, record));
+                }
+            }
         }
         let last = found.keys().nth(limit - 1);
         let next = last.filter(|_| found.len() > limit).cloned();
 
-        let items = found.into_iter().take(limit);
+        let items = found.into_values().take(limit);
         let items =
             Vec::from_iter(items.map(|(name, record)| ScheduleInfo::new(self, name, &record)));
         Ok(Page { items, next })

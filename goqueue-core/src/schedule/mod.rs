@@ -242,15 +242,19 @@ type Make = dyn Fn(&Queue, Slot) -> Enqueue + Send + Sync;
 /// [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) otherwise.
 #[derive(Clone)]
 pub struct Declared {
-    /// The name of its record.
+    /// The name under which its record is stored.
     pub(crate) name: String,
-    /// Its own name, if its record has a former one.
+    /// The name that the program gives it, if that is not `name`.
     renamed_to: Option<String>,
     aliases: &'static [&'static str],
     pub(crate) schedule: Schedule,
     pub(crate) make: std::sync::Arc<Make>,
     has_group: bool,
+    pub(crate) can_read: CanRead,
 }
+
+/// Returns whether a job with this name and payload is of the schedule's type, as this build has it.
+pub(crate) type CanRead = fn(&str, &str) -> bool;
 
 impl Declared {
     /// Creates the schedule of a job type, which has its name. Each run gets the default value.
@@ -270,6 +274,10 @@ impl Declared {
             schedule,
             make: std::sync::Arc::new(move |queue, slot| queue.enqueue(make(slot))),
             has_group: J::DERIVES_GROUP,
+            can_read: |name, payload| {
+                let names = [&[J::NAME], J::ALIASES, J::NAMES_OF_VARIANTS].concat();
+                names.contains(&name) && crate::job::from_payload::<J>(payload).is_ok()
+            },
         }
     }
 

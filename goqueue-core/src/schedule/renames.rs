@@ -4,9 +4,9 @@
 //! and after a rollback. It notes its present name, by which it is listed, and by which workers find
 //! it once the alias is gone.
 
-use std::{iter, mem};
+use std::mem;
 
-use super::{Declared, Record, record::DECLARED, schedule_key};
+use super::{Declared, Record, record::DECLARED, run_time};
 use crate::{error::Result, sorted::set_of, store::Store};
 
 /// For how long jobs keep the former name after an old worker has used the record, in milliseconds.
@@ -39,32 +39,38 @@ impl Record {
 
 /// Returns the schedules with the names of their records.
 pub(super) async fn resolve(store: Store<'_>, schedules: &[Declared]) -> Result<Vec<Declared>> {
-    let mut schedules = schedules.to_vec();
-    let keys = Vec::from_iter(schedules.iter().map(|one| schedule_key(&one.name)));
-    let records = store.read(&keys).await?;
-    if records.iter().all(Option::is_some) {
-        return Ok(schedules);
-    }
-
     let mut taken = set_of(schedules.iter().map(|one| one.name.clone()));
     let mut others = store.list_all::<Record>(DECLARED).await?;
-    others.retain(|(name, _)| !taken.contains(name));
+    let own = others.extract_if(.., |(name, _)| taken.contains(name));
+    let own = set_of(own.map(|(name, _)| name));
 
-    for (declared, _) in iter::zip(&mut schedules, records).filter(|(_, own)| own.is_none()) {
+    let mut schedules = schedules.to_vec();
+    for declared in schedules.iter_mut().filter(|one| !own.contains(&one.name)) {
         let is_own = |name: &str| name == declared.name || declared.aliases.contains(&name);
         let former = others.iter().filter(|(name, record)| {
             is_own(name) || record.value.renamed_to.as_deref().is_some_and(is_own)
         });
         let newest = former.max_by_key(|(_, record)| record.value.last);
 
-        // A new record gets the alias too, since an old worker may start later than this one.
-        let name = newest.map(|(name, _)| name.as_str());
-        let name = name.or(declared.aliases.first().copied());
+        let name = match newest {
+            Some((name, _)) => Some(name.as_str()),
+            None => name_of_new_record(store, declared).await?,
+        };
         if let Some(name) = name.filter(|name| taken.insert((*name).into())) {
             declared.renamed_to = Some(mem::replace(&mut declared.name, name.into()));
         }
     }
     Ok(schedules)
+}
+
+/// Returns the first alias, so that an old worker that starts later shares the record. A schedule
+/// that was set with that name would be deleted for it, and so keeps it.
+async fn name_of_new_record(store: Store<'_>, declared: &Declared) -> Result<Option<&'static str>> {
+    let Some(&alias) = declared.aliases.first() else {
+        return Ok(None);
+    };
+    let set = store.read_one(&run_time::record_key(alias)).await?;
+    Ok(set.is_none().then_some(alias))
 }
 
 /// Returns the schedule that was renamed to this name, with the name of its record.

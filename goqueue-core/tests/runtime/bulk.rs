@@ -84,7 +84,11 @@ async fn a_call_begins_when_it_is_full_or_has_waited() {
     add(&rig, Row::Rejected, 19, 5).await;
     rig.queue.enqueue_raw("row", "7").await.unwrap();
     rig.queue.enqueue(Task("plain".into(), 0)).await.unwrap();
-    let (worker, calls) = start(&rig, |w| w.lease(SECOND).timeout(SECOND));
+    let (worker, calls) = start(&rig, |w| {
+        w.lease(SECOND)
+            .timeout(SECOND)
+            .unknown_job_timeout(Duration::ZERO)
+    });
     pass(4).await;
     assert_eq!((calls.lock().clone(), rig.runs("plain")), (vec![8, 8], 1));
     pass(2).await;

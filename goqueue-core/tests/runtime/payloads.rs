@@ -112,7 +112,7 @@ impl Handler for Nested {
 #[tokio::test(start_paused = true)]
 async fn a_payload_may_have_a_byte_order_mark_and_127_levels() {
     let (rig, minute) = (Rig::new(), Duration::from_secs(60));
-    rig.start(|w| w.register::<Nested>());
+    rig.start(|w| w.register::<Nested>().unknown_job_timeout(Duration::ZERO));
     let payloads = [127, 128].map(|n| format!("\u{feff}{}{}", "[".repeat(n), "]".repeat(n)));
     let jobs = rig
         .queue

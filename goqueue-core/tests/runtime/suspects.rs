@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
+mod deliveries;
+
 use std::{
     collections::BTreeSet,
     sync::{
@@ -11,15 +13,10 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use goqueue_core::{
-    Handler, Job, JobContext, JobError, JobId, JobResult, Queue, QueueName, Result, Worker,
-    WorkerBuilder,
+    Handler, Job, JobContext, JobError, JobId, JobResult, Queue, QueueName, Worker, WorkerBuilder,
     backlog::Reason,
-    driver::{
-        Capabilities, Claim, ClaimRequest, Driver, LeaseOutcome, PageRequest, QueueShare,
-        ReserveRequest, Settlement, StateStore, Verdict,
-    },
+    driver::{PageRequest, QueueShare, ReserveRequest},
     limit::Limit,
 };
 use goqueue_memory::MemoryDriver;
@@ -31,7 +28,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::wrap::{Around, FaultControl, Faults, FaultyDriver, Op, Wrapped};
+use crate::wrap::{FaultControl, Faults, FaultyDriver, Op};
 
 const LEASE: Duration = Duration::from_secs(3);
 const SECOND: Duration = Duration::from_secs(1);
@@ -404,99 +401,6 @@ async fn a_suspect_counts_for_the_rate_of_its_group_when_it_starts() {
         };
         worker.run_until(checks).await.unwrap();
     }
-}
-
-/// Counts deliveries and not how they ended, as SQS does.
-#[derive(Debug)]
-struct Deliveries {
-    inner: Arc<dyn Driver>,
-    can: Capabilities,
-    has_store: bool,
-}
-
-fn like_sqs(is_fifo: bool, has_store: bool) -> Queue {
-    let inner = Arc::new(MemoryDriver::new());
-    let can = Capabilities {
-        lost_deliveries: false,
-        release_without_attempt: !is_fifo,
-        ..*inner.capabilities()
-    };
-    Queue::new(Wrapped(Deliveries {
-        inner,
-        can,
-        has_store,
-    }))
-}
-
-#[async_trait]
-impl Around for Deliveries {
-    fn inner(&self) -> &Arc<dyn Driver> {
-        &self.inner
-    }
-
-    fn capabilities(&self) -> &Capabilities {
-        &self.can
-    }
-
-    fn state(&self) -> Option<&dyn StateStore> {
-        self.inner.state().filter(|_| self.has_store)
-    }
-
-    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
-        let mut claims = self.inner.claim(request).await?;
-        for job in claims.iter_mut().flat_map(|claim| &mut claim.jobs) {
-            job.lost = 0;
-        }
-        Ok(claims)
-    }
-
-    async fn settle(&self, mut all: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
-        for one in all.iter_mut().filter(|_| !self.can.release_without_attempt) {
-            if let Verdict::Release { delay } = one.verdict {
-                let error = String::new();
-                one.verdict = Verdict::Retry { delay, error };
-            }
-        }
-        self.inner.settle(all).await
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_killer_dies_where_lost_workers_spend_attempts() {
-    let seeds = std::env::var("GOQUEUE_TEST_SEEDS").map_or(100, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
-        let (is_fifo, mut random) = (seed % 2 == 1, Random(seed));
-        let queue = like_sqs(is_fifo, seed % 4 > 1);
-        let (most, at) = ([1, 2, 3, 5, 12][seed as usize % 5], random.below(10));
-        let mut killers = BTreeSet::new();
-        for kills in (0..10).map(|n| n == at) {
-            let takes = if kills { SECOND / 2 } else { SECOND * 5 };
-            let job = queue.enqueue(Work { takes, kills }).max_attempts(most);
-            killers.extend(kills.then_some(job.await.unwrap().id()));
-        }
-        let (crashes, mut processes) = (Crashes::default(), JoinSet::new());
-        for _ in 0..=random.below(2) {
-            let random = Random(random.below(u64::MAX));
-            processes.spawn(supervise(queue.clone(), 1, Arc::clone(&crashes), random));
-        }
-        assert_eq!(dead_at_the_end(&queue).await, killers, "seed {seed}");
-        let limit = if is_fifo { most + 20 } else { 3.max(most + 1) };
-        assert!(crashes.lock().len() <= limit as usize, "seed {seed}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn last_attempts_run_together_where_lost_workers_spend_attempts() {
-    let queue = like_sqs(false, false);
-    queue
-        .enqueue_all(vec![healthy(SECOND); 10])
-        .max_attempts(3)
-        .await
-        .unwrap();
-    lose_all(&queue, 2).await;
-    let (began, worker) = (Instant::now(), worker(&queue).concurrency(10));
-    assert_eq!(worker.build().unwrap().drain().await.unwrap().finished, 10);
-    assert!(began.elapsed() < SECOND * 2);
 }
 
 /// On a runtime with one thread, nothing else runs while a handler blocks.

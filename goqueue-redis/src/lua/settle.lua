@@ -20,9 +20,10 @@ for i = 4, #ARGV, 4 do
   end
 end
 
--- Cuts at a space, which splits neither a character nor a URL with a password.
+-- Leaves neither half a character nor half a URL, whose password could not be hidden later.
 local function shortened(error)
-  return (string.match(string.sub(error, 1, SHORT_ERROR), '^(.*[ \n])') or '') .. '…'
+  local start = string.gsub(string.sub(error, 1, SHORT_ERROR), '[\192-\255][\128-\191]*$', '')
+  return string.gsub(start, '://[^ \n]*$', '') .. '…'
 end
 
 -- Permits the writes on a server that is out of memory; see claim.lua.

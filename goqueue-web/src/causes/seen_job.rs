@@ -51,11 +51,11 @@ impl SeenJob {
 
         match Envelope::decode(&info.body) {
             Ok(envelope) => {
+                job.timeout = fleet.timeout_of(&envelope);
                 job.name = envelope.name;
                 job.ordering_key = envelope.ordering_key;
                 job.group = envelope.group.map(|group| group.key);
                 job.enqueued_at = envelope.enqueued_at;
-                job.timeout = envelope.timeout;
             }
             Err(_) => job.name = content(&info.body).name.unwrap_or_default(),
         }

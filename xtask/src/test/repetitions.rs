@@ -28,7 +28,7 @@ const REPETITIONS: &[&str] = &[
     "memory c26_generated::",
     "runtime shares::busy_queues_get_their_weights",
     "runtime suspects::exactly_the_jobs_that_kill_workers",
-    "runtime suspects::only_the_killer_dies",
+    "runtime suspects::deliveries::only_the_killer_dies",
     "runtime waits::identity::two_waits_for_one_key",
     // At a size that shows how the costs grow.
     "c28_selections::a_cancellation_starts_and_fails_no_job",

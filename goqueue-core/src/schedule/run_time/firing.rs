@@ -10,7 +10,12 @@ use crate::{
     error::Result,
     queue::Queue,
     retry::TransientBackoff,
-    schedule::{HOLD, Hold, Record, fire::Firing, schedule_key, scheduler::CHUNK},
+    schedule::{
+        HOLD, Hold, Record,
+        fire::{Firing, Form, Source},
+        schedule_key,
+        scheduler::CHUNK,
+    },
     store::{Pages, Reading, Store, Versioned, decode, encode},
     worker::Shared,
 };
@@ -128,10 +133,16 @@ async fn fire(
         timer.is_taken = true;
         hold.stored.value = encode(&timer).value;
         let make = |_| firing.queue.enqueue_like(template);
+        let source = Source {
+            name,
+            make: &make,
+            form: Form::Set(template),
+        };
+
         // The write also stops a slow worker that has had the timer before.
         let is_done = hold.renew(&firing.writes).await?
             && firing
-                .enqueue_due(name, &make, &mut after, &timetable, &mut hold, is_repeated)
+                .enqueue_due(source, &mut after, &timetable, &mut hold, is_repeated)
                 .await?;
         if !is_done {
             // Redis lists a deleted timer again after a write that had a conflict.

@@ -66,6 +66,14 @@ pub struct WorkerInfo {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[doc(hidden)]
     pub(super) unreadable: BTreeMap<String, String>,
+    /// The names of which it has recently failed to read any payload. Only other workers read them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub(super) cannot_read: Vec<String>,
+    /// The timeouts in milliseconds that its job types have, for the names of its long runs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[doc(hidden)]
+    pub(super) timeouts: BTreeMap<String, u64>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
@@ -84,6 +92,11 @@ impl WorkerInfo {
             .slots_in_use
             .unwrap_or(self.running.min(self.concurrency));
         (with_slot, self.running.saturating_sub(with_slot))
+    }
+
+    fn has_handler(&self, name: &str, queue: &QueueName) -> bool {
+        self.queues.contains(queue)
+            && choose(&self.handles, |pattern| (pattern, &[]), (name, queue)).is_some()
     }
 
     pub(super) fn is_lost(&self, now: u64) -> bool {
@@ -142,6 +155,24 @@ impl OtherWorkers {
         name: &str,
         queue: &QueueName,
     ) -> bool {
+        self.any(shared, &|worker| worker.has_handler(name, queue))
+            .await
+    }
+
+    /// Returns whether such a worker has not failed to read a payload of this name.
+    pub(in crate::worker) async fn may_read(
+        &self,
+        shared: &Shared,
+        name: &str,
+        queue: &QueueName,
+    ) -> bool {
+        let may_read = |worker: &WorkerInfo| {
+            worker.has_handler(name, queue) && worker.cannot_read.iter().all(|own| own != name)
+        };
+        self.any(shared, &may_read).await
+    }
+
+    async fn any(&self, shared: &Shared, is_meant: &(dyn Fn(&WorkerInfo) -> bool + Sync)) -> bool {
         let mut last = self.0.lock().await;
         last.take_if(|(read_at, _)| read_at.elapsed() >= Self::FRESH);
         if last.is_none() && !shared.is_store_away() {
@@ -154,9 +185,6 @@ impl OtherWorkers {
                 reports.and_then(Result::ok).unwrap_or_default().0,
             ));
         }
-        last.iter().flat_map(|(_, workers)| workers).any(|worker| {
-            worker.queues.contains(queue)
-                && choose(&worker.handles, |pattern| (pattern, &[]), (name, queue)).is_some()
-        })
+        last.iter().flat_map(|(_, workers)| workers).any(is_meant)
     }
 }

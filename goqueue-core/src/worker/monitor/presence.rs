@@ -112,6 +112,8 @@ async fn report(
         handles: reported_names(shared),
         lacks: shared.run.unknown.stranded(),
         unreadable: shared.run.unreadable.stranded(),
+        cannot_read: shared.run.unreadable.recent(),
+        timeouts: runs::timeouts(shared),
         jobs: runs::longest(shared),
         suspects: shared.running.isolation.waiting(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),

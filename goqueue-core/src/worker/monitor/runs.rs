@@ -13,7 +13,7 @@ use super::info::WorkerInfo;
 use crate::{
     driver::{JobInfo, JobState},
     error::Result,
-    job::JobId,
+    job::{Envelope, JobId},
     queue::Queue,
     sorted::{Order, set_of},
     store::millis,
@@ -22,6 +22,9 @@ use crate::{
 
 /// The most jobs in one report. They fit into its record beside the job names.
 const MOST: usize = 250;
+/// From this length on, the timeout of a run is reported, for at most so many job names.
+const LONG: Duration = Duration::from_secs(60);
+const MOST_TIMEOUTS: usize = 20;
 
 /// The current run of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -62,6 +65,23 @@ pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
     reported.collect()
 }
 
+/// Returns the timeouts that a worker's types have, for the names of its long runs. The stored jobs
+/// may have those of an earlier build.
+pub(super) fn timeouts(shared: &Shared) -> BTreeMap<String, u64> {
+    let mut timeouts = BTreeMap::new();
+    for job in shared.running.matching(|job| job.started.elapsed() >= LONG) {
+        if let Ok(job) = job.envelope()
+            && timeouts.len() < MOST_TIMEOUTS
+            && !timeouts.contains_key(&job.name)
+            && let Ok(json) = shared.queue.codecs().open(&job)
+            && let Some(options) = shared.run.registry().options(&job, json.as_deref())
+        {
+            timeouts.extend(options.timeout.map(|time| (job.name.clone(), millis(time))));
+        }
+    }
+    timeouts
+}
+
 /// The running workers and their jobs, from [`Queue::fleet`].
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -81,6 +101,7 @@ pub struct Fleet {
     pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
     suspects: BTreeSet<JobId>,
+    timeouts: BTreeMap<String, u64>,
 }
 
 impl Fleet {
@@ -94,6 +115,16 @@ impl Fleet {
     /// Returns all reported runs. Each worker reports the 250 jobs that it has run longest.
     pub fn runs(&self) -> impl Iterator<Item = &JobRun> {
         self.runs.values()
+    }
+
+    /// Returns the timeout of a job, except for a default of its worker. If the job has it from its
+    /// type, this is the one in the workers' build as soon as a run has lasted for a minute.
+    #[must_use]
+    pub fn timeout_of(&self, job: &Envelope) -> Option<Duration> {
+        let (of_type, of_call) = job.options_by_origin();
+        let reported = self.timeouts.get(&job.name).copied();
+        let of_type = reported.map(Duration::from_millis).or(of_type.timeout);
+        of_call.timeout.or(of_type)
     }
 
     /// Returns whether a worker has recently put off this job, because it has lost
@@ -125,8 +156,11 @@ impl Queue {
         let mut runs = BTreeMap::new();
         let mut suspects = BTreeSet::new();
         let mut unreadable = BTreeMap::new();
+        let mut timeouts = BTreeMap::new();
         for worker in by_report {
             worker.handles.clear();
+            worker.cannot_read.clear();
+            timeouts.append(&mut worker.timeouts);
             unreadable.append(&mut worker.unreadable);
             suspects.extend(mem::take(&mut worker.suspects));
             for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
@@ -149,6 +183,7 @@ impl Queue {
             lost,
             runs,
             suspects,
+            timeouts,
         })
     }
 

@@ -243,8 +243,8 @@ impl Wait {
             unhandled = due_for;
         }
 
-        // In a large fleet, each of these few deliveries may go to a worker that has never seen
-        // the name.
+        // Where a release spends an attempt, a job has few deliveries, and each may go to a worker
+        // that has never seen its name. Their number then tells how long it has waited.
         let counted = doubled(context.running().attempt()).min(away);
         let patience = shared.settings.unknown_job_timeout;
         Self {
@@ -254,11 +254,29 @@ impl Wait {
         }
     }
 
+    /// Returns for how long to release the job while another worker may take it.
+    pub(super) fn short_pause(
+        &self,
+        shared: &Shared,
+        names: &Unknown,
+        job: &JobContext,
+    ) -> Duration {
+        let delay = pause_of(shared, job.running(), self.seen.waited);
+        let paced = names.pace(job.name(), delay);
+
+        // Short pauses would keep a drain from ending, or use up the attempts of the job if other
+        // processes count them.
+        let must_grow = shared.is_draining()
+            || (spends_attempt(shared) && shared.queue.state_store().is_none());
+        if must_grow { delay } else { paced }
+    }
+
     /// Returns for how long to release the job while no other worker is known to take it.
     pub(super) fn next_pause(&self, shared: &Shared, running: &RunningJob) -> Duration {
         let delay = pause_of(shared, running, self.seen.waited);
         if self.seen.waited.is_zero() {
-            // Workers that restart would otherwise use up the job's deliveries.
+            // This worker has only just met the name, perhaps after a restart. If its new patience
+            // shortened the pause, restarts could use up the job's deliveries.
             return delay;
         }
 
@@ -295,11 +313,9 @@ async fn without_handler(shared: &Shared, running: &RunningJob, context: &JobCon
         return Refusal::Later(wait.next_pause(shared, running));
     }
 
-    let delay = pause_of(shared, running, wait.seen.waited);
-    let paced = shared.run.unknown.pace(name, delay);
-    // Short pauses would keep a drain from ending, or use up the attempts of the job if other processes count them.
-    let must_grow =
-        shared.is_draining() || (spends_attempt(shared) && shared.queue.state_store().is_none());
     let least = if has_sibling { SHORTEST / 10 } else { SHORTEST };
-    Refusal::Later(if must_grow { delay } else { paced.max(least) })
+    Refusal::Later(
+        wait.short_pause(shared, &shared.run.unknown, context)
+            .max(least),
+    )
 }

@@ -41,11 +41,11 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
 
     let mut answer = call(shared, context).await;
     if unreadable::was_met(context) {
-        if let Some(delay) = unreadable::pause(shared, context) {
+        if let Some(delay) = Box::pin(unreadable::pause(shared, context)).await {
             running.attachments.iter().for_each(|value| value.end());
             return Decision::released_for(delay);
         }
-        // This time the layers get the error.
+        // The job's time is up. A second call gives the layers its error instead of a snooze.
         answer = Box::pin(call(shared, context)).await;
     }
 

@@ -102,6 +102,17 @@ impl Unknown {
         sorted.into_iter().take(REPORTED).collect()
     }
 
+    /// Returns the names that it has met in the last hour.
+    pub(crate) fn recent(&self) -> Vec<String> {
+        let names = self.0.lock();
+        let recent = names
+            .iter()
+            .filter(|(_, known)| known.seen.elapsed() < FORGET);
+        set_of(recent.map(|(name, _)| name.to_string()))
+            .into_iter()
+            .collect()
+    }
+
     /// Records a job with this name and age.
     ///
     /// The waiting time starts when the worker first sees the name, since a job may be old before

@@ -31,6 +31,11 @@ pub(crate) struct Unreadable {
 }
 
 impl Unreadable {
+    /// Returns the names of which it has failed to read a payload in the last hour.
+    pub(crate) fn recent(&self) -> Vec<String> {
+        self.names.recent()
+    }
+
     /// Returns some names whose jobs keep coming back, each with an error.
     pub(crate) fn stranded(&self) -> BTreeMap<String, String> {
         let mut stranded = self.stranded.lock();
@@ -50,7 +55,8 @@ struct Mismatch(String);
 impl Attachment for Mismatch {}
 
 impl JobContext {
-    /// Returns the answer for a payload that has failed to deserialize with this error.
+    /// Returns the answer for a payload that has failed to deserialize with this error: a snooze for
+    /// the first call in a run, and the error for the second.
     pub(crate) fn answer_to_unreadable(&self, error: JobError) -> JobError {
         if !self.plan().may_leave_unreadable || was_met(self) {
             return error;
@@ -73,11 +79,12 @@ pub(super) fn was_met(context: &JobContext) -> bool {
 }
 
 /// Returns for how long to release an unreadable job, or `None` if it has waited long enough.
-pub(super) fn pause(shared: &Shared, context: &JobContext) -> Option<Duration> {
+pub(super) async fn pause(shared: &Shared, context: &JobContext) -> Option<Duration> {
     let Mismatch(error) = context.running().attachments.get()?;
     let unreadable = &shared.run.unreadable;
     let wait = Wait::of(shared, &unreadable.names, context);
-    if wait.is_over {
+    // Unlike for a name, the time also runs while another worker seems able to read the job.
+    if wait.is_over || wait.seen.waited >= shared.settings.unknown_job_timeout {
         return None;
     }
 
@@ -87,6 +94,20 @@ pub(super) fn pause(shared: &Shared, context: &JobContext) -> Option<Duration> {
             "failed to read the payload of job, leaving it for another worker"
         );
     }
+
+    let queue = &context.running().lease().queue;
+    if shared
+        .run
+        .others
+        .may_read(shared, context.name(), queue)
+        .await
+    {
+        return Some(
+            wait.short_pause(shared, &unreadable.names, context)
+                .max(SHORTEST),
+        );
+    }
+
     if wait.seen.waited >= LONGEST {
         let noted = (shortened_to(error.clone(), REPORTED_ERROR), Instant::now());
         let mut stranded = unreadable.stranded.lock();

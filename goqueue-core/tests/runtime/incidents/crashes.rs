@@ -82,11 +82,10 @@ async fn mails_go_on_beside_long_neighbours_with_three_workers() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_takes_long_to_crash_is_found_too() {
     for (workers, longest) in [(1, SECOND * 90), (3, SECOND * 10)] {
-        // One more than the limit, and one for each that comes while the worker is open. Two more
-        // if the killer is cleared first.
-        for (killer, crashes) in [(SECOND * 20, 6), (SECOND * 65, 8), (MINUTE * 5, 8)] {
+        for killer in [SECOND * 20, SECOND * 65, MINUTE * 5] {
             let seen = burst(workers, SECOND * 30, killer, "mail").await;
-            assert!(seen.crashes <= crashes, "{seen:?}");
+            // One more than the limit, and one for each that comes while the worker is open.
+            assert!(seen.crashes <= 6, "{seen:?}");
             assert!(seen.longest_wait <= longest, "{seen:?}");
         }
     }

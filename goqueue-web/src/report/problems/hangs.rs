@@ -25,10 +25,6 @@ use crate::{
     select::{Selector, quoted},
 };
 
-/// How long a run may last if no earlier one has succeeded. This is as long as an outage may go
-/// unnoticed, so that the first runs of a slow job type are seldom taken for a hang.
-pub(super) const FIRST_RUN: Duration = Duration::from_secs(150);
-
 /// Work that waits for the same runs.
 struct Hang {
     /// The kind, the queue and the title of each piece of work. The first one names the problem.
@@ -164,7 +160,7 @@ pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
         let usual = evidence.usual_time(job.queue.as_str(), Some(&job.name));
         let longest = match usual.await? {
             Some(time) => time.saturating_mul(2),
-            None => job.timeout.unwrap_or(FIRST_RUN),
+            None => job.timeout.unwrap_or_default(),
         };
         if job
             .run

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{Schedule, WorkerBuilder, prelude::*};
+use goqueue::{Schedule, WorkerBuilder, driver::PageRequest, prelude::*};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -97,6 +97,38 @@ async fn a_time_between_the_two_workers_runs() {
     assert!(times.lock().unwrap().len() > before);
 }
 
+#[derive(Default, Serialize, Deserialize, Job)]
+#[job(name = "digest", cron = "* * * * *", register = false)]
+struct DigestWithField {
+    days: u32,
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_rollback_a_schedule_does_not_wait_for_a_job_of_the_new_build() {
+    async fn fail<J>(_: J, _: JobContext) -> JobResult {
+        Err(JobError::retry_in(MINUTE * 2, "a bug"))
+    }
+
+    // The old build lacks the name of the one, and a field in the payload of the other.
+    for is_renamed in [true, false] {
+        let queue = Backend::Memory.connect().await;
+        let worker = Worker::builder(&queue).only_registered();
+        let new = Running::start(if is_renamed {
+            worker.handle(fail::<Summary>)
+        } else {
+            worker.handle(fail::<Digest>)
+        });
+        sleep(MINUTE).await;
+        new.stop().await;
+
+        let times = Times::default();
+        let old = scheduler::<DigestWithField>(&queue, &times);
+        sleep(MINUTE * 5).await;
+        old.stop().await;
+        assert_eq!(times.lock().unwrap().len(), 5, "{is_renamed}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_paused_schedule_stays_paused_and_is_resumed_by_its_new_name() {
     let queue = Backend::Memory.connect().await;
@@ -112,6 +144,11 @@ async fn a_paused_schedule_stays_paused_and_is_resumed_by_its_new_name() {
     sleep(MINUTE * 3).await;
     assert_eq!(*times.lock().unwrap(), []);
     assert!(queue.schedule("summary").await.unwrap().unwrap().is_paused);
+
+    for (prefix, found) in [("sum", 1), ("dig", 0)] {
+        let page = queue.schedules_page(prefix, PageRequest::first(9)).await;
+        assert_eq!(page.unwrap().items.len(), found, "{prefix}");
+    }
 
     queue.resume_schedule("summary").await.unwrap();
     sleep(MINUTE * 2).await;
@@ -130,6 +167,19 @@ async fn another_schedule_keeps_the_name_of_an_alias() {
     let worker = worker.schedule("digest", Schedule::every(HOUR), |_| Summary);
     worker.build().unwrap().drain().await.unwrap();
 
+    assert_eq!(schedule_names(&queue).await, ["digest", "summary"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_time_schedule_keeps_the_name_of_an_alias() {
+    let queue = Backend::Memory.connect().await;
+    let job = queue.enqueue(Remind(1)).queue("other");
+    let set = queue.set_schedule("digest", Schedule::every(MINUTE), job);
+    set.await.unwrap();
+
+    let new = scheduler::<Summary>(&queue, &Times::default());
+    sleep(MINUTE * 3).await;
+    new.stop().await;
     assert_eq!(schedule_names(&queue).await, ["digest", "summary"]);
 }
 

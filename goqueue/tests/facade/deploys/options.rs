@@ -69,6 +69,26 @@ async fn the_options_of_a_call_a_hook_and_an_earlier_release_stay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn workers_report_the_timeout_that_applies_to_a_long_run() {
+    let queue = Backend::Memory.connect().await;
+    let stored = queue
+        .enqueue(ShortTimeout::default())
+        .into_new_job()
+        .unwrap();
+    let envelope = goqueue::Envelope::decode(&stored.body).unwrap();
+    queue.driver().push(vec![stored]).await.unwrap();
+
+    let worker = Worker::builder(&queue).only_registered();
+    let worker = worker.handle(|_: LongTimeout, _| std::future::pending::<JobResult>());
+    let check = async {
+        tokio::time::sleep(HOUR / 40).await;
+        let fleet = queue.fleet().await.unwrap();
+        assert_eq!(fleet.timeout_of(&envelope), Some(HOUR / 3));
+    };
+    worker.build().unwrap().run_until(check).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_option_that_the_type_has_lost_no_longer_applies() {
     let queue = Backend::Memory.connect().await;
     let job = queue.enqueue(ShortTimeout::default());

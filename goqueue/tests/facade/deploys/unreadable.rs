@@ -1,38 +1,92 @@
 //! A payload that no worker can read waits for a bounded time, and then dies with its cause.
 
+use std::sync::Arc;
+
 use goqueue::{dead_letter::DeadReason, prelude::*, testing::TestQueue};
+use goqueue_conformance::wrap::FaultyDriver;
 use tokio::time::{Instant, sleep};
 
 use super::{
     Backend, HOUR, Running, SECOND, stats,
-    versions::{Act, Build, Plain, Runs},
+    versions::{Act, Build, Plain, Runs, TwoFields},
 };
 
 fn worker(queue: &Queue) -> goqueue::WorkerBuilder {
     Build::of::<Plain>().worker(queue, &Runs::default(), Act::Succeed)
 }
 
-async fn enqueue_unreadable(queue: &Queue) {
+async fn enqueue_unreadable(queue: &Queue) -> goqueue::JobId {
     let job = queue.enqueue_raw("receipt", "{}").queue("mail");
-    job.await.unwrap();
+    job.await.unwrap().id()
 }
 
 #[tokio::test(start_paused = true)]
 async fn it_is_reported_while_it_waits_and_spends_no_attempt() {
     let queue = Backend::Memory.connect().await;
-    enqueue_unreadable(&queue).await;
+    let id = enqueue_unreadable(&queue).await;
     let began = Instant::now();
     let running = Running::start(worker(&queue).unknown_job_timeout(HOUR / 6));
 
     sleep(SECOND * 120).await;
-    let unreadable = queue.fleet().await.unwrap().unreadable;
-    assert!(unreadable["receipt"].contains("missing field `order`"));
+    let reasons = queue.why_waiting("mail", id).await.unwrap().unwrap();
+    let reason = reasons.last().unwrap().to_string();
+    assert!(reason.contains("missing field `order`"), "{reasons:?}");
 
     while stats(&queue, "mail").await.dead == 0 {
         sleep(SECOND).await;
     }
     assert_eq!(began.elapsed().as_secs() / 60, 10);
     assert_eq!(running.handle.stats().failed(), 1);
+    running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_new_worker_among_old_ones_gets_the_new_jobs_without_a_problem() {
+    let queue = Backend::Memory.connect().await;
+    let runs = Runs::default();
+    let start = |build: Build| {
+        // A handle of its own, as in another process.
+        let queue = Queue::new(FaultyDriver::new(Arc::clone(queue.driver())));
+        Running::start(build.worker(&queue, &runs, Act::Succeed))
+    };
+    let mut workers = Vec::from_iter([Build::of::<TwoFields>(); 5].map(start));
+    workers.push(start(Build::of::<Plain>()));
+
+    for second in 0..180 {
+        if second < 120 {
+            let job = queue.enqueue(Plain::default()).header("label", "");
+            job.await.unwrap();
+        }
+        sleep(SECOND).await;
+        assert!(queue.fleet().await.unwrap().unreadable.is_empty());
+    }
+    assert_eq!(runs.lock().unwrap().len(), 120);
+    assert!(workers.iter().any(|one| one.handle.stats().released > 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_goes_on_when_it_is_set_again_with_a_readable_job() {
+    let queue = Backend::Memory.connect().await;
+    let runs = Runs::default();
+    let running = Running::start(Build::of::<Plain>().worker(&queue, &runs, Act::Succeed));
+    let often = || goqueue::Schedule::every(SECOND * 60);
+
+    let unreadable = queue.enqueue_raw("receipt", "{}").queue("mail");
+    queue
+        .set_schedule("often", often(), unreadable)
+        .await
+        .unwrap();
+    sleep(SECOND * 300).await;
+    let stats = stats(&queue, "mail").await;
+    assert_eq!(stats.scheduled + stats.ready + stats.running, 1);
+
+    let readable = queue.enqueue(Plain::default()).header("label", "");
+    queue
+        .set_schedule("often", often(), readable)
+        .await
+        .unwrap();
+    sleep(SECOND * 300).await;
+    assert_eq!(runs.lock().unwrap().len(), 5);
     running.stop().await;
 }
 

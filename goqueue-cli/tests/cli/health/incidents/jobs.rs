@@ -359,9 +359,10 @@ pub(super) async fn one_job_keeps_failing_while_a_few_others_succeed(scene: &Sce
     pass(3_400).await;
 }
 
-pub(super) async fn the_first_jobs_of_a_type_take_two_minutes(scene: &Scene) {
+pub(super) async fn the_first_jobs_of_a_type_are_slow_within_their_timeout(scene: &Scene) {
     scene.worker(|worker| worker.concurrency(4));
-    scene.enqueue(40, Mail::Taking(120_000)).await;
+    let mails = scene.queue.enqueue_all([Mail::Taking(300_000); 40]);
+    mails.timeout(600 * SECOND).await.unwrap();
 }
 
 pub(super) async fn handlers_poll_by_snoozing(scene: &Scene) {

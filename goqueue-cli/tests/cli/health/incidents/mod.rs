@@ -84,7 +84,7 @@ table! {
         jobs::a_job_is_retried_once_in_a_quiet_queue;
         jobs::a_job_fails_slowly_twice_in_a_quiet_queue;
         jobs::one_job_keeps_failing_while_a_few_others_succeed;
-        jobs::the_first_jobs_of_a_type_take_two_minutes;
+        jobs::the_first_jobs_of_a_type_are_slow_within_their_timeout;
         jobs::handlers_poll_by_snoozing;
         jobs::jobs_sleep_or_are_delayed;
         jobs::a_rate_layer_snoozes_a_backlog;

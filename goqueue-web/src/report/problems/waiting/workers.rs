@@ -3,7 +3,7 @@
 use goqueue_core::{Result, state::WorkerInfo};
 
 use super::{
-    super::{Cure, PATIENCE, Problem, Problems, evidence::Evidence, hangs::FIRST_RUN},
+    super::{Cure, PATIENCE, Problem, Problems, evidence::Evidence},
     ready_jobs,
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(super) fn add_absent(evidence: &Evidence<'_>, line: &QueueLine, found: &mut 
 
     let fix = format!(
         "start a worker that has it in `worker.queues`, or move the jobs with \
-         `goqueue reassign {queue} --to-queue QUEUE`"
+         `goqueue reassign {queue} --to-queue QUEUE`; workflows and run-time schedules keep their queue"
     );
     let problem = Problem::new("no_worker", title, ready_jobs(line), fix, Cure::Workers);
     found.problems.push(problem.in_queue(queue));
@@ -40,7 +40,7 @@ pub(super) fn no_handler(name: &str) -> Problem {
         format!("no worker has a handler for `{name}`"),
         "its jobs are put off, and become dead letters after `worker.unknown_job_timeout`".into(),
         format!(
-            "deploy a worker with that handler; if the name is wrong, run \
+            "deploy a worker that has this name or alias; if no build will ever have it, run \
              `goqueue cancel --all-queues --name {}`",
             quoted(name)
         ),
@@ -53,10 +53,10 @@ pub(super) fn no_reader(name: &str, error: &str) -> Problem {
         "no_worker",
         format!("no worker can read some jobs of `{name}`"),
         format!(
-            "\"{}\"; they are put off, and become dead letters after `worker.unknown_job_timeout`",
+            "\"{}\"; they keep their unique and ordering keys, and become dead letters after `worker.unknown_job_timeout`",
             hide_text(error)
         ),
-        "deploy a type that reads their payloads, for example with a default for a new field"
+        "deploy a type that reads their payloads, for example with a default for a new field; or cancel them"
             .into(),
         Cure::Workers,
     )
@@ -81,12 +81,11 @@ pub(super) async fn all_busy(evidence: &Evidence<'_>, line: &QueueLine) -> Resul
     }
 
     // The runs may belong to any queue of these workers.
-    let mut usual = None;
     for served in workers.iter().flat_map(|worker| &worker.queues) {
-        usual = usual.max(evidence.usual_time(served.as_str(), None).await?);
-    }
-    if youngest.running_for() <= usual.map_or(FIRST_RUN, |time| time.saturating_mul(2)) {
-        return Ok(None);
+        let usual = evidence.usual_time(served.as_str(), None).await?;
+        if usual.is_some_and(|time| time.saturating_mul(2) >= youngest.running_for()) {
+            return Ok(None);
+        }
     }
 
     let problem = Problem::new(
