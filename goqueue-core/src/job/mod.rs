@@ -142,7 +142,8 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     }
 
     /// Returns the options of this job. Keys may depend on the payload. Workers also take attempts, timeout and retry
-    /// policy from here, unless the call that enqueued the job has set them.
+    /// policy from here, unless the call that enqueued the job has set them, or they depend on a field that is not
+    /// stored. To tell that, enqueueing deserializes the job once if a handwritten method sets one of them.
     fn options(&self) -> JobOptions {
         JobOptions::default()
     }

@@ -1,4 +1,4 @@
-use std::{ops::Not, time::Duration};
+use std::{ops::Not, panic::catch_unwind, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +62,14 @@ impl JobOptions {
             timeout: self.timeout,
             retry: self.retry,
         }
+    }
+
+    /// Returns whether `of_payload` gives the same attempts, timeout and retry policy for this
+    /// payload. Does not call it if none of them is set.
+    pub(crate) fn follow_from(&self, payload: &str, of_payload: fn(&str) -> Self) -> bool {
+        let own = self.of_runs();
+        own == RunOptions::default()
+            || catch_unwind(|| of_payload(payload)).is_ok_and(|other| other.of_runs() == own)
     }
 
     /// Overrides these options with those set in `over`.
@@ -129,7 +137,7 @@ impl FromType {
 }
 
 /// The options of a job that a worker applies.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) struct RunOptions {
     pub(crate) max_attempts: Option<u32>,
     pub(crate) timeout: Option<Duration>,

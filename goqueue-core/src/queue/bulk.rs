@@ -50,6 +50,7 @@ impl Queue {
             queue: DEFAULT_QUEUE,
             payload: json.into().0,
             options: JobOptions::default(),
+            is_reproducible: true,
         });
         EnqueueAll {
             queue: self.clone(),

@@ -52,6 +52,7 @@ impl Enqueue {
             queue: DEFAULT_QUEUE,
             payload: payload.0,
             options,
+            is_reproducible: true,
         };
         Self {
             queue,

@@ -23,6 +23,9 @@ pub(super) struct Draft {
     pub(super) queue: &'static str,
     pub(super) payload: Result<Box<RawValue>, serde_json::Error>,
     pub(super) options: JobOptions,
+    /// Whether a worker gets the same attempts, timeout and retry policy from the type. It does not
+    /// if they depend on a field that is not stored.
+    pub(super) is_reproducible: bool,
 }
 
 impl Draft {
@@ -33,7 +36,10 @@ impl Draft {
         if J::DERIVES_UNIQUE_KEY {
             note_shared_key(J::QUEUE, J::NAME);
         }
+
+        let json = payload.as_ref().map_or("", |json| json.get());
         Self {
+            is_reproducible: options.follow_from(json, J::options_of_payload),
             name: name.into(),
             queue: J::QUEUE,
             payload,
@@ -104,7 +110,11 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     };
     let packed = batch.as_ref().filter(|of| of.role == Role::Start);
     let id = over.id.or(packed.map(|of| of.id.start()));
-    let from_type = FromType::of(&draft.options, &over.options);
+    let from_type = if draft.is_reproducible {
+        FromType::of(&draft.options, &over.options)
+    } else {
+        FromType::default()
+    };
 
     let now = queue.now();
     let mut job = IncomingJob {

@@ -96,3 +96,29 @@ async fn an_option_that_the_type_has_lost_no_longer_applies() {
 
     assert_eq!(seen_by(Build::of::<Plain>(), &queue).await, [""]);
 }
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct WithLocalTimeout {
+    #[serde(skip)]
+    hours: u32,
+}
+
+impl Job for WithLocalTimeout {
+    const NAME: &'static str = "local";
+
+    fn options(&self) -> goqueue::JobOptions {
+        let mut options = goqueue::JobOptions::default();
+        options.timeout = Some(HOUR * self.hours);
+        options
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_option_from_a_field_that_is_not_stored_stays() {
+    let queue = Backend::Memory.connect().await;
+    let job = queue.enqueue(WithLocalTimeout { hours: 2 });
+    job.header("label", "").await.unwrap();
+
+    let seen = seen_by(Build::of::<WithLocalTimeout>(), &queue).await;
+    assert_eq!(seen, ["{} within 120m"]);
+}

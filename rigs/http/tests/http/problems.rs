@@ -68,7 +68,7 @@ async fn chromium_runs_the_jobs_of_an_outage_with_one_click() {
 #[tokio::test(start_paused = true)]
 async fn chromium_stops_and_retries_jobs_that_hang_with_one_click() {
     let queue = Queue::new(MemoryDriver::new());
-    let server = Server::start(&queue, |worker| worker);
+    let server = Server::start(&queue, |worker| worker.unknown_job_timeout(Duration::ZERO));
     hang_tenant(&queue).await;
     let visit = visit_later(queue, &Log::new(MemoryLog::new())).await;
     visit.see("mail.welcome has been running for 1").await;
