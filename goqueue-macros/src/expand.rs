@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proc_macro2::{Ident, Span, TokenStream};
+use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::{
     Attribute, Data, DeriveInput, Error, Fields, GenericParam, Path, Result, parse_quote,
@@ -12,6 +12,7 @@ use syn::{
 use crate::{
     attributes::{Attributes, Problems, Setting},
     name::Name,
+    options,
 };
 
 /// Generates `impl Job`, and the registration unless it is disabled.
@@ -48,7 +49,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let aliases = attributes.aliases.as_ref().map(
         |Setting { value, .. }| quote!(const ALIASES: &'static [&'static str] = &[#(#value),*];),
     );
-    let options = options(&attributes, &krate);
+    let options = options::methods(&attributes, &krate);
     let shares_keys = attributes.unique_key.is_some().then(|| {
         quote!(
             const DERIVES_UNIQUE_KEY: bool = true;
@@ -120,87 +121,6 @@ fn schedule(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
 pub(crate) fn duration(duration: Duration) -> TokenStream {
     let (seconds, nanos) = (duration.as_secs(), duration.subsec_nanos());
     quote!(::core::time::Duration::new(#seconds, #nanos))
-}
-
-fn options(attributes: &Attributes, krate: &Path) -> TokenStream {
-    let Attributes {
-        max_attempts,
-        timeout,
-        retry,
-        unique_by,
-        unique_key,
-        unique_for,
-        ordering_key,
-        ..
-    } = attributes;
-    let of_runs = [
-        (
-            "max_attempts",
-            max_attempts
-                .as_ref()
-                .map(|Setting { value, .. }| quote!(#value)),
-        ),
-        (
-            "timeout",
-            timeout.as_ref().map(|setting| duration(setting.value)),
-        ),
-        ("retry", retry.policy(krate)),
-    ];
-    let unique_by = unique_by.as_ref().map(|setting| {
-        let key = setting.value.evaluated(krate);
-        quote!(#krate::__private::key_of_type(#krate::Job::name_of_variant(self), &#key))
-    });
-    let by_payload = attributes
-        .is_unique()
-        .then(|| quote!(#krate::__private::key_of_payload(self)));
-    let keys = [
-        ("unique_key", unique_by.or(by_payload)),
-        (
-            "unique_key",
-            unique_key
-                .as_ref()
-                .map(|setting| setting.value.evaluated(krate)),
-        ),
-        (
-            "unique_for",
-            unique_for.as_ref().map(|setting| duration(setting.value)),
-        ),
-        (
-            "ordering_key",
-            ordering_key
-                .as_ref()
-                .map(|setting| setting.value.evaluated(krate)),
-        ),
-    ];
-    // Hygienic, so that key expressions cannot access the variable.
-    let options = Ident::new("options", Span::mixed_site());
-    let set = |(field, value): (&str, Option<TokenStream>)| {
-        let (field, value) = (Ident::new(field, Span::call_site()), value?);
-        Some(quote!(#options.#field = ::core::option::Option::Some(#value);))
-    };
-    let (of_runs, keys) = (of_runs.map(set), keys.map(set));
-    let routing = attributes.routing.options(krate).map(set);
-    let tags = attributes.tags.iter().map(|tag| tag.evaluated());
-    let until_started = (attributes.unique_until_started.as_ref())
-        .map(|Setting { value, .. }| quote!(#options.unique_until_started = #value;));
-    let default = quote!(<#krate::JobOptions as ::core::default::Default>::default());
-    quote! {
-        fn options(&self) -> #krate::JobOptions {
-            let mut #options = #default;
-            #(#of_runs)*
-            #(#keys)*
-            #until_started
-            #(#routing)*
-            #(#options.tags.push(#tags);)*
-            #options
-        }
-
-        fn options_of_payload(_: &str) -> #krate::JobOptions {
-            let mut #options = #default;
-            #(#of_runs)*
-            #options
-        }
-    }
 }
 
 /// Adds the bounds of `Job` to a generic type, to be checked for each instance.

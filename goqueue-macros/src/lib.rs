@@ -5,6 +5,7 @@ mod bulk;
 mod expand;
 mod key;
 mod name;
+mod options;
 mod retry;
 mod routing;
 mod tag;

@@ -6,7 +6,7 @@ use proc_macro2::TokenStream;
 use quote::quote;
 use syn::{Error, LitInt, Path, Result};
 
-use crate::{attributes::Setting, key::KeyExpression, value::Value};
+use crate::{attributes::Setting, key::KeyExpression, options::Field, value::Value};
 
 #[derive(Default)]
 pub(crate) struct Routing {
@@ -33,15 +33,13 @@ impl Routing {
         }
     }
 
-    /// Returns fields of `JobOptions` with their values.
-    pub(crate) fn options(&self, krate: &Path) -> [(&'static str, Option<TokenStream>); 4] {
+    /// Returns the options that are the same for all jobs.
+    pub(crate) fn options(&self, krate: &Path) -> [Field; 3] {
         let priority = |Setting { value, .. }: &Setting<_>| quote!(#krate::Priority::#value);
-        let group = |setting: &Setting<KeyExpression>| setting.value.evaluated(krate);
         let number = |Setting { value, .. }: &Setting<_>| quote!(#value);
         let text = |Setting { value, .. }: &Setting<_>| quote!(::core::convert::From::from(#value));
         [
             ("priority", self.priority.as_ref().map(priority)),
-            ("group", self.group.as_ref().map(group)),
             ("group_concurrency", self.concurrency.as_ref().map(number)),
             ("group_rate", self.rate.as_ref().map(text)),
         ]

@@ -21,6 +21,7 @@ use crate::{
     report::{
         self,
         human::now,
+        job::Deployed,
         problems::{self, Problems},
     },
     sampler::{self, Sample, Sampler},
@@ -192,6 +193,17 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) wants_json: bool,
     pub(crate) sample: Arc<Sample>,
     pub(crate) now: u64,
+    /// Set by [`read_deployed`](Self::read_deployed).
+    pub(crate) deployed: OnceCell<Deployed>,
+}
+
+impl RequestContext<'_> {
+    /// Prepares a reply that has the options of jobs. Other replies save these calls.
+    pub(crate) async fn read_deployed(&self) {
+        self.deployed
+            .get_or_init(|| Deployed::read(self.queue()))
+            .await;
+    }
 }
 
 /// The answer to a request.

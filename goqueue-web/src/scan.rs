@@ -146,6 +146,10 @@ pub(crate) async fn scan(
     mut lists: Vec<Source>,
     limits: Limits,
 ) -> Result<Found> {
+    if cx.wants_json {
+        cx.read_deployed().await;
+    }
+
     let (started, can_page) = (Instant::now(), can_page(cx.queue()));
     let filter = Filter::new(cx)?;
     let (mut found, mut calls, mut bytes) = (Found::default(), 0, 0);

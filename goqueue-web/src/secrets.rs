@@ -44,7 +44,11 @@ impl RequestContext<'_> {
 
 /// Returns a live job as it may be shown.
 pub(crate) fn redacted_job(cx: &RequestContext<'_>, info: &JobInfo) -> Job {
-    let mut job = report::job::job_in(cx.queue(), info);
+    let mut job = match cx.deployed.get() {
+        Some(deployed) => deployed.job(info),
+        None => report::job::job_in(cx.queue(), info),
+    };
+
     job.last_error = job.last_error.map(|error| hide_text(&error).into_owned());
     job.content = hide(cx, job.content);
     job
@@ -52,7 +56,11 @@ pub(crate) fn redacted_job(cx: &RequestContext<'_>, info: &JobInfo) -> Job {
 
 /// Returns a dead letter as it may be shown.
 pub(crate) fn redacted_dead_letter(cx: &RequestContext<'_>, info: &DeadLetterInfo) -> DeadLetter {
-    let mut letter = report::job::dead_letter_in(cx.queue(), info);
+    let mut letter = match cx.deployed.get() {
+        Some(deployed) => deployed.dead_letter(info),
+        None => report::job::dead_letter_in(cx.queue(), info),
+    };
+
     letter.error = hide_text(&letter.error).into_owned();
     letter.content = hide(cx, letter.content);
     letter

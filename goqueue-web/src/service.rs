@@ -217,6 +217,7 @@ where
         wants_json: accept.is_some_and(|accept| accept.contains("application/json")),
         sample: shared.sample().await,
         now: now(),
+        deployed: Default::default(),
         params,
     };
     let reply = match &form {

@@ -12,7 +12,7 @@ use crate::{
     output::{
         self,
         human::age,
-        job::job_in,
+        job::Deployed,
         json::{Row, Rows},
         table::Table,
     },
@@ -35,7 +35,8 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
              letters"
         ))
     })?;
-    let row = |job| Row::of(job, |info| job_in(backend.queue(), info));
+    let deployed = Deployed::read(backend.queue()).await;
+    let row = |job| Row::of(job, |info| deployed.job(info));
     let jobs = Vec::from_iter(found.iter().filter_map(row));
     if args.output.json {
         let queue = queue.map_or("*", |queue| queue.as_str());

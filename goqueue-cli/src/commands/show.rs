@@ -15,7 +15,7 @@ use crate::{
     output::{
         self,
         human::{age, plain, plain_lines, time},
-        job::{content_in, job_in, pretty},
+        job::{Deployed, content_in, pretty},
         json,
     },
 };
@@ -46,11 +46,12 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         true => Vec::new(),
         false => waits::steps(backend, id).await?,
     };
+    let deployed = Deployed::read(backend.queue()).await;
     let shown = json::Shown {
         id: id.to_string(),
         queue: queue.to_string(),
         status: status.to_string(),
-        job: info.as_ref().map(|info| job_in(backend.queue(), info)),
+        job: info.as_ref().map(|info| deployed.job(info)),
     };
     let mut all = json::Detailed::new(shown, &status, details.clone());
     all.explain(backend.queue(), info.as_ref()).await?;

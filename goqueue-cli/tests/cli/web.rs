@@ -252,3 +252,58 @@ async fn an_estimate_is_marked_and_exact_counts_are_available() {
     );
     place.leave().await;
 }
+
+#[derive(serde::Serialize, serde::Deserialize, goqueue::Job)]
+#[job(name = "receipt", max_attempts = 3, timeout = "1m", register = false)]
+struct FormerReceipt;
+
+#[derive(serde::Serialize, serde::Deserialize, goqueue::Job)]
+#[job(name = "receipt", max_attempts = 9, register = false)]
+struct Receipt;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_are_shown_with_the_options_of_the_deployed_type() {
+    let place = Place::new(Kind::Sqlite).await;
+    let queue = place.queue().await;
+    let later = || queue.enqueue(FormerReceipt).delay(PATIENCE * 100);
+    let dead = queue.enqueue(FormerReceipt).await.unwrap().id().to_string();
+    let waiting = later().await.unwrap().id().to_string();
+    let of_call = later().max_attempts(5).await.unwrap().id().to_string();
+
+    let json = |args: &[&str]| place.run(&[args, &["--json"]].concat()).json();
+    assert_eq!(
+        json(&["show", "default", &waiting])["job"]["max_attempts"],
+        3
+    );
+
+    let die = |_: Receipt, _| async { Err(goqueue::JobError::permanent("no printer")) };
+    let worker = || Worker::builder(&queue).only_registered().handle(die);
+    worker().build().unwrap().drain().await.unwrap();
+    let _worker = tokio::spawn(worker().build().unwrap().run());
+    let until = Instant::now() + PATIENCE;
+    while queue.workers().await.unwrap().is_empty() {
+        assert!(Instant::now() < until, "the worker has not reported itself");
+        sleep(Duration::from_millis(100)).await;
+    }
+
+    let web = Web::start(&place, &[]);
+    for shown in [
+        &json(&["show", "default", &waiting])["job"],
+        &json(&["peek", "default", "--state", "scheduled"])["jobs"][0],
+        &json(&["dead", "show", "default", &dead]),
+        &json(&["dead", "list", "default"])["dead_letters"][0],
+        &web.current(&format!("?queue=default&id={waiting}")).await["job"],
+        &web.current(&format!("?queue=default&id={dead}")).await,
+        &web.current("?queue=default&state=dead").await["dead_letters"][0],
+    ] {
+        assert_eq!(shown["max_attempts"], 9, "{shown}");
+        assert_eq!(shown["timeout_ms"], Value::Null, "{shown}");
+    }
+    assert_eq!(
+        json(&["show", "default", &of_call])["job"]["max_attempts"],
+        5
+    );
+
+    let text = place.run(&["dead", "show", "default", &dead]).out();
+    assert!(text.contains("1 attempt; its type now allows 9"), "{text}");
+}

@@ -72,7 +72,7 @@ pub(crate) use json::to_json;
 pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE_NAME, QueueName};
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
-pub(crate) use options::{FromType, check_whole_millis};
+pub(crate) use options::{FromType, RunOptions, check_whole_millis};
 pub use payload::from_payload;
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
@@ -146,6 +146,15 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// stored. To tell that, enqueueing deserializes the job once if a handwritten method sets one of them.
     fn options(&self) -> JobOptions {
         JobOptions::default()
+    }
+
+    /// Returns the options that all jobs of this type have, with any text in place of each key.
+    /// `None` means that they depend on the job.
+    ///
+    /// A worker checks them against its backend when it starts, and reports them to the dashboard
+    /// and the command. The derive macro implements this.
+    fn declared_options() -> Option<JobOptions> {
+        None
     }
 
     /// Returns the attempts, the timeout and the retry policy that this type has for a stored payload. The derive macro

@@ -137,11 +137,26 @@ impl FromType {
 }
 
 /// The options of a job that a worker applies.
-#[derive(Clone, Copy, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct RunOptions {
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) max_attempts: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) timeout: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) retry: Option<RetryPolicy>,
+}
+
+impl RunOptions {
+    pub(crate) fn into_options(self) -> JobOptions {
+        JobOptions {
+            max_attempts: self.max_attempts,
+            timeout: self.timeout,
+            retry: self.retry,
+            ..JobOptions::default()
+        }
+    }
 }
 
 impl Envelope {

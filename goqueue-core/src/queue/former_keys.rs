@@ -15,8 +15,6 @@ use crate::{
     job::{Envelope, aliases, reserved::ordering_key_of, shorten_key},
 };
 
-/// How long an enqueue waits for a lookup. A second copy of a job is better than none.
-const PATIENCE: Duration = Duration::from_secs(1);
 /// How many jobs are checked at the same time.
 const AT_ONCE: usize = 16;
 
@@ -29,11 +27,14 @@ impl Queue {
                 return;
             };
 
+            // Leaves time for the push: a second copy of a job is better than none.
+            let patience = self.config().enqueue_timeout / 4;
+
             let mut checks = Vec::new();
             for job in jobs {
                 let keys = job.former_keys();
                 if !keys.is_empty() {
-                    checks.push(adopt(routing, job, keys));
+                    checks.push(adopt(routing, job, keys, patience));
                 }
             }
             concurrent::unordered(AT_ONCE, checks).await;
@@ -41,9 +42,9 @@ impl Queue {
     }
 }
 
-async fn adopt(routing: &dyn Routing, job: &mut NewJob, keys: Vec<String>) {
+async fn adopt(routing: &dyn Routing, job: &mut NewJob, keys: Vec<String>, patience: Duration) {
     for key in keys {
-        let holder = timeout(PATIENCE, routing.key_holder(&job.queue, &key)).await;
+        let holder = timeout(patience, routing.key_holder(&job.queue, &key)).await;
         match holder {
             Ok(Ok(None)) => {}
             Ok(Ok(Some(_))) => return job.adopt_key(key),

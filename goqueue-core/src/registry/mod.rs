@@ -78,6 +78,7 @@ struct JobType {
     type_name: fn() -> &'static str,
     note_instance: fn(),
     options: fn(&str) -> JobOptions,
+    declared_options: fn() -> Option<JobOptions>,
     schedule: fn() -> Option<Declared>,
 }
 
@@ -93,6 +94,7 @@ impl JobType {
             type_name: std::any::type_name::<T>,
             note_instance: note_instance::<T>,
             options: T::options_of_payload,
+            declared_options: T::declared_options,
             schedule: T::schedule,
         }
     }
@@ -350,6 +352,11 @@ impl Registry {
         let options = self.0.get(job.name.as_str())?.of.options;
         // If deserializing panics, it does so again in the run, which then fails.
         catch_unwind(|| options(decoded.unwrap_or(job.payload.get()))).ok()
+    }
+
+    /// Returns the options that all jobs with this name have from their type.
+    pub(crate) fn declared_options(&self, name: &str) -> Option<JobOptions> {
+        (self.0.get(name)?.of.declared_options)()
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

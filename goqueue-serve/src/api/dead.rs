@@ -37,7 +37,8 @@ fn changed(call: &Call, matched: u64, done: u64) -> Reply {
 pub(super) async fn list_dead_letters(call: Call) -> Reply {
     let (queue, backend) = (call.queue()?, call.backend());
     let selector = call.query::<Conditions>()?.selector()?;
-    let letter = |found: SelectedJob| Some(job::dead_letter_in(backend, found.dead()?));
+    let deployed = job::Deployed::read(backend).await;
+    let letter = |found: SelectedJob| Some(deployed.dead_letter(found.dead()?));
     let page = call.read_page(|page| async {
         Ok(pages::filter_map(
             call.matching(&[State::Dead], page, &selector).await?,
@@ -58,10 +59,8 @@ pub(super) async fn list_dead_letters(call: Call) -> Reply {
 pub(super) async fn get_dead_letter(call: Call) -> Reply {
     let (queue, backend) = (call.queue()?, call.backend());
     let letter = backend.inspect()?.dead_letter(&queue, call.id()?).await?;
-    ok(job::dead_letter_in(
-        backend,
-        &letter.ok_or_else(|| unknown(&call))?,
-    ))
+    let letter = letter.ok_or_else(|| unknown(&call))?;
+    ok(job::Deployed::read(backend).await.dead_letter(&letter))
 }
 
 /// Retry a dead letter

@@ -110,7 +110,8 @@ pub(super) async fn list_jobs(call: Call) -> Reply {
         call.query::<Conditions>()?.selector()?,
     );
     let states = State::parse_live(state)?;
-    let row = |found: SelectedJob| json::Row::of(&found, |info| job::job_in(backend, info));
+    let deployed = job::Deployed::read(backend).await;
+    let row = |found: SelectedJob| json::Row::of(&found, |info| deployed.job(info));
     let page = call.read_page(|page| async {
         Ok(pages::filter_map(
             call.matching(&states, page, &selector).await?,
@@ -141,7 +142,10 @@ pub(super) async fn get_job(call: Call) -> Reply {
         id: job.id().to_string(),
         queue: call.param("queue").into(),
         status: status.to_string(),
-        job: info.as_ref().map(|info| job::job_in(call.backend(), info)),
+        job: match &info {
+            Some(info) => Some(job::Deployed::read(call.backend()).await.job(info)),
+            None => None,
+        },
     };
     let mut all = json::Detailed::new(shown, &status, job.details().await?);
     all.explain(call.backend(), info.as_ref()).await?;

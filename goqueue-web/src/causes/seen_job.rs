@@ -51,7 +51,7 @@ impl SeenJob {
 
         match Envelope::decode(&info.body) {
             Ok(envelope) => {
-                job.timeout = fleet.timeout_of(&envelope);
+                job.timeout = fleet.options_of(&envelope).timeout;
                 job.name = envelope.name;
                 job.ordering_key = envelope.ordering_key;
                 job.group = envelope.group.map(|group| group.key);

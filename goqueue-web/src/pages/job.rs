@@ -37,6 +37,8 @@ const MAX_SHOWN: usize = 256 * 1024;
 pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Result<Reply> {
     let (name, id): (QueueName, JobId) = (QueueName::new(queue)?, id.parse()?);
     let (queue, reference) = (cx.queue(), cx.queue().job(queue, id));
+    cx.read_deployed().await;
+
     if let Some(letter) = queue.inspect()?.dead_letter(&name, id).await? {
         let stored = async { Ok((details(cx, &reference).await?, steps::read(cx, id).await?)) };
         return Ok(dead(cx, &letter, stored.await, &attempts(queue, id).await));

@@ -198,6 +198,8 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
             .await
             .transpose()?
         {
+            cx.read_deployed().await;
+
             let found = &mut search.found;
             found
                 .jobs

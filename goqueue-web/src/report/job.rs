@@ -1,11 +1,56 @@
 //! A stored job: the content of its envelope, and its formatted payload.
 
+use std::time::Duration;
+
 use goqueue_core::{
     Envelope, Queue,
     driver::{DeadLetterInfo, JobInfo},
+    worker::Fleet,
 };
+use tokio::time::timeout;
 
 use super::json::{Content, DeadLetter, Job, millis};
+
+/// Shows jobs as workers run them: with the options that their types have in the deployed build.
+#[derive(Debug)]
+pub struct Deployed {
+    queue: Queue,
+    pub fleet: Fleet,
+}
+
+impl Deployed {
+    /// Reads the reports of the workers. Jobs are also shown while the state store is unavailable,
+    /// and then have their stored options.
+    pub async fn read(queue: &Queue) -> Self {
+        const PATIENCE: Duration = Duration::from_secs(4);
+
+        let fleet = timeout(PATIENCE, queue.fleet()).await;
+        Self {
+            queue: queue.clone(),
+            fleet: fleet.ok().and_then(Result::ok).unwrap_or_default(),
+        }
+    }
+
+    pub fn job(&self, info: &JobInfo) -> Job {
+        let mut job = job_in(&self.queue, info);
+        self.update(&mut job.content, &info.body);
+        job
+    }
+
+    pub fn dead_letter(&self, info: &DeadLetterInfo) -> DeadLetter {
+        let mut letter = dead_letter_in(&self.queue, info);
+        self.update(&mut letter.content, &info.body);
+        letter
+    }
+
+    fn update(&self, content: &mut Content, body: &[u8]) {
+        if let Ok(envelope) = Envelope::decode(body) {
+            let options = self.fleet.options_of(&envelope);
+            content.max_attempts = options.max_attempts;
+            content.timeout_ms = options.timeout.map(millis);
+        }
+    }
+}
 
 /// Decodes the stored bytes. If they are not an envelope, they are shown unchanged. An encoded payload is left out.
 pub fn content(body: &[u8]) -> Content {

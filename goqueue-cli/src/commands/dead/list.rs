@@ -14,7 +14,7 @@ use crate::{
     output::{
         self,
         human::{age, count, now},
-        job::dead_letter_in,
+        job::Deployed,
         json,
         table::Table,
     },
@@ -30,9 +30,9 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
     )
     .await;
     let (found, next) = found.map_err(|error| Failure::from(error).instead(ADVICE))?;
+    let deployed = Deployed::read(backend.queue()).await;
     let letters = found.iter().filter_map(SelectedJob::dead);
-    let dead_letters =
-        Vec::from_iter(letters.map(|letter| dead_letter_in(backend.queue(), letter)));
+    let dead_letters = Vec::from_iter(letters.map(|letter| deployed.dead_letter(letter)));
     if args.output.json {
         return output::json(&json::DeadLetters {
             queue: queue.map_or("*", QueueName::as_str).into(),

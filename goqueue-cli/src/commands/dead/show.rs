@@ -7,6 +7,7 @@ use goqueue::{
         steps::Step,
         timeline::{Timeline, attempts},
     },
+    worker::Fleet,
 };
 
 use crate::{
@@ -17,8 +18,7 @@ use crate::{
     output::{
         self,
         human::{age, counted, now, plain, plain_lines, time},
-        job::{content_in, dead_letter_in, pretty},
-        json::Content,
+        job::{Deployed, content_in, pretty},
         style::{self, BOLD, RESET},
     },
 };
@@ -35,14 +35,16 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
         let advice = format!("`goqueue dead list {queue}` lists its dead letters");
         return Err(Failure::new(message).help(advice));
     };
+
+    let deployed = Deployed::read(backend.queue()).await;
     if args.output.json {
-        return output::json(&dead_letter_in(backend.queue(), &letter));
+        return output::json(&deployed.dead_letter(&letter));
     }
     let story = timeline(backend, &letter).await.unwrap_or_else(|error| {
         say!("note: earlier attempts cannot be read: {error}");
         String::new()
     });
-    output::verbatim(&(page(backend, &letter, now()) + &story))
+    output::verbatim(&(page(&deployed, &letter, now()) + &story))
 }
 
 /// Formats the steps and the earlier attempts, as `goqueue show` does.
@@ -64,8 +66,8 @@ async fn timeline(backend: &Backend, letter: &DeadLetterInfo) -> goqueue::Result
 }
 
 /// Formats the dead letter as text; `now` is in milliseconds since the Unix epoch.
-fn page(backend: &Backend, letter: &DeadLetterInfo, now: u64) -> String {
-    let content = content_in(backend.queue(), &letter.body);
+fn page(deployed: &Deployed, letter: &DeadLetterInfo, now: u64) -> String {
+    let content = deployed.dead_letter(letter).content;
     let mut page = Page {
         text: String::new(),
         has_colour: style::has_colour(&std::io::stdout()),
@@ -86,7 +88,7 @@ fn page(backend: &Backend, letter: &DeadLetterInfo, now: u64) -> String {
         page.line("tags", &content.tags.join(" "));
     }
     page.block("error", &plain_lines(&letter.error));
-    page.block("history", &history(letter, &content, now));
+    page.block("history", &history(letter, &deployed.fleet, now));
     if !content.headers.is_empty() {
         let headers = content.headers.iter();
         let headers: Vec<String> = headers
@@ -106,29 +108,39 @@ fn page(backend: &Backend, letter: &DeadLetterInfo, now: u64) -> String {
 }
 
 /// Formats the known events of the job, one per line.
-fn history(letter: &DeadLetterInfo, content: &Content, now: u64) -> String {
-    let mut lines = Vec::new();
+fn history(letter: &DeadLetterInfo, fleet: &Fleet, now: u64) -> String {
     let ago = |at: u64| age(Duration::from_millis(now.saturating_sub(at)));
-    if let Some(at) = content.enqueued_at {
-        lines.push(format!("{}  enqueued ({} ago)", time(at), ago(at)));
-    }
-    let of = content
-        .max_attempts
-        .map_or_else(String::new, |most| format!(" of at most {most}"));
     let attempts = counted(letter.attempts.into(), "attempt");
-    lines.push(format!("{:20}  {attempts}{of}", ""));
-    if let Ok(Envelope {
-        retry: Some(policy),
-        id,
-        ..
-    }) = Envelope::decode(&letter.body)
-    {
-        let retries = 1..letter.attempts.min(10);
-        let delays: Vec<String> = retries.map(|n| age(policy.delay_after(n, id))).collect();
-        if !delays.is_empty() {
+    let mut lines = Vec::new();
+
+    if let Ok(job) = Envelope::decode(&letter.body) {
+        let at = job.enqueued_at;
+        lines.push(format!("{}  enqueued ({} ago)", time(at), ago(at)));
+
+        // After a deploy has changed an option, it is unknown under which value the job has run.
+        let stored = Fleet::default().options_of(&job);
+        let present = fleet.options_of(&job);
+        let limit = match present.max_attempts {
+            Some(most) if stored.max_attempts != Some(most) => {
+                format!("; its type now allows {most}")
+            }
+            Some(most) if letter.attempts <= most => format!(" of at most {most}"),
+            _ => String::new(),
+        };
+        lines.push(format!("{:20}  {attempts}{limit}", ""));
+
+        if let Some(policy) = stored.retry
+            && present.retry == stored.retry
+            && letter.attempts > 1
+        {
+            let retries = 1..letter.attempts.min(10);
+            let delays = Vec::from_iter(retries.map(|n| age(policy.delay_after(n, job.id))));
             lines.push(format!("{:20}  retry delays: {}", "", delays.join(", ")));
         }
+    } else {
+        lines.push(format!("{:20}  {attempts}", ""));
     }
+
     lines.push(format!(
         "{}  dead-lettered: {} ({} ago)",
         time(letter.died_at),

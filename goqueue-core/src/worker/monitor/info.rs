@@ -6,7 +6,7 @@ use tokio::{sync::Mutex, time::Instant};
 use super::runs::ReportedRun;
 use crate::{
     error::Result,
-    job::{JobId, QueueName},
+    job::{JobId, QueueName, RunOptions},
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
     sorted::Order,
@@ -70,10 +70,10 @@ pub struct WorkerInfo {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub(super) cannot_read: Vec<String>,
-    /// The timeouts in milliseconds that its job types have, for the names of its long runs.
+    /// The options that its job types declare, by job name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[doc(hidden)]
-    pub(super) timeouts: BTreeMap<String, u64>,
+    pub(super) types: BTreeMap<String, RunOptions>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]

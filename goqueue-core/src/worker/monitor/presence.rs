@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
@@ -10,6 +10,7 @@ use super::{
 use crate::{
     driver::WriteCondition,
     error::Result,
+    job::RunOptions,
     sorted::set_of,
     store::{Clock, Store, Versioned, WORKER, Write, encode, millis},
     system::random_number,
@@ -24,6 +25,8 @@ const NEWS_AFTER: Duration = Duration::from_secs(1);
 const TRUSTED_FOR: Duration = Duration::from_secs(120);
 /// How many more numbers a worker chooses from after each conflict.
 const CHOICES: usize = 64;
+/// The bytes of a report for the names and the options of job types.
+const ROOM_FOR_TYPES: usize = 32 << 10;
 
 /// The record of a worker. Its key is a number that no other running worker has, so there are never more records than
 /// workers at the same time, however many have run and been killed.
@@ -95,6 +98,8 @@ async fn report(
     let with_slot = shared.running.matching(|job| job.has_slot()).len();
     let now = clock.read(store, TRUSTED_FOR).await?.earliest();
     let age = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+
+    let mut room = ROOM_FOR_TYPES;
     let info = WorkerInfo {
         id: id.into(),
         host: gethostname::gethostname().to_string_lossy().into_owned(),
@@ -109,11 +114,11 @@ async fn report(
         started_at: now.saturating_sub(age),
         reported_at: now,
         endpoints: shared.endpoints(),
-        handles: reported_names(shared),
+        handles: reported_names(shared, &mut room),
+        types: reported_options(shared, room),
         lacks: shared.run.unknown.stranded(),
         unreadable: shared.run.unreadable.stranded(),
         cannot_read: shared.run.unreadable.recent(),
-        timeouts: runs::timeouts(shared),
         jobs: runs::longest(shared),
         suspects: shared.running.isolation.waiting(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
@@ -142,21 +147,34 @@ async fn report(
     Ok(is_dormant)
 }
 
-/// Returns the job names of a worker, as far as they fit into its record.
-fn reported_names(shared: &Shared) -> Vec<String> {
-    const MAX_BYTES: usize = 32 << 10;
-    let mut bytes = 0;
-    let fits = |name: &&String| {
-        bytes += name.len() + r#""","#.len();
-        bytes <= MAX_BYTES
-    };
-    shared
-        .run
-        .job_names()
-        .iter()
-        .take_while(fits)
-        .cloned()
-        .collect()
+/// Returns the job names of a worker that fit into `room`, and subtracts their bytes.
+fn reported_names(shared: &Shared, room: &mut usize) -> Vec<String> {
+    let names = shared.run.job_names().iter().map_while(|name| {
+        *room = room.checked_sub(name.len() + r#""","#.len())?;
+        Some(name.clone())
+    });
+    names.collect()
+}
+
+/// Returns the options of a worker's types that fit into `room`. Stored jobs may have those of an
+/// earlier build.
+fn reported_options(shared: &Shared, mut room: usize) -> BTreeMap<String, RunOptions> {
+    let mut types = BTreeMap::new();
+
+    for name in shared.run.job_names() {
+        let Some(options) = shared.run.registry().declared_options(name) else {
+            continue;
+        };
+        let options = options.of_runs();
+
+        if let Ok(json) = serde_json::to_vec(&(name, options))
+            && json.len() <= room
+        {
+            room -= json.len();
+            types.insert(name.clone(), options);
+        }
+    }
+    types
 }
 
 /// Returns a place to take: the worker's own, that of a lost worker, or a new one. After a conflict, other workers are starting

@@ -13,7 +13,7 @@ use super::info::WorkerInfo;
 use crate::{
     driver::{JobInfo, JobState},
     error::Result,
-    job::{Envelope, JobId},
+    job::{Envelope, JobId, JobOptions, QueueName, RunOptions},
     queue::Queue,
     sorted::{Order, set_of},
     store::millis,
@@ -22,9 +22,6 @@ use crate::{
 
 /// The most jobs in one report. They fit into its record beside the job names.
 const MOST: usize = 250;
-/// From this length on, the timeout of a run is reported, for at most so many job names.
-const LONG: Duration = Duration::from_secs(60);
-const MOST_TIMEOUTS: usize = 20;
 
 /// The current run of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -65,21 +62,12 @@ pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
     reported.collect()
 }
 
-/// Returns the timeouts that a worker's types have, for the names of its long runs. The stored jobs
-/// may have those of an earlier build.
-pub(super) fn timeouts(shared: &Shared) -> BTreeMap<String, u64> {
-    let mut timeouts = BTreeMap::new();
-    for job in shared.running.matching(|job| job.started.elapsed() >= LONG) {
-        if let Ok(job) = job.envelope()
-            && timeouts.len() < MOST_TIMEOUTS
-            && !timeouts.contains_key(&job.name)
-            && let Ok(json) = shared.queue.codecs().open(&job)
-            && let Some(options) = shared.run.registry().options(&job, json.as_deref())
-        {
-            timeouts.extend(options.timeout.map(|time| (job.name.clone(), millis(time))));
-        }
-    }
-    timeouts
+/// The job types in the build of one worker.
+#[derive(Clone, Debug)]
+struct Build {
+    started_at: u64,
+    queues: Vec<QueueName>,
+    types: BTreeMap<String, RunOptions>,
 }
 
 /// The running workers and their jobs, from [`Queue::fleet`].
@@ -101,7 +89,7 @@ pub struct Fleet {
     pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
     suspects: BTreeSet<JobId>,
-    timeouts: BTreeMap<String, u64>,
+    builds: Vec<Build>,
 }
 
 impl Fleet {
@@ -117,14 +105,22 @@ impl Fleet {
         self.runs.values()
     }
 
-    /// Returns the timeout of a job, except for a default of its worker. If the job has it from its
-    /// type, this is the one in the workers' build as soon as a run has lasted for a minute.
+    /// Returns the attempts, the timeout and the retry policy of a job, without the defaults of its
+    /// worker.
+    ///
+    /// Those from the job's type are as the newest worker of its queue
+    /// [declares](crate::Job::declared_options) them. Without such a worker, they are as stored.
     #[must_use]
-    pub fn timeout_of(&self, job: &Envelope) -> Option<Duration> {
-        let (of_type, of_call) = job.options_by_origin();
-        let reported = self.timeouts.get(&job.name).copied();
-        let of_type = reported.map(Duration::from_millis).or(of_type.timeout);
-        of_call.timeout.or(of_type)
+    pub fn options_of(&self, job: &Envelope) -> JobOptions {
+        let newest = self
+            .builds
+            .iter()
+            .filter(|build| build.queues.contains(&job.queue))
+            .filter_map(|build| Some((build.started_at, build.types.get(&job.name)?)))
+            .max_by_key(|(started_at, _)| *started_at);
+
+        let of_type = newest.map(|(_, options)| options.into_options());
+        job.options_of_runs(of_type).into_options()
     }
 
     /// Returns whether a worker has recently put off this job, because it has lost
@@ -156,11 +152,15 @@ impl Queue {
         let mut runs = BTreeMap::new();
         let mut suspects = BTreeSet::new();
         let mut unreadable = BTreeMap::new();
-        let mut timeouts = BTreeMap::new();
+        let mut builds = Vec::new();
         for worker in by_report {
             worker.handles.clear();
             worker.cannot_read.clear();
-            timeouts.append(&mut worker.timeouts);
+            builds.push(Build {
+                started_at: worker.started_at,
+                queues: worker.queues.clone(),
+                types: mem::take(&mut worker.types),
+            });
             unreadable.append(&mut worker.unreadable);
             suspects.extend(mem::take(&mut worker.suspects));
             for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
@@ -183,7 +183,7 @@ impl Queue {
             lost,
             runs,
             suspects,
-            timeouts,
+            builds,
         })
     }
 

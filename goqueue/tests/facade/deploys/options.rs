@@ -83,7 +83,7 @@ async fn workers_report_the_timeout_that_applies_to_a_long_run() {
     let check = async {
         tokio::time::sleep(HOUR / 40).await;
         let fleet = queue.fleet().await.unwrap();
-        assert_eq!(fleet.timeout_of(&envelope), Some(HOUR / 3));
+        assert_eq!(fleet.options_of(&envelope).timeout, Some(HOUR / 3));
     };
     worker.build().unwrap().run_until(check).await.unwrap();
 }
