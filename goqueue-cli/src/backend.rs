@@ -58,12 +58,20 @@ pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
     Ok(())
 }
 
+/// Silences the library's warning of a missing URL, for which the command has an error of its own.
+pub(crate) fn with_explicit_driver(config: Config) -> Config {
+    if config.driver.expose() == "memory://" {
+        return config.with_driver("memory://");
+    }
+    config
+}
+
 /// A backend that outlives this process.
 pub(crate) struct Backend(Queue);
 
 impl Backend {
     pub(crate) async fn connect(global: &Global) -> Result<Self> {
-        let queue = Queue::connect(&config(global)?).await?;
+        let queue = Queue::connect(&with_explicit_driver(config(global)?)).await?;
         let capabilities = queue.capabilities();
         if !capabilities.durable {
             return Err(inside_one_process(capabilities.driver));

@@ -72,6 +72,7 @@ impl Log {
     /// [`Error::Unsupported`] means that the driver has no log. Otherwise the backend's error.
     pub async fn connect(config: &Config) -> Result<Self> {
         let backend = connect::connect(config).await?;
+        config.warn_of_missing_driver();
         Ok(Self::on(backend, config.clone()))
     }
 

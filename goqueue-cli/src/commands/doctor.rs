@@ -70,7 +70,7 @@ async fn check_jobs(config: &Config, so_far: &[Finding]) -> Vec<Finding> {
 
     let mut config = config.clone();
     config.is_for_diagnosis = true;
-    let queue = match Queue::connect(&config).await {
+    let queue = match Queue::connect(&crate::backend::with_explicit_driver(config.clone())).await {
         Ok(queue) => queue,
         Err(error) => return not_checked(&error.to_string(), again),
     };

@@ -292,8 +292,8 @@ async fn jobs_are_shown_with_the_options_of_the_deployed_type() {
         &json(&["peek", "default", "--state", "scheduled"])["jobs"][0],
         &json(&["dead", "show", "default", &dead]),
         &json(&["dead", "list", "default"])["dead_letters"][0],
-        &web.current(&format!("?queue=default&id={waiting}")).await["job"],
-        &web.current(&format!("?queue=default&id={dead}")).await,
+        &web.current(&format!("?queue=default&job={waiting}")).await["job"],
+        &web.current(&format!("?queue=default&job={dead}")).await,
         &web.current("?queue=default&state=dead").await["dead_letters"][0],
     ] {
         assert_eq!(shown["max_attempts"], 9, "{shown}");

@@ -3,7 +3,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::rate::Rate;
-use crate::{error::config::ConfigError, job::QueueName, sorted::set_of};
+use crate::{
+    error::config::ConfigError, job::QueueName, sorted::set_of, telemetry::warn_if_misspelt,
+};
 
 /// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a rate, or both.
 ///
@@ -56,6 +58,11 @@ impl Limit {
 
     pub(crate) fn covers(&self, queue: &QueueName) -> bool {
         self.queues.iter().any(|name| name == queue.as_str())
+    }
+
+    pub(crate) fn warn_of_misspelt_queues(&self, name: &str, known: &[&str]) {
+        let queues = Vec::from_iter(self.queues.iter().map(String::as_str));
+        warn_if_misspelt(&format!("limits.{name}"), &queues, known);
     }
 
     /// Checks this limit by itself, and against those of `others` with another name.

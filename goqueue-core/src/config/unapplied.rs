@@ -1,10 +1,23 @@
-//! Warns of settings that a call does not apply.
+//! Warns of settings that are missing, or that a call does not apply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{BY_PROGRAM, Config, Setting};
+use crate::telemetry::warn_once;
 
 impl Config {
+    /// Warns once in a process if the backend is memory only because no URL is set. Connecting a
+    /// queue or a log calls this.
+    pub fn warn_of_missing_driver(&self) {
+        if self.sources.of("driver").is_none() && self.driver.expose() == "memory://" {
+            warn_once(
+                &["driver"],
+                "no backend is set, so jobs and messages stay in memory and are lost at exit: set \
+                 `driver` in goqueue.toml, or GOQUEUE_DRIVER; the URL `memory://` silences this",
+            );
+        }
+    }
+
     /// Warns once in a process if the program has not loaded this configuration, and [`load`](Self::load) would return other
     /// settings. `call` is the function that has got it, and `cure` the call that applies them. For the log and the drivers; not part
     /// of the public API.

@@ -276,7 +276,7 @@ pub enum Error {
     },
 
     /// The job has no result.
-    #[error("job {id} has no result: {status}")]
+    #[error("job {id} has no result: {status}{}", why_no_result(status))]
     NoResult {
         /// The id of the job.
         id: JobId,
@@ -385,6 +385,14 @@ fn advice(capability: &str) -> &'static str {
                 database of the transaction)";
     }
     ""
+}
+
+fn why_no_result(status: &JobStatus) -> &'static str {
+    match status {
+        JobStatus::Gone => " (the job may lack `.tracked`, or its result has expired)",
+        JobStatus::Unknown => " (or the job lacks `.tracked`)",
+        _ => "",
+    }
 }
 
 fn unknown_driver(scheme: &str, set_by: &str) -> String {

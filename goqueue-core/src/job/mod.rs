@@ -98,6 +98,10 @@ pub(crate) use unique::{note_shared_key, shorten_key};
 /// ```
 ///
 /// Floats arrive exactly. JSON has no NaN or infinity, so these are an error that names the field.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a job type",
+    note = "derive `Job` for your own type: `#[derive(Serialize, Deserialize, Job)]`"
+)]
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name stored with every job of this type. Changing it orphans jobs that are already
     /// stored, unless the old name is added to [`ALIASES`](Job::ALIASES).

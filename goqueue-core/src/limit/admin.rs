@@ -14,6 +14,7 @@ use crate::{
     context::JobContext,
     error::{Error, Result},
     queue::Queue,
+    registry::linked_queues,
     store::{Entry, Store, millis},
 };
 
@@ -126,6 +127,8 @@ impl Queue {
     /// # Errors
     /// [`Error::Config`] if the limit is invalid or contradicts another one. Otherwise as for [`limits`](Queue::limits).
     pub async fn set_limit(&self, name: &str, limit: Limit) -> Result<()> {
+        limit.warn_of_misspelt_queues(name, &linked_queues());
+
         let store = self.store(LIMITS)?;
         let set = async {
             let now = store.now().await?;

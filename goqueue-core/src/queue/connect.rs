@@ -11,13 +11,16 @@ use crate::{
 };
 
 impl Queue {
-    /// Connects to the configured backend with one of the compiled-in drivers.
+    /// Connects to the configured backend with one of the compiled-in drivers. If no backend is
+    /// set, it uses memory and logs a warning.
     ///
     /// # Errors
     /// [`Error::UnknownDriver`](crate::Error::UnknownDriver) or [`Error::DriverNotCompiled`](crate::Error::DriverNotCompiled) if there
     /// is no driver for the scheme, or the error of the driver.
     pub async fn connect(config: &Config) -> Result<Self> {
         let driver = config.driver.connect(config).await?;
+        config.warn_of_missing_driver();
+
         let setup = Setup::connect(&*driver, config).await?.keep_in(&*driver);
         Ok(Self::with_setup(driver, &setup))
     }

@@ -15,6 +15,7 @@
 //!
 //! Guides: `docs/src/getting-started.md`, and `docs/src/keys.md` for unique and ordering keys.
 
+mod attributes;
 mod bulk;
 mod codec;
 mod connect;

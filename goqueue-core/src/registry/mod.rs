@@ -28,7 +28,7 @@ mod raw;
 
 use std::{
     any::TypeId,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fmt,
     future::poll_fn,
     panic::catch_unwind,
@@ -185,6 +185,12 @@ impl fmt::Debug for Registration {
 
 inventory::collect!(Registration);
 
+/// Returns the default queues of the derived job types that are linked into the program.
+pub(crate) fn linked_queues() -> Vec<&'static str> {
+    let types = inventory::iter::<Registration>.into_iter();
+    types.map(|registration| registration.of.queue).collect()
+}
+
 /// Deserializes inside the future, since layers hold a lock while they create it.
 fn decode_and_run<T: Job, F>(
     cx: JobContext,
@@ -336,6 +342,11 @@ impl Registry {
         queues.sort_unstable();
         queues.dedup();
         queues
+    }
+
+    /// Returns one name for each job type, without aliases and variants.
+    pub(crate) fn type_names(&self) -> BTreeSet<&'static str> {
+        set_of(self.0.values().map(|known| known.of.name))
     }
 
     /// Returns the names of all job types and the patterns, sorted.

@@ -14,8 +14,10 @@
 //! Guides: `docs/src/metrics.md`, and `docs/src/middleware.md` for traces.
 
 mod job_metrics;
+mod mistakes;
 
 pub use job_metrics::{JobMetrics, JobOutcome};
+pub(crate) use mistakes::{warn_if_misspelt, warn_once};
 
 /// Names of tracing spans.
 pub mod span {

@@ -1,4 +1,5 @@
-//! Maintains the queues that no worker serves, so that their dead letters and held keys expire too.
+//! The queues that no worker serves: warns of their jobs, and maintains them so that their dead
+//! letters and held keys expire too.
 //!
 //! Services with different retentions may share a backend, and the workers of one may be away for
 //! days. Nothing tells which service a queue without a worker belongs to, so the longest retention
@@ -15,13 +16,23 @@ use super::{Mode, Shared, hooks::Background};
 use crate::{
     driver::Driver,
     error::Result,
-    job::QueueName,
+    job::{DEFAULT_QUEUE, QueueName},
     sorted::set_of,
     store::{Entry, Store, UNTIL_DELETED, WORKER, millis},
+    telemetry::warn_once,
 };
 
 /// A worker that ends sooner takes no turn, since it would probably not finish the sweep.
 const FIRST_AFTER: Duration = Duration::from_secs(600);
+/// The pauses before the checks of a new worker for jobs that no worker serves. A wrong queue mostly
+/// comes with new code, and later the sweeps check. By the first, other new workers have reported.
+const FIRST_CHECKS: [Duration; 3] = [
+    Duration::from_secs(10),
+    Duration::from_secs(50),
+    Duration::from_secs(240),
+];
+/// The most queues whose jobs one check counts.
+const MAX_COUNTED: usize = 100;
 /// The time between two sweeps of a backend, and the most that one may take.
 const INTERVAL: Duration = Duration::from_secs(3600);
 /// How long a queue has to be without a worker. Workers of 0.1.6 do not record their retention, so
@@ -45,7 +56,7 @@ struct Sweeps {
 pub(crate) struct UnservedQueues;
 
 impl Background for UnservedQueues {
-    fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
+    fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             // SQS expires messages by itself, and bills each request.
             let store = shared.patient.optional_store();
@@ -56,7 +67,7 @@ impl Background for UnservedQueues {
 
             let mut is_recorded = false;
             let rounds = async {
-                sleep(FIRST_AFTER).await;
+                tokio::join!(sleep(FIRST_AFTER), check_after_start(shared, mode));
                 loop {
                     let turn = take_turn(store, retention).await;
                     is_recorded |= turn.is_ok();
@@ -73,6 +84,10 @@ impl Background for UnservedQueues {
                 }
             };
             shared.until_settled(rounds).await;
+
+            if mode == Mode::Drain && serves_all_its_types(shared) {
+                shared.unless_aborted(check(shared)).await;
+            }
 
             // A worker that cron starts may never live until its first round.
             if !is_recorded && shared.stats.read(0).dead > 0 {
@@ -120,17 +135,67 @@ async fn update(
     store.update(WORKER.key("sweeps"), change).await
 }
 
-async fn sweep(shared: &Shared) -> Result<()> {
+async fn check_after_start(shared: &Shared, mode: Mode) {
+    for pause in FIRST_CHECKS {
+        sleep(pause).await;
+        if mode == Mode::Serve && !shared.is_dormant() {
+            check(shared).await;
+        }
+    }
+}
+
+/// Returns whether a drain is meant to leave no job. One of chosen queues is not.
+fn serves_all_its_types(shared: &Shared) -> bool {
+    let served = shared.settings.queue_names();
+    let mut expected = shared.run.registry().queues();
+    expected.push(DEFAULT_QUEUE);
+
+    let is_served = |name: &&str| served.iter().any(|queue| queue.as_str() == *name);
+    expected.iter().all(is_served)
+}
+
+/// Warns of each queue that has jobs and no worker.
+async fn check(shared: &Shared) {
+    let check = async {
+        let inspect = shared.queue.inspect()?;
+
+        for queue in unserved(shared).await?.iter().take(MAX_COUNTED) {
+            let stats = inspect.quick_stats(queue).await?.stats;
+
+            // A running job shows a worker that has not reported itself.
+            if stats.ready + stats.scheduled > 0 && stats.running == 0 {
+                let message = format!(
+                    "queue `{queue}` has jobs, but no running worker serves it: name it in \
+                     `worker.queues` or `WorkerBuilder::queue`, together with the other queues"
+                );
+                warn_once(&["unserved", queue.as_str()], &message);
+            }
+        }
+        Result::<()>::Ok(())
+    };
+
+    if let Err(error) = check.await {
+        tracing::debug!(%error, "failed to check for queues without a worker");
+    }
+}
+
+async fn unserved(shared: &Shared) -> Result<Vec<QueueName>> {
     let own = set_of(shared.settings.queue_names());
     let mut queues = shared.queue.inspect()?.queues().await?;
     queues.retain(|queue| !own.contains(queue));
 
     drop_served(shared, &mut queues).await?;
+    Ok(queues)
+}
+
+async fn sweep(shared: &Shared) -> Result<()> {
+    let mut queues = unserved(shared).await?;
     if queues.is_empty() {
         return Ok(());
     }
     sleep(RESTART).await;
     drop_served(shared, &mut queues).await?;
+    check(shared).await;
 
     for queues in queues.chunks(QUEUES_PER_PASS) {
         maintain(shared.driver(), queues).await?;

@@ -19,6 +19,7 @@ use crate::{
     codec::StoredValue,
     context::JobContext,
     job::{JobError, membership::Role},
+    telemetry::warn_once,
 };
 
 impl JobContext {
@@ -36,12 +37,16 @@ impl JobContext {
     /// has passed none or has not succeeded, so ask for an `Option` after `after_end`. A job that has fanned out has its
     /// output even if its batch has failed.
     ///
+    /// Logs a warning if this job does not wait for that one, directly or through others.
+    ///
     /// # Errors
     /// The error of the store. A permanent error if there is no such job, or its output is not a `T`.
     pub async fn output_of<T: DeserializeOwned>(&self, name: &str) -> Result<T, JobError> {
         let ledger = self.workflow_ledger()?;
+        let at = self.position_to_read(&ledger, name).await?;
+
         // A run that was lost before its end counted may have left an output.
-        let (at, own) = (position(&ledger, name).await?, self.running().member());
+        let own = self.running().member();
         let mut has_succeeded =
             own.is_some_and(|own| own.head.dependents.get(at) == Mark::Succeeded);
         if !has_succeeded && let Some(head) = ledger.head().await? {
@@ -72,10 +77,13 @@ impl JobContext {
         &self,
         name: &str,
     ) -> BoxStream<'static, Result<T, JobError>> {
-        let (ledger, name) = (self.workflow_ledger(), name.to_owned());
+        let cx = self.clone();
+        let ledger = self.workflow_ledger();
+        let name = name.to_owned();
+
         let outputs = async move {
             let ledger = ledger?;
-            let fan = Arc::new(ledger.fan(position(&ledger, &name).await?));
+            let fan = Arc::new(ledger.fan(cx.position_to_read(&ledger, &name).await?));
             let chunks = Vec::from_iter(fan.head().await?.iter().flat_map(|head| chunks(head)));
             let read = move |chunk| {
                 let fan = Arc::clone(&fan);
@@ -108,16 +116,41 @@ impl JobContext {
             )
         })
     }
-}
 
-/// Returns the position of a job among the dependents of its workflow.
-async fn position(ledger: &Ledger, name: &str) -> Result<usize, JobError> {
-    let at = ledger
-        .graph()
-        .await?
-        .0
-        .iter()
-        .position(|node| node.name == name);
-    let unknown = || JobError::permanent(format!("the workflow has no job `{name}`"));
-    Ok(CALLBACKS + at.ok_or_else(unknown)?)
+    /// Returns the position of a job among the dependents of the workflow, to read its output.
+    ///
+    /// Warns if this job does not wait for it. The graph decides that, so the warning does not depend
+    /// on which of the two has run first.
+    async fn position_to_read(&self, ledger: &Ledger, name: &str) -> Result<usize, JobError> {
+        let graph = ledger.graph().await?;
+        let Some(at) = graph.0.iter().position(|node| node.name == name) else {
+            return Err(JobError::permanent(format!(
+                "the workflow has no job `{name}`"
+            )));
+        };
+
+        if let Some(own) = self.position_in_graph()
+            && let Some(node) = graph.0.get(own)
+            && own != at
+            && !graph.waits_for(own, at)
+        {
+            let message = format!(
+                "job `{}` of a workflow reads the output of `{name}`, but does not wait for that \
+                 job: add `.after`",
+                node.name
+            );
+            warn_once(&["after", self.name()], &message);
+        }
+        Ok(CALLBACKS + at)
+    }
+
+    /// Returns the position of this job, or of the one that has fanned out into it. A callback has none.
+    fn position_in_graph(&self) -> Option<usize> {
+        let member = self.running().member()?;
+        let dependent = match (member.head.kind, member.role) {
+            (Kind::Workflow, Role::Dependent(at)) => at,
+            _ => member.head.parent?.1,
+        };
+        dependent.checked_sub(CALLBACKS)
+    }
 }

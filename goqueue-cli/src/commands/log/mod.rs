@@ -30,7 +30,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result {
 }
 
 async fn connect(global: &Global) -> Result<Log> {
-    let log = Log::connect(&backend::config(global)?).await;
+    let log = Log::connect(&backend::with_explicit_driver(backend::config(global)?)).await;
     let log = log.map_err(|error| {
         Failure::from(error).instead(
             "the message log needs MySQL: pass `--driver mysql://…`; for the queues of this backend, use \

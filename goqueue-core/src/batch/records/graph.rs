@@ -55,6 +55,25 @@ pub(crate) struct Node {
 }
 
 impl Graph {
+    /// Returns whether one job waits for another, directly or through others.
+    pub(crate) fn waits_for(&self, job: usize, other: usize) -> bool {
+        let mut is_seen = vec![false; self.0.len()];
+        let mut open = Vec::from_iter(self.0.get(job));
+
+        while let Some(node) = open.pop() {
+            for &earlier in node.after.iter().chain(&node.after_end) {
+                if earlier == other {
+                    return true;
+                }
+                if earlier > other && is_seen.get(earlier) == Some(&false) {
+                    is_seen[earlier] = true;
+                    open.push(&self.0[earlier]);
+                }
+            }
+        }
+        false
+    }
+
     pub(crate) fn states(&self, head: &Head) -> Vec<NodeState> {
         Shape::of(self).states(head)
     }

@@ -6,6 +6,7 @@ use crate::{
     driver::Feature,
     registry::{Handled, Registry},
     sorted::map_of,
+    telemetry::{warn_if_misspelt, warn_once},
     worker::fetch::pace::may_prefetch,
 };
 
@@ -16,7 +17,10 @@ fn warn(option: &str, reason: &str) {
 impl WorkerBuilder {
     pub(super) fn warn_of_unused(&self, registry: &Registry, has_named_queues: bool) {
         self.warn_of_unserved_types(registry, has_named_queues);
+        self.warn_of_misspelt_queues(registry);
+        self.warn_of_unsupported_attributes(registry);
         self.warn_of_overridden_variables();
+
         let settings = &self.settings;
         for (queue, jobs) in &settings.queue_concurrency {
             let option = format!("queue_concurrency.{queue}");
@@ -96,6 +100,43 @@ impl WorkerBuilder {
                         "the worker has a handler for this job, but does not serve its queue"
                     );
                 }
+            }
+        }
+    }
+
+    fn warn_of_misspelt_queues(&self, registry: &Registry) {
+        let served = Vec::from_iter(self.settings.queues.iter().map(|(queue, _)| queue.as_str()));
+        let mut known = registry.queues();
+        warn_if_misspelt("worker.queues", &served, &known);
+
+        known.extend(served);
+        let bounded = self.settings.queue_concurrency.keys();
+        let bounded = Vec::from_iter(bounded.map(|queue| queue.as_str()));
+        warn_if_misspelt("worker.queue_concurrency", &bounded, &known);
+
+        for (name, limit) in &self.queue.config().limits {
+            limit.warn_of_misspelt_queues(name, &known);
+        }
+    }
+
+    /// Without this, a change of the backend would only show when such a job is enqueued.
+    fn warn_of_unsupported_attributes(&self, registry: &Registry) {
+        for name in registry.type_names() {
+            let options = registry.declared_options(name).unwrap_or_default();
+
+            for (attribute, error) in self.queue.unsupported_attributes(&options) {
+                let message = format!(
+                    "job type `{name}` has {attribute}, so enqueueing it will fail: {error}"
+                );
+                warn_once(&[&message], &message);
+            }
+        }
+
+        // The build then fails, with an error that cannot name the type.
+        if let Err(error) = self.queue.store("schedules") {
+            for schedule in registry.schedules() {
+                let message = format!("job type `{}` has `cron`: {error}", schedule.name);
+                warn_once(&[&message], &message);
             }
         }
     }

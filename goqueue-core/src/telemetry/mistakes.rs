@@ -1,0 +1,79 @@
+//! Warnings of what is probably a mistake in the program.
+
+use std::{
+    collections::BTreeSet,
+    io::{Write as _, stderr},
+};
+
+use parking_lot::Mutex;
+use tracing::{Dispatch, dispatcher, subscriber::NoSubscriber};
+
+/// The most warnings of one process. Their subjects include names that programs make up as they run.
+const MAX_WARNINGS: usize = 1_000;
+
+/// Logs a warning, unless this process has given one about the same subject.
+///
+/// First programs and unit tests often have no subscriber, so it then goes to standard error.
+pub(crate) fn warn_once(subject: &[&str], message: &str) {
+    static GIVEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+    let mut given = GIVEN.lock();
+    if given.len() >= MAX_WARNINGS || !given.insert(subject.join(" ")) {
+        return;
+    }
+    drop(given);
+
+    tracing::warn!("{message}");
+    if dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
+        // Unlike `eprintln!`, this cannot panic, and a test that passes shows it too.
+        let _ = writeln!(stderr(), "goqueue: warning: {message}");
+    }
+}
+
+/// Warns if a setting names an unknown queue, and leaves out a known one with a similar name.
+pub(crate) fn warn_if_misspelt(setting: &str, named: &[&str], known: &[&str]) {
+    for name in named.iter().filter(|name| !known.contains(name)) {
+        let is_meant = |known: &&&str| !named.contains(known) && is_similar(name, known);
+
+        if let Some(meant) = known.iter().find(is_meant) {
+            let message = format!(
+                "`{setting}` names the queue `{name}`, which no job type of this program uses; \
+                 did you mean `{meant}`?"
+            );
+            warn_once(&[setting, name], &message);
+        }
+    }
+}
+
+fn is_similar(one: &str, other: &str) -> bool {
+    // Numbered queues, such as `mail1` and `mail2`, differ on purpose.
+    if !one
+        .matches(char::is_numeric)
+        .eq(other.matches(char::is_numeric))
+    {
+        return false;
+    }
+
+    let slips = match one.len().max(other.len()) {
+        ..4 => 0,
+        4..6 => 1,
+        _ => 2,
+    };
+    strsim::osa_distance(&one.to_lowercase(), &other.to_lowercase()) <= slips
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slips_are_similar_and_other_queues_are_not() {
+        for slip in ["mails", "Mail", "MAIL", "mial", "email", "emails", "mai"] {
+            assert!(is_similar(slip, "mail"), "{slip}");
+        }
+        for other in ["mail2", "mail-low", "media", "sms"] {
+            assert!(!is_similar(other, "mail"), "{other}");
+        }
+        assert!(!is_similar("cpu", "gpu"));
+    }
+}
