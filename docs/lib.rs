@@ -85,6 +85,9 @@ mod guides {
     #[doc = include_str!("src/configuration.md")]
     mod configuration {}
 
+    #[doc = include_str!("src/attributes-and-features.md")]
+    mod attributes_and_features {}
+
     #[doc = include_str!("src/settings.md")]
     mod settings {}
 

@@ -79,8 +79,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    // In memory, unless `goqueue.toml` or GOQUEUE_DRIVER names another backend.
-    let queue = Queue::connect(&Config::load()?).await?;
+    let queue = Queue::connect(&Config::load()?.with_driver("memory://")).await?;
     queue
         .batch("word count")
         .on_end(PrintTotal)

@@ -52,7 +52,7 @@ async fn main() -> goqueue::Result<()> {
         .init();
 
     let config = Config::load()?; // goqueue.toml, then GOQUEUE_* variables
-    let queue = Queue::connect(&config).await?; // memory:// by default
+    let queue = Queue::connect(&config).await?; // without a URL: in memory, with a warning
 
     queue.enqueue(WelcomeMail { user_id: 1 }).await?;
     queue

@@ -69,8 +69,8 @@ pub use ending::Cause as EndCause;
 pub use erase::Erased;
 pub use error::{BoxError, Error, Result};
 pub use job::{
-    Envelope, Handler, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult, Priority,
-    QueueName,
+    Envelope, Handler, HasOutput, Job, JobError, JobErrorKind, JobId, JobOptions, JobResult,
+    OutputHandler, OutputOf, Priority, QueueName,
 };
 pub use journal::StepBuilder;
 pub use queue::{EnqueueHook, Enqueued, Queue};

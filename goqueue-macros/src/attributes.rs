@@ -11,12 +11,12 @@ use syn::{
 };
 
 use crate::{
-    bulk::Bulk, key::KeyExpression, name::Name, retry::Retry, routing::Routing, tag::Tag,
+    bulk::Bulk, key::KeyExpression, name::Name, output, retry::Retry, routing::Routing, tag::Tag,
     value::Value,
 };
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 27] = [
+const ALLOWED: [(&str, &str); 29] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -43,6 +43,8 @@ const ALLOWED: [(&str, &str); 27] = [
     ("tag", r#"tag = "order:{self.order}""#),
     ("cron", r#"cron = "0 3 * * *""#),
     ("timezone", r#"timezone = "Europe/Berlin""#),
+    ("output", "output = Receipt"),
+    ("tracked", r#"tracked = "1h""#),
     ("bulk", "bulk = 500"),
     ("bulk_wait", r#"bulk_wait = "200ms""#),
     ("register", "register = false"),
@@ -68,6 +70,9 @@ pub(crate) struct Attributes {
     pub(crate) tags: Vec<Tag>,
     pub(crate) cron: Option<Setting<LitStr>>,
     pub(crate) timezone: Option<Setting<LitStr>>,
+    /// A type, as verbatim tokens.
+    pub(crate) output: Option<Setting<Expr>>,
+    pub(crate) tracked: Option<Setting<Duration>>,
     pub(crate) bulk: Bulk,
     pub(crate) register: Option<Setting<bool>>,
     krate: Option<Setting<Path>>,
@@ -120,7 +125,7 @@ impl Attributes {
     }
 
     fn set(&mut self, Entry { key, value }: Entry) -> Result<()> {
-        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" | "bulk_wait" =
+        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" | "tracked" | "bulk_wait" =
             value.attribute
         {
             self.warnings.extend(value.months_warning());
@@ -154,6 +159,8 @@ impl Attributes {
             "tag" => Tag::read(&value).map(|tag| self.tags.push(tag)),
             "cron" => put(&mut self.cron, key, value.text().cloned()),
             "timezone" => put(&mut self.timezone, key, value.text().cloned()),
+            "output" => put(&mut self.output, key, Ok(value.expr)),
+            "tracked" => put(&mut self.tracked, key, value.positive_duration()),
             "bulk" => put(&mut self.bulk.most, key, value.bulk_size()),
             "bulk_wait" => put(&mut self.bulk.wait, key, value.duration()),
             "register" => put(&mut self.register, key, value.flag()),
@@ -166,6 +173,11 @@ impl Attributes {
         self.retry.check()?;
         self.bulk.check()?;
         self.routing.check(self.ordering_key.is_some())?;
+
+        if let (Some(Setting { key, .. }), Some(_)) = (&self.output, &self.bulk.most) {
+            let problem = "expected either `output` or `bulk`, got both";
+            return Err(Error::new(key.span(), problem));
+        }
         if let (Some(Setting { key, .. }), None) = (&self.timezone, &self.cron) {
             let problem = "`timezone` requires a schedule: add `cron = \"0 3 * * *\"`";
             return Err(Error::new(key.span(), problem));
@@ -224,7 +236,11 @@ impl Parse for Entry {
             .map_err(|error| Error::new(error.span(), format!("expected one of {}", allowed())))?;
         let known = ALLOWED.iter().find(|(known, _)| key == known);
         let (attribute, example) = known.ok_or_else(|| unknown(&key))?;
-        let expr = if input.parse::<Option<Token![=]>>()?.is_some() {
+
+        let has_value = input.parse::<Option<Token![=]>>()?.is_some();
+        let expr = if has_value && key == "output" {
+            output::parse_type(input)?
+        } else if has_value {
             input.parse::<Expr>()?
         } else if key == "unique" || key == "unique_until_started" {
             syn::parse_quote!(true)

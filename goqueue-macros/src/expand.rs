@@ -12,7 +12,7 @@ use syn::{
 use crate::{
     attributes::{Attributes, Problems, Setting},
     name::Name,
-    options,
+    options, output,
 };
 
 /// Generates `impl Job`, and the registration unless it is disabled.
@@ -67,6 +67,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let bulk = attributes
         .bulk
         .handler(ident, &generics, &krate, attributes.is_registered());
+    let output = output::items(&attributes, ident, &generics, &krate);
     let registration = attributes.is_registered().then(|| {
         quote! {
             #krate::__private::inventory::submit! {
@@ -98,6 +99,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             #options
         }
         #bulk
+        #output
         #registration
     })
 }

@@ -1,6 +1,6 @@
 //! Expressions for keys.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Group, Span, TokenStream, TokenTree};
 use quote::{quote, quote_spanned};
 use syn::{Error, Expr, ExprReference, LitStr, Path, Result, Token};
 
@@ -15,7 +15,7 @@ pub(crate) struct KeyExpression {
 impl KeyExpression {
     pub(crate) fn read(value: &Value) -> Result<Self> {
         let source = value.text()?.clone();
-        match source.parse::<Expr>() {
+        match parse_expression(&source) {
             Ok(expr) => Ok(Self { source, expr }),
             Err(problem) => {
                 let message = format!(
@@ -47,4 +47,26 @@ impl KeyExpression {
         let parts = tuple.elems.iter().map(text);
         quote!(#krate::__private::key_of_tuple(&[#(#parts),*]))
     }
+}
+
+/// Parses the expression in a string, such that its `self` is that of the generated method.
+///
+/// If the string was passed to a `macro_rules!` that has the derive, hygiene would keep them apart.
+pub(crate) fn parse_expression(source: &LitStr) -> Result<Expr> {
+    syn::parse2(with_own_self(source.parse()?))
+}
+
+fn with_own_self(tokens: TokenStream) -> TokenStream {
+    let change = |mut token: TokenTree| {
+        let mut span = token.span();
+
+        if let TokenTree::Group(group) = &token {
+            token = Group::new(group.delimiter(), with_own_self(group.stream())).into();
+        } else if token.to_string() == "self" || token.to_string().contains("{self") {
+            span = span.resolved_at(Span::call_site());
+        }
+        token.set_span(span);
+        token
+    };
+    tokens.into_iter().map(change).collect()
 }

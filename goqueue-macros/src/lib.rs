@@ -6,6 +6,7 @@ mod expand;
 mod key;
 mod name;
 mod options;
+mod output;
 mod retry;
 mod routing;
 mod tag;
@@ -44,10 +45,12 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `tag = "order:{self.order}"` | a tag, with expressions in braces; up to 8 times. One that begins with `self.` is an expression as a whole | no tags |
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |
 /// | `timezone = "Europe/Berlin"` | the time zone of `cron` | UTC |
+/// | `output = Receipt` | the type that the job returns. Its `OutputHandler` replaces its `Handler`. Not with `bulk` | no output |
+/// | `tracked = "1h"` | how long the status and the output of a job are kept after its end | not kept |
 /// | `bulk = 500` | passes up to this many jobs, 1 to 10,000, to one call of the type's `BulkHandler`, which replaces its `Handler` | one job per call |
 /// | `bulk_wait = "200ms"` | how long the first job of such a call waits for others | `"100ms"` |
 /// | `register = false` | does not register the type with workers, so it needs no `Handler` | `true` |
-/// | `crate = "my_crate::goqueue"` | the path of the facade if it is not a direct dependency | `"::goqueue"` |
+/// | `crate = "my_crate::goqueue"` | the path of the facade if it is not a direct dependency. In a macro, write `$crate::goqueue` without quotes | `"::goqueue"` |
 ///
 /// **Set `name`.** Stored jobs are matched to their handler by name. With the default, renaming the
 /// type orphans jobs that are already stored. To change a name, add the old one to `aliases`.

@@ -26,7 +26,11 @@ pub(crate) fn methods(attributes: &Attributes, krate: &Path) -> TokenStream {
     };
 
     let of_runs = of_runs(attributes, krate).map(set);
-    let times = [("unique_for", time(attributes.unique_for.as_ref()))].map(set);
+    let times = [
+        ("unique_for", time(attributes.unique_for.as_ref())),
+        ("tracked_for", time(attributes.tracked.as_ref())),
+    ]
+    .map(set);
     let routing = attributes.routing.options(krate).map(set);
     let until_started = (attributes.unique_until_started.as_ref())
         .map(|Setting { value, .. }| quote!(#options.unique_until_started = #value;));

@@ -4,7 +4,7 @@ use proc_macro2::TokenStream;
 use quote::quote_spanned;
 use syn::{Error, Expr, LitStr, Result};
 
-use crate::value::Value;
+use crate::{key::parse_expression, value::Value};
 
 pub(crate) struct Tag {
     /// A format string with `{}` for each expression.
@@ -24,11 +24,8 @@ impl Tag {
         };
         // As keys are written. As a text, it would give all jobs the same tag.
         if text.starts_with("self.") || text.starts_with("format!") {
-            let expressions = vec![
-                source
-                    .parse()
-                    .map_err(|_| invalid("expected a Rust expression"))?,
-            ];
+            let expressions =
+                vec![parse_expression(source).map_err(|_| invalid("expected a Rust expression"))?];
             let format = LitStr::new("{}", span);
             return Ok(Self {
                 format,
@@ -40,7 +37,7 @@ impl Tag {
             let (inner, after) = rest
                 .split_once('}')
                 .ok_or_else(|| invalid("expected `}`"))?;
-            let expression = LitStr::new(inner, span).parse::<Expr>();
+            let expression = parse_expression(&LitStr::new(inner, span));
             expressions
                 .push(expression.map_err(|_| invalid("expected a Rust expression in the braces"))?);
             format += &(before.replace('}', "}}") + "{}");

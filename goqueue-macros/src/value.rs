@@ -176,6 +176,11 @@ impl Value {
     }
 
     pub(crate) fn path(&self) -> Result<Path> {
+        // A string cannot contain `$crate`.
+        if let Expr::Path(path) = ungrouped(&self.expr) {
+            return Ok(path.path.clone());
+        }
+
         let text = self.text()?;
         text.parse_with(Path::parse_mod_style).map_err(|_| {
             self.error(format!(

@@ -22,7 +22,7 @@
 //!
 //! #[tokio::main]
 //! async fn main() -> goqueue::Result<()> {
-//!     let queue = Queue::connect(&Config::load()?).await?; // in memory, unless `driver` is set
+//!     let queue = Queue::connect(&Config::load()?.with_driver("memory://")).await?;
 //!     queue.enqueue(WelcomeMail { user_id: 1 }).await?;
 //!     let report = Worker::builder(&queue).build()?.drain().await?;
 //!     assert_eq!(report.finished, 1);
@@ -88,6 +88,7 @@
 //! - [`wait`]: jobs that sleep, or wait for a signal or a child job.
 //! - [`limit`]: how many jobs may run or start, over all workers.
 //! - [`BulkHandler`]: many jobs in one call.
+//! - [`OutputHandler`]: a handler that returns a value.
 //! - [`JobRef`]: the status, the progress and the result of one job, and how to cancel it.
 //! - [`select`]: listing, cancelling, retrying and moving many jobs.
 //! - [`finished`]: what has happened to a job, found by id, tag or name.
@@ -149,11 +150,11 @@ pub mod prelude;
 #[doc(inline)]
 pub use goqueue_core::{
     BoxError, Config, DeadLetter, DeadLetterMode, DeadLetters, EnqueueHook, Enqueued, Envelope,
-    Error, Handler, Job, JobContext, JobError, JobErrorKind, JobId, JobMetrics, JobOptions,
-    JobOutcome, JobRef, JobResult, JobStatus, Priority, Queue, QueueName, Report, Result,
-    RetryPolicy, Schedule, StopReason, Worker, WorkerBuilder, WorkerHandle, WorkerStats,
-    async_trait, config, context, dead_letter, driver, error, job, queue, registry, retry,
-    schedule, shutdown_signal, state, telemetry, worker,
+    Error, Handler, HasOutput, Job, JobContext, JobError, JobErrorKind, JobId, JobMetrics,
+    JobOptions, JobOutcome, JobRef, JobResult, JobStatus, OutputHandler, OutputOf, Priority, Queue,
+    QueueName, Report, Result, RetryPolicy, Schedule, StopReason, Worker, WorkerBuilder,
+    WorkerHandle, WorkerStats, async_trait, config, context, dead_letter, driver, error, job,
+    queue, registry, retry, schedule, shutdown_signal, state, telemetry, worker,
 };
 /// Makes a type a job:
 ///

@@ -306,3 +306,42 @@ fn a_tag_is_a_text_with_expressions() {
         ["billing", "order:4711/3", "ann"]
     );
 }
+
+use goqueue as renamed;
+
+macro_rules! with_any_attributes {
+    ($type:ident, $output:ty, $key:literal, $($attribute:meta),*) => {
+        #[derive(Debug, Serialize, Deserialize, Job)]
+        #[job(crate = $crate::renamed, name = stringify!($type), register = false)]
+        #[job(output = $output, unique_by = $key, tag = "inner:{self.0}", $($attribute),*)]
+        struct $type(u32);
+    };
+}
+
+with_any_attributes!(
+    Ordered,
+    Vec<u8>,
+    "(self.0, 1)",
+    ordering_key = "format!(\"{self:?}\")",
+    tag = "self.0",
+    tag = "outer:{self.0}",
+    tracked = "1h"
+);
+with_any_attributes!(
+    Grouped,
+    (),
+    "self.0",
+    group = "self.0 + 1",
+    group_concurrency = 2
+);
+
+#[test]
+fn expressions_may_come_through_a_macro() {
+    let options = Ordered(7).options();
+    assert_eq!(options.unique_key.unwrap(), "Ordered#7,1");
+    assert_eq!(options.ordering_key.unwrap(), "Ordered(7)");
+    assert_eq!(options.tags, ["inner:7", "7", "outer:7"]);
+    assert_eq!(options.tracked_for, Some(seconds(3_600)));
+
+    assert_eq!(Grouped(7).options().group.unwrap(), "8");
+}

@@ -166,3 +166,22 @@ fn dependency(line: &str) -> Option<(&str, &str)> {
     let is_number = version.starts_with(|c: char| c.is_ascii_digit() || "<>=".contains(c));
     is_number.then_some((name, version))
 }
+
+#[test]
+fn the_reference_has_all_attributes_and_features() {
+    let page = include_str!("../../src/attributes-and-features.md");
+
+    let of_derive = include_str!("../../../goqueue-macros/src/lib.rs").lines();
+    let rows = Vec::from_iter(of_derive.filter_map(|line| line.strip_prefix("/// |")));
+    assert!(
+        rows.len() > 20 && page.contains(&rows.join("\n|")),
+        "expected the table of the macro"
+    );
+
+    let manifest = include_str!("../../../goqueue/Cargo.toml");
+    let (_, features) = manifest.split_once("[features]\ndefault = ").unwrap();
+    let (features, _) = features.split_once("\n[").unwrap();
+    for (name, _) in features.lines().filter_map(|line| line.split_once(" = [")) {
+        assert!(page.contains(&format!("\n| `{name}`")), "{name}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{BatchId, prelude::*};
+use goqueue::{BatchId, OutputHandler, OutputOf, prelude::*};
 use serde::{Deserialize, Serialize};
 
 use crate::archive::Archive;
@@ -42,21 +42,21 @@ pub(crate) async fn start(
     timeout = "30s",
     register = false
 )]
-#[job(group = "self.tenant", group_concurrency = 2)]
+#[job(group = "self.tenant", group_concurrency = 2, output = u32)]
 struct CountWords {
     tenant: String,
     text: String,
 }
 
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "document.review", queue = "documents", timeout = "30s")]
+#[job(name = "document.review", queue = "documents", timeout = "30s", output = u32)]
 struct Review {
     document: u32,
     pages: usize,
 }
 
-impl Handler for Review {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Review {
+    async fn run(self, cx: JobContext) -> Result<u32, JobError> {
         let key = format!("approved:{}", self.document);
         match cx.wait_for(&key, REVIEW_TIME).await? {
             Some(true) => {}
@@ -65,9 +65,11 @@ impl Handler for Review {
         }
         let mut words = 0;
         for page in 0..self.pages {
-            words += cx.output_of::<u32>(&format!("page {page}")).await?;
+            words += cx
+                .output_of::<OutputOf<CountWords>>(&format!("page {page}"))
+                .await?;
         }
-        cx.output(&words)
+        Ok(words)
     }
 }
 
@@ -79,7 +81,7 @@ struct Store {
 
 impl Handler for Store {
     async fn handle(self, cx: JobContext) -> JobResult {
-        let words = cx.output_of("review").await?;
+        let words = cx.output_of::<OutputOf<Review>>("review").await?;
         let mut tx = cx.state::<Archive>()?.begin().await?;
         if cx.once_in(&mut tx, "store").await? {
             tx.insert(self.document, words)?;

@@ -48,6 +48,11 @@ async fn post_user(State((pool, queue)): State<(Pool, Queue)>, email: String) ->
 const SLOTS: u32 = 8;
 const CONNECTIONS: u32 = SLOTS + 8;
 
+/// `main` and the test share this, so the test notices missing state or a missing queue.
+fn worker(queue: &Queue, mailer: Mailer) -> goqueue::WorkerBuilder {
+    default_stack(Worker::builder(queue)).concurrency(SLOTS as usize).state(mailer)
+}
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt().init(); // without this, failed jobs print nothing
@@ -59,8 +64,7 @@ async fn main() -> Result<(), BoxError> {
     let config = Config::load()?; // goqueue.toml, then the variables GOQUEUE_*
     let queue = Queue::new(Driver::with_pool(pool.clone(), &config).await?);
 
-    let worker = default_stack(Worker::builder(&queue)).concurrency(SLOTS as usize);
-    let worker = worker.state(Mailer::default()).state(pool.clone()).build()?;
+    let worker = worker(&queue, Mailer::default()).state(pool.clone()).build()?;
     let routes = Router::new()
         .route("/users", post(post_user))
         .nest_service("/jobs", Dashboard::new(&queue, Access::local()))
@@ -83,7 +87,7 @@ async fn main() -> Result<(), BoxError> {
 async fn a_new_user_is_welcomed() -> Result<(), BoxError> {
     let (test, mailer) = (goqueue::testing::TestQueue::new(), Mailer::default());
     test.queue().enqueue(WelcomeMail { email: "new@example.com".into() }).await?;
-    test.drain_with(test.worker().state(mailer.clone())).await?;
+    test.drain_with(worker(test.queue(), mailer.clone())).await?;
     assert_eq!(*mailer.sent.lock().unwrap(), ["new@example.com"]);
     Ok(())
 }

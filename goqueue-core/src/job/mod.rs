@@ -40,6 +40,7 @@ mod json;
 pub(crate) mod membership;
 mod names;
 mod options;
+mod output;
 pub(crate) mod parent;
 mod payload;
 mod priority;
@@ -73,6 +74,7 @@ pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;
 pub(crate) use options::{FromType, RunOptions, check_whole_millis};
+pub use output::{HasOutput, OutputHandler, OutputOf};
 pub use payload::from_payload;
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};

@@ -19,7 +19,7 @@ use crate::{
     codec::StoredValue,
     context::JobContext,
     error::{Error, Result},
-    job::JobError,
+    job::{HasOutput, JobError},
     queue::IntoEnqueue,
     step::{
         self,
@@ -230,6 +230,21 @@ impl JobContext {
             .into_value()
             .decode(self.queue_handle().codecs(), &what)
             .map(Some)
+    }
+
+    /// Enqueues a child job once, waits for its end, and returns its [output](HasOutput).
+    ///
+    /// This is [`call`](Self::call) with the type taken from the job, so a deploy may replace one with
+    /// the other. For a child with options, use `call::<OutputOf<J>>`.
+    ///
+    /// # Errors
+    /// As for [`call`](Self::call).
+    pub async fn child<J: HasOutput>(
+        &self,
+        name: impl AsRef<str>,
+        job: J,
+    ) -> Result<J::Output, JobError> {
+        self.call(name, job).await
     }
 
     /// Enqueues a child job once, waits for its end, and returns the value that it has passed to [`output`](Self::output), or

@@ -50,6 +50,15 @@ impl JobContext {
     /// Always an error, which ends the run. It is permanent if the payload cannot be stored, in a bulk handler, and on an SQS FIFO
     /// queue.
     pub fn restart_with(&self, job: impl Job) -> JobResult {
+        self.restart(job)
+    }
+
+    /// Like [`restart_with`](Self::restart_with), with the result type of any handler, such as an
+    /// [`OutputHandler`](crate::OutputHandler).
+    ///
+    /// # Errors
+    /// Always, as for [`restart_with`](Self::restart_with).
+    pub fn restart<T>(&self, job: impl Job) -> Result<T, JobError> {
         let body = self.restarted(job).map_err(JobError::permanent)?;
         Journal::of(self).lock().restart = Some(body);
         Err(JobError::snooze(Duration::ZERO))

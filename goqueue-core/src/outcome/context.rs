@@ -11,6 +11,8 @@ impl JobContext {
     /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
     /// A later value replaces it.
     ///
+    /// Prefer an [`OutputHandler`](crate::OutputHandler), whose value the compiler checks.
+    ///
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {

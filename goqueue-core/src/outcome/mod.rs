@@ -9,6 +9,7 @@ mod job_ref;
 mod progress;
 mod record;
 pub(crate) mod recorder;
+mod returned;
 mod run_now;
 mod watch;
 
@@ -17,3 +18,4 @@ pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef};
 use record::{JobRecord, Outcome};
 pub(crate) use record::{KIND, Tracked, outcome_key};
+pub use returned::run_with_output;

@@ -160,7 +160,7 @@ impl fmt::Debug for Handled {
 #[diagnostic::on_unimplemented(
     message = "a handler cannot return `{Self}`",
     note = "return `Result<(), E>`: end the block with `JobResult::Ok(())`",
-    note = "to pass on a value, call `cx.output(&value)`"
+    note = "to return a value, add `#[job(output = TYPE)]` and use `handle_with_output`"
 )]
 pub trait HandlerResult {
     #[doc(hidden)]

@@ -21,6 +21,7 @@
 //!
 //! Guides: `docs/src/results.md` and `docs/src/pausing-and-cancelling.md`.
 
+pub use crate::outcome::run_with_output;
 pub use crate::{
     attempts::FailedAttempt,
     codec::MAX_OUTPUT,

@@ -14,8 +14,12 @@ mod incidents;
 #[cfg(all(feature = "memory", feature = "metrics"))]
 mod layers_on_redis;
 mod log;
+#[cfg(feature = "memory")]
+mod mistakes;
 mod moving;
 mod once;
+#[cfg(feature = "memory")]
+mod outputs;
 #[cfg(all(feature = "memory", feature = "middleware"))]
 mod plain;
 mod refusals;

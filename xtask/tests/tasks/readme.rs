@@ -8,7 +8,7 @@ const END: &str = "<!-- end of drivers -->";
 
 #[test]
 fn the_driver_table_is_current() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/src/backends.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/src/guarantees.md");
     let readme = std::fs::read_to_string(path).unwrap();
     let (head, rest) = readme
         .split_once(BEGIN)

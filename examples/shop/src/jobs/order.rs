@@ -6,7 +6,7 @@
 //! pack ───────▲
 //! ```
 
-use goqueue::{BatchId, prelude::*};
+use goqueue::{BatchId, OutputHandler, OutputOf, prelude::*};
 use serde::{Deserialize, Serialize};
 
 use crate::{jobs::webhook::Webhook, services::Services};
@@ -36,20 +36,20 @@ pub async fn place(queue: &Queue, tenant: &str, order: u64) -> goqueue::Result<B
 }
 
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "order.charge", queue = "orders", timeout = "30s")]
+#[job(name = "order.charge", queue = "orders", timeout = "30s", output = String)]
 struct Charge {
     order: u64,
 }
 
-impl Handler for Charge {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Charge {
+    async fn run(self, cx: JobContext) -> Result<String, JobError> {
         // The id is the same on every attempt, so the bank can recognize a repeated charge.
         let request = format!("charge order {}", self.order);
         let receipt = cx
             .state::<Services>()?
             .call("bank", cx.id(), &request)
             .await?;
-        cx.output(&receipt)
+        Ok(receipt)
     }
 }
 
@@ -78,7 +78,7 @@ struct Invoice {
 impl Handler for Invoice {
     async fn handle(self, cx: JobContext) -> JobResult {
         let services = cx.state::<Services>()?;
-        let receipt: String = cx.output_of("charge").await?;
+        let receipt = cx.output_of::<OutputOf<Charge>>("charge").await?;
         let request = format!("book order {}, paid with {receipt}", self.order);
         // If the mail fails, the retry gets this step's value, and books no second invoice.
         let invoice = cx
@@ -99,17 +99,18 @@ impl Handler for Invoice {
     max_attempts = 2,
     initial_delay = "3s"
 )]
+#[job(output = String)]
 struct Ship {
     order: u64,
 }
 
-impl Handler for Ship {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Ship {
+    async fn run(self, cx: JobContext) -> Result<String, JobError> {
         let request = format!("ship order {}", self.order);
         let tracking = cx
             .state::<Services>()?
             .call("carrier", cx.id(), &request)
             .await?;
-        cx.output(&tracking)
+        Ok(tracking)
     }
 }

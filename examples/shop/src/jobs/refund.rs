@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{JobId, prelude::*};
+use goqueue::{JobId, OutputHandler, prelude::*};
 use serde::{Deserialize, Serialize};
 
 use crate::services::Services;
@@ -62,7 +62,7 @@ impl Handler for Refund {
         }
         let outcome = match answer {
             Some(true) => {
-                let receipt: String = cx.call("pay", PayBack { order }).await?;
+                let receipt = cx.child("pay", PayBack { order }).await?;
                 format!("paid with {receipt}")
             }
             Some(false) => "rejected".into(),
@@ -76,18 +76,18 @@ impl Handler for Refund {
 // A job of its own, with its own attempts and timeout.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "order.pay_back", queue = "orders", timeout = "30s")]
-#[job(tag = "order:{self.order}")]
+#[job(tag = "order:{self.order}", output = String)]
 struct PayBack {
     order: u64,
 }
 
-impl Handler for PayBack {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for PayBack {
+    async fn run(self, cx: JobContext) -> Result<String, JobError> {
         let request = format!("pay back order {}", self.order);
         let receipt = cx
             .state::<Services>()?
             .call("bank", cx.id(), &request)
             .await?;
-        cx.output(&receipt)
+        Ok(receipt)
     }
 }

@@ -1,0 +1,19 @@
+use goqueue::prelude::*;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+struct Receipt {
+    cents: u64,
+}
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(output = Receipt)]
+struct Charge;
+
+impl Handler for Charge {
+    async fn handle(self, _: JobContext) -> JobResult {
+        Ok(())
+    }
+}
+
+fn main() {}
