@@ -150,6 +150,16 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         }
     }
 
+    // The second round finds the key free. A driver need not be able to cancel.
+    for _ in 0..2 {
+        let job = queue.enqueue_in(tx, parcel(11)).queue("cancelled");
+        let job = job.unique_key(ODD).unique_for(DAY).await?;
+        match queue.job("cancelled", job.id()).cancel_in(tx).await {
+            Err(Error::Unsupported { .. }) => break,
+            is_removed => assert!(is_removed? && !job.is_duplicate()),
+        }
+    }
+
     // The second job has no key to hold.
     let invalid = queue
         .enqueue_all([BULK.start, 8].map(parcel))

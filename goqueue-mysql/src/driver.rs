@@ -9,11 +9,12 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
-    Config, QueueName, Result,
+    Config, JobId, QueueName, Result,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Gate, Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling,
-        PushOutcome, Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
+        PushOutcome, Removal, Reserved, Routing, Settlement, StateStore, Transfer,
+        UniqueCapability,
     },
     queue::keep_config,
     retry::TransientBackoff,
@@ -197,6 +198,16 @@ impl Driver for MysqlDriver {
     ) -> Result<Vec<PushOutcome>> {
         let store = self.0.store_in(connection, jobs);
         self.0.call("enqueue in a transaction", store).await
+    }
+
+    async fn remove_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Removal> {
+        let remove = self.0.remove_in(connection, queue, id);
+        self.0.call("remove a job", remove).await
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {

@@ -199,7 +199,7 @@ impl Shared {
     }
 
     fn before(&self, statement: &str) -> &str {
-        let locks = ["INSERT", "SELECT", "UPDATE"]
+        let locks = ["DELETE", "INSERT", "SELECT", "UPDATE"]
             .iter()
             .any(|verb| statement.starts_with(verb));
         if locks { &self.set_statement } else { "" }

@@ -16,7 +16,7 @@ use crate::{
     given::uncommitted,
     routing, row,
     sql::{Hex, Message, Name, by_key, list, sql},
-    transaction::{Holders, Key, key_of},
+    transaction::{Holders, Key, key_of, parse, values},
 };
 
 fn key_in(row: &MySqlRow) -> Result<Key, Fault> {
@@ -108,7 +108,30 @@ impl Shared {
                 }
             }
         }
+
+        // The caller's transaction may have cancelled a holder that needs no pin. It then reads that
+        // key itself, as it does those that it pins.
+        let unpinned = holders
+            .iter()
+            .filter(|(key, holder)| holder.is_some() && !waiting.contains(*key));
+        let unpinned = Vec::from_iter(unpinned.map(|(key, _)| key));
+        waiting.extend(self.changed_keys(&unpinned, &holders).await?);
+
         Ok((holders, Vec::from_iter(waiting)))
+    }
+
+    /// Returns those keys whose holders an open transaction has changed, or all if that is unknown.
+    async fn changed_keys(&self, keys: &[&Key], committed: &Holders) -> Result<Vec<Key>, Fault> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let Some(answers) = self.beside(uncommitted(&[self.known_keys(keys, "")])).await else {
+            return Ok(keys.iter().copied().cloned().collect());
+        };
+        let mut latest = parse(&values(&answers)?).unwrap_or_default();
+        latest.retain(|key, holder| committed.get(key) != Some(holder));
+        Ok(latest.into_keys().collect())
     }
 
     /// Raises the priorities of committed jobs, on a connection of the driver. An update in the caller's transaction would lock the

@@ -5,6 +5,7 @@ mod estimate;
 mod jobs;
 mod letters;
 mod moving;
+mod remove_in;
 mod run_now;
 mod transfer;
 

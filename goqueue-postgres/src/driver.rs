@@ -11,11 +11,11 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
-    Config, Priority, QueueName, Result,
+    Config, JobId, Priority, QueueName, Result,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
         Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, Polling, PushOutcome,
-        Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
+        Removal, Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
     queue::keep_config,
 };
@@ -328,6 +328,15 @@ impl Driver for PostgresDriver {
         jobs: &[NewJob],
     ) -> Result<Vec<PushOutcome>> {
         self.store_in(connection, jobs).await
+    }
+
+    async fn remove_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Removal> {
+        self.remove_job_in(connection, queue, id).await
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {

@@ -1,11 +1,11 @@
-//! Stores jobs and records in the caller's own transaction.
+//! Stores and removes jobs, and stores records, in the caller's own transaction.
 
 use std::slice;
 
 use goqueue_core::{
-    JobId, Result,
-    driver::{AttemptsById, Lifetime, NewJob, PushOutcome, Record, RecordKey},
-    transaction::{Connection, Statement},
+    JobId, QueueName, Result,
+    driver::{AttemptsById, Lifetime, NewJob, PushOutcome, Record, RecordKey, Removal},
+    transaction::{Connection, Statement, check_removable},
 };
 
 use crate::{
@@ -33,6 +33,50 @@ impl PostgresDriver {
         let outcomes = store_with_extras(&mut runner, jobs).await?;
         holders::raise_predecessors(&mut runner, jobs).await;
         Ok(outcomes)
+    }
+
+    pub(crate) async fn remove_job_in(
+        &self,
+        connection: &mut Connection<'_>,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Removal> {
+        let mut runner = self.runner_on(connection)?;
+        let job = [
+            Array::Texts(vec![Some(queue.as_str())]),
+            Array::Ids(vec![id.to_string()]),
+        ];
+
+        let rows = runner.values(sql!("job_to_remove"), &job).await?;
+        let unexpected = || Statement::unexpected(NAME, "a job", &[]);
+        let (state, key, body) = match Vec::from_iter(rows.iter().flat_map(|row| row.split(' ')))[..]
+        {
+            [] => return Ok(Removal::Missing),
+            [state, key, body] => (state, key, hex::decode(body).map_err(|_| unexpected())?),
+            _ => return Err(unexpected()),
+        };
+
+        check_removable(NAME, &body, key == "ordered")?;
+        if state == "running" {
+            return Ok(Removal::Running);
+        }
+
+        // If a worker claims the job just now, the statement leaves it, but keeps its lock. That would
+        // block the acknowledgement. A connection without a transaction has no savepoints.
+        let has_savepoint = runner.values(SAVEPOINT, &[]).await.is_ok();
+        let is_taken = runner.values(sql::REMOVE_JOB_IN, &job).await? == ["0"];
+        if has_savepoint {
+            if is_taken {
+                runner.values(ROLL_BACK, &[]).await?;
+            }
+            runner.values(RELEASE, &[]).await?;
+        }
+
+        Ok(if is_taken {
+            Removal::Running
+        } else {
+            Removal::Removed(body.into())
+        })
     }
 
     pub(crate) async fn insert_record_in(

@@ -1,13 +1,13 @@
-//! Stores jobs and records in a transaction of another client than `rusqlite`. Jobs take the statements of a push.
+//! Stores and removes jobs, and stores records, in a transaction of another client than `rusqlite`. Jobs take the statements of a push.
 
 use std::{path::Path, slice};
 
 use goqueue_core::{
-    Result,
+    JobId, QueueName, Result,
     config::ConfigError,
-    driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
+    driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey, Removal},
     job::Route,
-    transaction::{Connection, SqlClient, Statement},
+    transaction::{Connection, SqlClient, Statement, check_removable},
 };
 use uuid::Uuid;
 
@@ -35,6 +35,46 @@ pub(crate) async fn push_in(
         outcomes.push(store(*client, now, job).await?);
     }
     Ok(outcomes)
+}
+
+pub(crate) async fn remove_in(
+    path: &Path,
+    connection: &mut Connection<'_>,
+    queue: &QueueName,
+    id: JobId,
+) -> Result<Removal> {
+    let Connection::Client(client) = connection else {
+        return Err(Connection::mismatch(NAME));
+    };
+    let uuid = id.as_uuid();
+    let queue = Text(queue.as_str());
+    let id = Blob(uuid.as_bytes());
+
+    // Takes the write lock, so that no worker claims the job after it was read.
+    run(*client, "DELETE FROM goqueue_queues WHERE 0", &[]).await?;
+    check_client(*client, path).await?;
+
+    let find = concat!(
+        "SELECT state || iif(ordering_key IS NULL, ' plain ', ' ordered ') || hex(body) AS value FROM (",
+        sql!("job"),
+        ")"
+    );
+    let rows = run(*client, find, &[queue, Number(time::now()), id]).await?;
+    let unexpected = || Statement::unexpected(NAME, "a job", &[]);
+    let (state, key, body) = match Vec::from_iter(rows.iter().flat_map(|row| row.split(' ')))[..] {
+        [] => return Ok(Removal::Missing),
+        [state, key, body] => (state, key, hex::decode(body).map_err(|_| unexpected())?),
+        _ => return Err(unexpected()),
+    };
+
+    check_removable(NAME, &body, key == "ordered")?;
+    if state == "running" {
+        return Ok(Removal::Running);
+    }
+
+    run(*client, sql!("free_key_of_job"), &[queue, id]).await?;
+    run(*client, sql!("delete_job"), &[queue, id]).await?;
+    Ok(Removal::Removed(body.into()))
 }
 
 pub(crate) async fn insert_record_in(

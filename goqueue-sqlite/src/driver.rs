@@ -3,10 +3,10 @@ use std::{fmt, path::Path, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
-    Config, QueueName, Result,
+    Config, JobId, QueueName, Result,
     driver::{
         BatchLimits, Capabilities, Claim, ClaimRequest, Clock, DelayLimits, Dispatcher, Driver,
-        Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome,
+        Inspect, InspectCapability, Lease, LeaseOutcome, Maintenance, NewJob, PushOutcome, Removal,
         Reserved, Routing, Settlement, StateStore, Transfer, UniqueCapability,
     },
     queue::keep_config,
@@ -173,6 +173,15 @@ impl Driver for SqliteDriver {
         jobs: &[NewJob],
     ) -> Result<Vec<PushOutcome>> {
         crate::client::push_in(self.path(), connection, jobs).await
+    }
+
+    async fn remove_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        queue: &QueueName,
+        id: JobId,
+    ) -> Result<Removal> {
+        crate::client::remove_in(self.path(), connection, queue, id).await
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {

@@ -9,6 +9,7 @@
 )]
 
 pub mod applications;
+pub mod cancellations;
 pub mod clients;
 pub mod connections;
 pub mod copies;
@@ -63,6 +64,12 @@ macro_rules! database_tests {
         $crate::database_tests! {
             $database:
             applications::the_printed_statements_create_the_current_tables
+            cancellations::a_committed_cancellation_ends_the_batch
+            cancellations::a_refused_cancellation_changes_nothing
+            cancellations::a_second_cancellation_waits_for_the_first
+            cancellations::a_transaction_moves_a_reminder
+            cancellations::an_open_cancellation_holds_up_no_other_job
+            cancellations::only_committed_cancellations_keep_due_jobs_from_running
             clients::a_large_job_arrives_whole
             clients::a_client_that_drops_the_rows_gets_an_error
             connections::losing_all_connections_fails_at_most_one_call

@@ -102,7 +102,7 @@ pub(super) async fn queue_in<D: Database>(database: &D) -> Queue {
     Queue::new(D::driver(&database.config()).await).with_config(database.config())
 }
 
-async fn begin<D: Database>(database: &D, level: &str) -> D::Connection {
+pub(super) async fn begin<D: Database>(database: &D, level: &str) -> D::Connection {
     let mut connection = database.connection().await;
     D::execute(&mut connection, D::begin_at(level).leak()).await;
     connection

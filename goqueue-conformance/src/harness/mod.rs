@@ -7,7 +7,7 @@ mod timing;
 use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use goqueue_core::driver::Driver;
+use goqueue_core::{JobRef, driver::Driver};
 use tokio::runtime::Runtime;
 
 use crate::wrap::{Faults, FaultyDriver};
@@ -70,6 +70,16 @@ pub trait Harness: Send + Sync {
     /// # Errors
     /// [`NoServer`] for in-process backends and managed services.
     async fn restart_server(&self, store: &Store) -> Result<(), NoServer>;
+
+    /// Calls [`JobRef::cancel_in`] in a transaction on the database of a store, and commits whatever
+    /// the result is. The default returns `None`, for a backend without transactions.
+    async fn cancel_in_transaction(
+        &self,
+        _store: &Store,
+        _job: &JobRef,
+    ) -> Option<goqueue_core::Result<bool>> {
+        None
+    }
 
     /// Returns every password, key and token that the harness connects with.
     fn secrets(&self) -> Vec<String> {

@@ -77,7 +77,10 @@ pub(crate) use url::tables;
 pub use url::{ConnectFuture, DriverEntry, DriverUrl};
 
 pub use crate::dispatch::{Dispatcher, ReserveRequest};
-use crate::{error::Result, job::QueueName};
+use crate::{
+    error::Result,
+    job::{JobId, QueueName},
+};
 
 /// A backend. Its methods are single calls without loops or waiting. What callers use instead of
 /// [`claim`](Driver::claim) and [`push`](Driver::push) is built on top of them, once for all
@@ -137,6 +140,27 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
             "enqueue_in through a wrapped driver (forward `Driver::push_in` in the wrapper)"
         } else {
             "enqueue_in"
+        };
+        Err(crate::error::Error::Unsupported { driver, capability })
+    }
+
+    /// Removes a job as [`Inspect::remove`] does, but in the program's open transaction. Waits while
+    /// another transaction has locked the job, and leaves no lock on a job that stays.
+    ///
+    /// # Errors
+    /// That of [`check_removable`](transaction::check_removable), before anything has changed, or that
+    /// of the backend. The default returns [`Unsupported`](crate::Error::Unsupported).
+    async fn remove_in(
+        &self,
+        _connection: &mut transaction::Connection<'_>,
+        _queue: &QueueName,
+        _id: JobId,
+    ) -> Result<Removal> {
+        let driver = self.capabilities().driver;
+        let capability = if self.capabilities().transactional_enqueue {
+            "cancel_in through a wrapped driver (forward `Driver::remove_in` in the wrapper)"
+        } else {
+            "cancel_in"
         };
         Err(crate::error::Error::Unsupported { driver, capability })
     }

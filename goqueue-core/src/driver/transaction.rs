@@ -4,7 +4,10 @@ use std::{any::Any, fmt, marker::PhantomData, ops::DerefMut};
 
 use async_trait::async_trait;
 
-use crate::error::{BoxError, Error, Result};
+use crate::{
+    error::{BoxError, Error, Result},
+    job::Route,
+};
 
 /// An open transaction of any SQL client.
 ///
@@ -164,4 +167,21 @@ impl fmt::Debug for Connection<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection").finish_non_exhaustive()
     }
+}
+
+/// Checks that a job may be removed in a transaction, for [`Driver::remove_in`](super::Driver::remove_in).
+///
+/// # Errors
+/// [`Error::Unsupported`] if the job has an ordering key or a group. A worker that ends the job
+/// before it would have to wait for the transaction.
+pub fn check_removable(driver: &'static str, body: &[u8], has_ordering_key: bool) -> Result<()> {
+    let capability = if Route::of(body).group.is_some() {
+        "cancel_in for a job with a group (call `cancel` after the commit)"
+    } else if has_ordering_key {
+        "cancel_in for a job with an ordering key, `replace` or `unique_until_started` (call `cancel` \
+         after the commit)"
+    } else {
+        return Ok(());
+    };
+    Err(Error::Unsupported { driver, capability })
 }

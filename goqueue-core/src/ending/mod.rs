@@ -11,6 +11,7 @@ mod pages;
 mod purge;
 pub(crate) mod repair;
 mod replace;
+mod transaction;
 
 use std::{sync::Arc, time::Duration};
 

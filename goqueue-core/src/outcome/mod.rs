@@ -1,5 +1,6 @@
 //! The status, progress and result of tracked jobs. The public types are exported by [`state`](crate::state).
 
+mod cancel_in;
 mod cancel_many;
 pub(crate) mod cancelled;
 mod context;

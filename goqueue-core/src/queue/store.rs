@@ -16,6 +16,16 @@ impl Queue {
         Store::of(&**self.store_driver(), &self.0.combiners, deadline)
     }
 
+    /// Returns whether the records are on another backend than the jobs.
+    pub(crate) fn has_separate_store(&self) -> bool {
+        let config = &self.0.config;
+        let is_same_url = config
+            .state
+            .as_ref()
+            .is_some_and(|url| url.expose() == config.driver.expose());
+        self.0.state.is_some() && !is_same_url
+    }
+
     fn store_driver(&self) -> &Arc<dyn Driver> {
         self.0.state.as_ref().unwrap_or(&self.0.driver)
     }

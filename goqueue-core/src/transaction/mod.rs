@@ -12,6 +12,8 @@
 //! # Ok(()) }
 //! ```
 //!
+//! [`JobRef::cancel_in`](crate::JobRef::cancel_in) cancels a job in the same way.
+//!
 //! Guides: `docs/src/transactional-enqueue.md` and `docs/src/sql-clients.md`.
 //!
 //! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
@@ -24,15 +26,17 @@
 //! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver is in
 //! scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always works.
 //!
-//! A driver that wraps an SQL driver has to forward `Driver::push_in`. Otherwise these calls return
+//! A driver that wraps an SQL driver has to forward `Driver::push_in` and `remove_in`. Otherwise these calls return
 //! `Error::Unsupported`.
+
+mod commit;
 
 use std::future::IntoFuture;
 
 use futures_util::future::BoxFuture;
 
 pub use crate::driver::transaction::{
-    Connection, Pointer, SqlClient, Statement, StoreIn, Transaction,
+    Connection, Pointer, SqlClient, Statement, StoreIn, Transaction, check_removable,
 };
 pub use crate::queue::handle::Transactional;
 use crate::{

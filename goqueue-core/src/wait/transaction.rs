@@ -5,10 +5,7 @@
 //!
 //! The time of sending is by the clock of this process. Asking the store would need a second connection while the first is held.
 
-use std::time::Duration;
-
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::time::{Instant, sleep};
 
 use super::{
     Message, Signal,
@@ -25,11 +22,6 @@ use crate::{
     system::now_millis,
     transaction::{Connection, StoreIn},
 };
-
-/// For how long the sender watches, and its first and longest pause.
-const WATCHED_FOR: Duration = Duration::from_secs(60);
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl Signal {
     /// Sends the signal if and only if `tx` commits, which is a transaction of any [client](crate::transaction) on the database of
@@ -159,14 +151,9 @@ impl Sender<'_> {
 }
 
 async fn fire_after_commit(queue: &Queue, key: RecordKey) -> Result<()> {
-    let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
-    while began.elapsed() < WATCHED_FOR {
-        sleep(pause).await;
-        if let Some(record) = queue.store("signals")?.read_shared(&key).await? {
-            let timer = Versioned::decode(&key, &record)?.value;
-            return fire(queue, key, timer).await;
-        }
-        pause = (pause * 2).min(LONGEST_PAUSE);
-    }
-    Ok(())
+    let Some(record) = queue.store("signals")?.committed(&key).await? else {
+        return Ok(());
+    };
+    let timer = Versioned::decode(&key, &record)?.value;
+    fire(queue, key, timer).await
 }

@@ -16,7 +16,7 @@ use super::{Mode, Shared, hooks::Background};
 use crate::{
     driver::Driver,
     error::Result,
-    job::{DEFAULT_QUEUE, QueueName},
+    job::QueueName,
     sorted::set_of,
     store::{Entry, Store, UNTIL_DELETED, WORKER, millis},
     telemetry::warn_once,
@@ -147,11 +147,8 @@ async fn check_after_start(shared: &Shared, mode: Mode) {
 /// Returns whether a drain is meant to leave no job. One of chosen queues is not.
 fn serves_all_its_types(shared: &Shared) -> bool {
     let served = shared.settings.queue_names();
-    let mut expected = shared.run.registry().queues();
-    expected.push(DEFAULT_QUEUE);
-
     let is_served = |name: &&str| served.iter().any(|queue| queue.as_str() == *name);
-    expected.iter().all(is_served)
+    shared.run.registry().queues().iter().all(is_served)
 }
 
 /// Warns of each queue that has jobs and no worker.

@@ -137,7 +137,7 @@ impl Shared {
     }
 
     /// Returns the statement that finds a job. `lock` is `FOR UPDATE` or nothing.
-    fn find_job(&self, queue: &QueueName, id: JobId, lock: &str) -> String {
+    pub(super) fn find_job(&self, queue: &QueueName, id: JobId, lock: &str) -> String {
         sql!(
             "find_job",
             self.settings.prefix,
@@ -443,7 +443,7 @@ fn job_info(row: &MySqlRow, state: JobState) -> Result<JobInfo, Fault> {
 }
 
 /// Returns the state of a job that `find_job.sql` has found.
-fn state_of(row: &MySqlRow) -> Result<JobState, Fault> {
+pub(super) fn state_of(row: &MySqlRow) -> Result<JobState, Fault> {
     Ok(if row::get::<i64>(row, "running")? != 0 {
         JobState::Running
     } else if row::get::<i64>(row, "due_in")? > 0 {

@@ -1,5 +1,5 @@
 -- Returns a job. If it was stored twice, the running one.
-SELECT visible_after % 4000000000000000000 AS due, id, attempt, last_error, body, CASE
+SELECT visible_after % 4000000000000000000 AS due, id, attempt, last_error, ordering_key, body, CASE
     WHEN visible_after % 4000000000000000000 <= ?2 THEN 'ready'
     WHEN token = 0 THEN 'scheduled'
     ELSE 'running'

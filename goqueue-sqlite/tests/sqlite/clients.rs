@@ -1,7 +1,7 @@
 //! Enqueueing in a transaction of any client.
 
 use goqueue_conformance::{
-    databases::{copies, receipts::two_deliveries},
+    databases::{cancellations, copies, receipts::two_deliveries},
     receipts,
     transactions::{check, enqueue},
 };
@@ -17,9 +17,9 @@ use crate::support::{Folder, HANG};
 
 type Result<T = (), E = BoxError> = std::result::Result<T, E>;
 
-struct Client(Connection);
+pub(crate) struct Client(pub(crate) Connection);
 
-fn begin(folder: &Folder) -> Result<Client> {
+pub(crate) fn begin(folder: &Folder) -> Result<Client> {
     let connection = Connection::open(folder.file())?;
     connection.busy_timeout(HANG)?;
     connection.execute_batch("BEGIN")?;
@@ -222,4 +222,16 @@ async fn the_printed_statements_create_the_current_tables() -> Result {
     let change = goqueue_core::driver::migrate(&folder.config()).await?;
     assert_eq!(change.from, change.to);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_committed_cancellations_keep_due_jobs_from_running() {
+    let folder = Folder::new();
+    let cancel = async |job: goqueue_core::JobRef, end| {
+        let mut tx = begin(&folder).unwrap();
+        let is_removed = job.cancel_in(&mut tx).await.unwrap();
+        tx.0.execute_batch(end).unwrap();
+        is_removed
+    };
+    cancellations::race(&folder.queue().await, &folder.queue().await, vec![cancel]).await;
 }

@@ -62,6 +62,20 @@ impl Harness for SqliteHarness {
         store
     }
 
+    async fn cancel_in_transaction(
+        &self,
+        store: &Store,
+        job: &goqueue_core::JobRef,
+    ) -> Option<goqueue_core::Result<bool>> {
+        let folders = self.folders.lock().await;
+        let folder = folders.iter().find(|folder| folder.url() == store.as_str());
+
+        let mut tx = crate::clients::begin(folder.unwrap()).unwrap();
+        let result = job.cancel_in(&mut tx).await;
+        tx.0.execute_batch("COMMIT").unwrap();
+        Some(result)
+    }
+
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {
         let mut handles = self.handles.lock().await;
         if self.is_shared

@@ -3,7 +3,10 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use goqueue_conformance::{Faults, Harness, NoServer, Store, Timing};
 use goqueue_core::driver::Driver;
-use goqueue_mysql::MysqlDriver;
+use goqueue_mysql::{
+    MysqlDriver,
+    sqlx::{Connection, MySqlConnection},
+};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Mutex,
@@ -65,6 +68,19 @@ impl Harness for MysqlHarness {
         let store = self.store_on(&server.url()).await;
         self.own.lock().await.push(server);
         store
+    }
+
+    async fn cancel_in_transaction(
+        &self,
+        store: &Store,
+        job: &goqueue_core::JobRef,
+    ) -> Option<goqueue_core::Result<bool>> {
+        let mut connection = MySqlConnection::connect(store.as_str()).await.unwrap();
+
+        let mut tx = connection.begin().await.unwrap();
+        let result = job.cancel_in(&mut tx).await;
+        tx.commit().await.unwrap();
+        Some(result)
     }
 
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {

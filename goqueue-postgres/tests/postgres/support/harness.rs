@@ -3,7 +3,10 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use goqueue_conformance::{Faults, Harness, NoServer, Store, Timing, server::Proxy};
 use goqueue_core::driver::Driver;
-use goqueue_postgres::PostgresDriver;
+use goqueue_postgres::{
+    PostgresDriver,
+    sqlx::{Connection, PgConnection},
+};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Mutex,
@@ -83,6 +86,20 @@ impl Harness for PostgresHarness {
         let store = self.store_on(Database::on(&server.url()).await, None).await;
         self.own.lock().await.push(server);
         store
+    }
+
+    async fn cancel_in_transaction(
+        &self,
+        store: &Store,
+        job: &goqueue_core::JobRef,
+    ) -> Option<goqueue_core::Result<bool>> {
+        let (url, _schema) = store.as_str().split_once('#').unwrap();
+        let mut connection = PgConnection::connect(url).await.unwrap();
+
+        let mut tx = connection.begin().await.unwrap();
+        let result = job.cancel_in(&mut tx).await;
+        tx.commit().await.unwrap();
+        Some(result)
     }
 
     async fn connect(&self, store: &Store) -> Arc<dyn Driver> {

@@ -49,6 +49,15 @@ impl Kind {
         Self::FanOut,
     ];
 
+    /// Returns its option that `cancel_in` refuses.
+    pub(super) fn option_outside_transactions(self) -> Option<&'static str> {
+        match self {
+            Self::Ordered => Some("ordering key"),
+            Self::Grouped => Some("group"),
+            _ => self.option_outside_batches(),
+        }
+    }
+
     /// Returns its option that batches and workflows refuse.
     pub(super) fn option_outside_batches(self) -> Option<&'static str> {
         match self {

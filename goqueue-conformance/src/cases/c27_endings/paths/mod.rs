@@ -28,6 +28,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
     Reference,
+    /// `cancel_in`, and `cancel` after the commit for the jobs that it leaves.
+    Transaction,
     /// This and the next three are selections.
     Ids,
     Keys,
@@ -43,7 +45,8 @@ enum Way {
 }
 
 impl Way {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
+        Self::Transaction,
         Self::Reference,
         Self::Ids,
         Self::Keys,
@@ -77,6 +80,7 @@ impl Row<'_> {
         let jobs = queue.jobs().queue(&self.queue);
         match self.way {
             Way::Reference => return self.cancel_by_reference().await.map(Some),
+            Way::Transaction => return self.cancel_in_transactions().await.map(Some),
             Way::Ids => return cancel(jobs.ids(cells.map(|cell| cell.job.id()))).await,
             Way::Keys => {
                 return cancel(jobs.unique_keys(cells.map(|cell| &cell.subject.key))).await;
@@ -125,6 +129,34 @@ impl Row<'_> {
                 Cancelled::Cancelled | Cancelled::Stopping
             );
             found.extend(is_found.then_some(job.id()));
+        }
+        Ok(found)
+    }
+
+    /// Returns the jobs for which `cancel_in` has the result that their kind should have.
+    async fn cancel_in_transactions(&self) -> Result<Vec<JobId>> {
+        let bench = &self.p.b;
+        let mut found = Vec::new();
+
+        for Cell {
+            subject,
+            job,
+            lease,
+            ..
+        } in &self.cells
+        {
+            let result = bench.harness.cancel_in_transaction(&bench.store, job).await;
+            let is_right = match (&result, subject.kind.option_outside_transactions()) {
+                (None, _) => true,
+                (Some(Ok(is_removed)), None) => *is_removed == lease.is_none(),
+                (Some(Err(error)), Some(option)) => error.to_string().contains(option),
+                _ => false,
+            };
+            found.extend(is_right.then_some(job.id()));
+
+            if !matches!(result, Some(Ok(true))) {
+                job.cancel().await?;
+            }
         }
         Ok(found)
     }
@@ -202,8 +234,9 @@ impl Row<'_> {
         let mut followed = Vec::new();
         for cell in self.cells.iter().filter(|cell| self.ends_at_once(cell)) {
             let kind = cell.subject.kind;
-            // These leave the jobs to workers, and only promise that their keys can be taken.
-            let is_lazy = self.way == Way::CancelNamed || self.way.is_of_batch();
+            // These record the end later, and only promise that their keys can be taken.
+            let is_lazy =
+                matches!(self.way, Way::CancelNamed | Way::Transaction) || self.way.is_of_batch();
             if !is_lazy && !Self::is_cancelled(cell).await {
                 failures.push((kind, "is not cancelled at once"));
             }
@@ -278,6 +311,9 @@ pub(crate) async fn every_way_to_end_a_job_has_one_result_for_every_kind(h: &dyn
         let failures = Row::new(&p, way).await.check().await.into_iter();
         Vec::from_iter(failures.map(|(kind, what)| format!("{way:?} × {kind:?}: the job {what}")))
     };
-    let failures = join_all(Way::ALL.map(check)).await.concat();
+    let is_possible = |way: &Way| *way != Way::Transaction || p.b.can().transactional_enqueue;
+    let failures = join_all(Way::ALL.into_iter().filter(is_possible).map(check))
+        .await
+        .concat();
     promise!(failures.is_empty(), "all cells pass"; "\n{}", failures.join("\n"));
 }
