@@ -5,7 +5,7 @@ use std::time::Duration;
 use goqueue_core::{
     Envelope, Queue,
     driver::{DeadLetterInfo, JobInfo},
-    worker::Fleet,
+    state::Fleet,
 };
 use tokio::time::timeout;
 

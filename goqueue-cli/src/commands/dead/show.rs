@@ -3,11 +3,11 @@ use std::{fmt::Write, time::Duration};
 use goqueue::{
     Envelope,
     driver::DeadLetterInfo,
+    state::Fleet,
     web::report::{
         steps::Step,
         timeline::{Timeline, attempts},
     },
-    worker::Fleet,
 };
 
 use crate::{
