@@ -203,7 +203,7 @@ impl Shared {
             return Ok(inside);
         }
         let read = Message::of(&sql!(
-            "committed_jobs",
+            "visible_jobs",
             prefix,
             seqs = list(lower.keys().copied())
         ));

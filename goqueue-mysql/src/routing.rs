@@ -25,6 +25,7 @@ use crate::{
     clock::{self, NEVER},
     driver::Shared,
     error::Fault,
+    given::uncommitted,
     row,
     sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
 };
@@ -133,6 +134,19 @@ impl Shared {
         answers[0].rows.iter().map(job).collect()
     }
 
+    /// Returns a list of rows without those that an open transaction has cancelled. Changing one of
+    /// them would wait for that transaction.
+    async fn not_deleted(&self, seqs: String) -> Result<String, Fault> {
+        if seqs.is_empty() {
+            return Ok(seqs);
+        }
+
+        let read = [sql!("visible_jobs", self.settings.prefix, seqs = seqs)];
+        let answers = self.ask(|| uncommitted(&read)).await?;
+        let left = answers[2].rows.iter().map(|row| row::get(row, "seq"));
+        Ok(list(left.collect::<Result<Vec<u64>, _>>()?))
+    }
+
     async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities, Fault> {
         let prefix = &self.settings.prefix;
         let noted = sql!("has_priorities", prefix, queue = Name(queue));
@@ -150,7 +164,9 @@ impl Shared {
         );
         for priority in [Priority::High, Priority::Low] {
             let own = jobs.iter().filter(|(_, route)| route.priority == priority);
-            let seqs = list(own.map(|((_, seq), _)| *seq));
+            let seqs = self
+                .not_deleted(list(own.map(|((_, seq), _)| *seq)))
+                .await?;
             if !seqs.is_empty() {
                 message.add(sql!(
                     "sort",
