@@ -1,7 +1,7 @@
 //! The connections that read.
 //!
 //! Each query has a connection to itself, so it waits neither for the writer nor for other queries. Opening one takes
-//! longer than most queries, since SQLite parses the schema. So one is kept for the next query.
+//! longer than most queries, since SQLite parses the schema. So a few are kept for the next queries.
 
 use std::path::{Path, PathBuf};
 
@@ -12,22 +12,21 @@ use crate::file;
 
 /// The size of a connection's page cache in KiB. Each commit empties it, so a larger one would only hold memory.
 const CACHE: i64 = 256;
+/// The most connections that are kept. A busy worker has about this many reads at once.
+const MAX_SPARE: usize = 4;
 
 pub(crate) struct Reader {
     path: PathBuf,
-    spare: Mutex<Spare>,
+    /// `None` once the reader is closed.
+    spare: Mutex<Option<Vec<Spare>>>,
 }
 
-enum Spare {
-    None,
-    /// A connection, with the [`file::identity`] at the time when it was opened.
-    Kept(Connection, Option<(u64, u64)>),
-    Closed,
-}
+/// A connection, with the [`file::identity`] at the time when it was opened.
+struct Spare(Connection, Option<(u64, u64)>);
 
 impl Reader {
     pub(crate) fn new(path: PathBuf) -> Self {
-        let spare = Mutex::new(Spare::None);
+        let spare = Mutex::new(Some(Vec::new()));
         Self { path, spare }
     }
 
@@ -41,27 +40,25 @@ impl Reader {
         query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
     ) -> rusqlite::Result<T> {
         let identity = file::identity(&self.path);
-        let connection = match self.swap(Spare::None) {
-            Spare::Kept(connection, opened) if opened == identity => connection,
+        let spare = self.spare.lock().as_mut().and_then(Vec::pop);
+        let connection = match spare {
+            Some(Spare(connection, opened)) if opened == identity => connection,
             _ => self.open()?,
         };
+
         let answer = query(&connection)?;
-        self.swap(Spare::Kept(connection, identity));
+
+        if let Some(spare) = &mut *self.spare.lock()
+            && spare.len() < MAX_SPARE
+        {
+            spare.push(Spare(connection, identity));
+        }
         Ok(answer)
     }
 
-    /// Closes the connection that is kept, and keeps no other.
+    /// Closes the connections that are kept, and keeps no other.
     pub(crate) fn close(&self) {
-        self.swap(Spare::Closed);
-    }
-
-    /// Replaces the spare connection, unless the reader is closed. Returns the one that is left over, so that it is not
-    /// dropped under the lock.
-    fn swap(&self, new: Spare) -> Spare {
-        match &mut *self.spare.lock() {
-            Spare::Closed => new,
-            spare => std::mem::replace(spare, new),
-        }
+        let _spare = self.spare.lock().take();
     }
 
     fn open(&self) -> rusqlite::Result<Connection> {

@@ -15,13 +15,15 @@ use crate::{SqliteDriver, inspect::page, time, writer::Tx};
 #[async_trait]
 impl StateStore for SqliteDriver {
     async fn read(&self, keys: Vec<RecordKey>) -> Result<Vec<Option<Record>>> {
-        // Tracked jobs read a record before they run, and opening a connection takes much longer
-        // than that.
-        let read = move |tx: &mut Tx<'_>| {
-            let read = |key| find(tx.connection, tx.now, key, record);
-            keys.iter().map(read).collect()
+        // Not through the writer: the caller of `cancel_in` reads records while it has locked the file.
+        let read = move |connection: &Connection| {
+            let snapshot = connection.unchecked_transaction()?;
+            let now = time::now();
+            keys.iter()
+                .map(|key| find(&snapshot, now, key, record))
+                .collect()
         };
-        self.writer().run("read records", read).await
+        self.read("read records", read).await
     }
 
     async fn write(&self, writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>> {
