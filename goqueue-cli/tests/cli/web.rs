@@ -293,7 +293,7 @@ async fn jobs_are_shown_with_the_options_of_the_deployed_type() {
         &json(&["dead", "show", "default", &dead]),
         &json(&["dead", "list", "default"])["dead_letters"][0],
         &web.current(&format!("?queue=default&job={waiting}")).await["job"],
-        &web.current(&format!("?queue=default&job={dead}")).await,
+        &web.json(&format!("?queue=default&job={dead}")),
         &web.current("?queue=default&state=dead").await["dead_letters"][0],
     ] {
         assert_eq!(shown["max_attempts"], 9, "{shown}");

@@ -23,24 +23,27 @@ pub struct Setting {
 
 /// The file or variable that set each key.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sources(BTreeMap<String, String>);
+pub(super) struct Sources(BTreeMap<String, Option<String>>);
 
 impl Sources {
     pub(super) fn add(&mut self, key: impl Into<String>, source: impl Into<String>) {
-        self.0.insert(key.into(), source.into());
+        self.0.insert(key.into(), Some(source.into()));
     }
 
     /// Returns the file or the variable that set `key`.
     pub(super) fn of(&self, key: &str) -> Option<String> {
-        self.0.get(key).cloned()
+        self.0.get(key).cloned().flatten()
+    }
+
+    /// Returns whether `key` is set, also by a text of TOML, which has no name.
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.0.contains_key(key)
     }
 
     /// Adds every key below `value`.
     pub(super) fn add_all(&mut self, value: &Value, origin: &dyn Fn(&str) -> Option<String>) {
         leaves("", value, &mut |key, _| {
-            if let Some(source) = origin(key) {
-                self.add(key, source);
-            }
+            self.0.insert(key.into(), origin(key));
         });
     }
 }
@@ -91,7 +94,11 @@ impl Config {
                 .strip_prefix(key)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        let mut sources = self.sources.0.iter();
+        let mut sources = self
+            .sources
+            .0
+            .iter()
+            .filter_map(|(key, source)| Some((key, source.as_ref()?)));
         let (_, variable) = sources
             .find(|(other, source)| is_meant(other) && source.starts_with(super::load::PREFIX))?;
         Some(variable)
@@ -189,7 +196,7 @@ impl List<'_> {
         self.settings.push(Setting {
             key: key.into(),
             value: redact(&value.to_string()).into_owned(),
-            source: self.sources.0.get(key).cloned(),
+            source: self.sources.of(key),
         });
     }
 }

@@ -9,7 +9,7 @@ impl Config {
     /// Warns once in a process if the backend is memory only because no URL is set. Connecting a
     /// queue or a log calls this.
     pub fn warn_of_missing_driver(&self) {
-        if self.sources.of("driver").is_none() && self.driver.expose() == "memory://" {
+        if !self.sources.has("driver") && self.driver.expose() == "memory://" {
             warn_once(
                 &["driver"],
                 "no backend is set, so jobs and messages stay in memory and are lost at exit: set \
