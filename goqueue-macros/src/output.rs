@@ -24,21 +24,26 @@ pub(crate) fn items(
     let output = &attributes.output.as_ref()?.value;
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
 
-    // With the lifetime, the bound may be false, as it is in a program that only enqueues. A leftover
-    // `impl Handler` then does not conflict with ours, so the first error is that of `check`.
+    // With the lifetime, a bound may be false, as it is in a program that only enqueues.
     let mut handled = generics.clone();
     let if_handled = handled.make_where_clause();
-    if_handled
-        .predicates
-        .push(parse_quote!(for<'any> Self: #krate::OutputHandler));
+    let mut check = None;
 
-    let check = attributes.is_registered().then(|| {
-        quote! {
-            const _: () = {
-                let _ = #krate::state::run_with_output::<#ident>;
-            };
-        }
-    });
+    if attributes.is_registered() {
+        // A leftover `impl Handler` then does not conflict with ours, so the first error is that of
+        // the check, which has the cure.
+        if_handled
+            .predicates
+            .push(parse_quote!(for<'any> Self: #krate::OutputHandler));
+        check = Some(quote!(impl #ident where #ident: #krate::OutputHandler {}));
+    } else {
+        // No check is possible here. This name for `Self` makes the compiler report a leftover
+        // `impl Handler` as a conflict, instead of asking for type annotations.
+        let own = quote!(<::core::option::Option<Self> as ::core::iter::IntoIterator>::Item);
+        if_handled
+            .predicates
+            .push(parse_quote!(for<'any> #own: #krate::OutputHandler));
+    }
 
     Some(quote! {
         #[automatically_derived]
