@@ -12,7 +12,7 @@ use crate::{
     connection::patient,
     driver::Inner,
     error::{Fault, Meaning, Operation},
-    limits::{MAX_BATCH, seconds},
+    limits::{MAX_BATCH, MIN_WAIT, seconds},
     message::{Message, SYSTEM},
     names::Kind,
     queues::{SqsQueue, once_created},
@@ -47,7 +47,7 @@ impl Inner {
             .map(|(share, queue)| async move {
                 match queue {
                     Some(queue) if request.wait.is_zero() || !self.is_waited_for(&queue) => {
-                        self.claim_from(&queue, share.share, request.lease).await
+                        self.claim_from(&queue, share.share, request).await
                     }
                     _ => Ok(Claim::default()),
                 }
@@ -107,16 +107,22 @@ impl Inner {
         &self,
         queue: &Arc<SqsQueue>,
         max: usize,
-        lease: Duration,
+        request: &ClaimRequest,
     ) -> Result<Claim> {
+        let lease = request.lease;
         let (each, mut messages) = (self.max_receive(), Vec::new());
         loop {
             let before = messages.len();
             let left = max - before;
             let calls = left.div_ceil(each).min(queue.receives());
+            let wait = if request.is_exhaustive && messages.is_empty() {
+                MIN_WAIT
+            } else {
+                Duration::ZERO
+            };
+
             let receives = (0..calls).map(|nth| {
                 let max = (left - nth * each).min(each);
-                let wait = Duration::ZERO;
                 once_created(move || self.receive(queue, Receive { max, lease, wait }))
             });
             let mut failed = None;
@@ -141,6 +147,8 @@ impl Inner {
                 _ if has_more && received < left => {}
                 _ => {
                     let jobs = self.accept(messages).await;
+                    // A long poll that ends with jobs that are not due says nothing about the rest.
+                    let has_more = has_more || (request.is_exhaustive && jobs.len() < received);
                     return Ok(Claim {
                         jobs,
                         has_more,

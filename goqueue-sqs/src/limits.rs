@@ -21,6 +21,8 @@ pub(crate) const MAX_VISIBILITY: Duration = Duration::from_secs(12 * 3600);
 pub(crate) const MIN_VISIBILITY: Duration = Duration::from_secs(2);
 /// The longest `WaitTimeSeconds`.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(20);
+/// The shortest long poll. Unlike a short poll, it asks all servers of the service.
+pub(crate) const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The deduplication interval.
 pub(crate) const DEDUPLICATION: Duration = Duration::from_secs(5 * 60);
 /// The range of a queue's retention.

@@ -12,14 +12,18 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    claim::Receive, driver::Inner, error::Fault, inspect::INSPECT, limits::MAX_BATCH,
-    message::Message, names::Kind, queues::SqsQueue,
+    claim::Receive,
+    driver::Inner,
+    error::Fault,
+    inspect::INSPECT,
+    limits::{MAX_BATCH, MIN_WAIT},
+    message::Message,
+    names::Kind,
+    queues::SqsQueue,
 };
 
 /// How long messages are hidden at most, after a crash.
 const HIDDEN: Duration = Duration::from_secs(60);
-/// The shortest long poll, which asks all servers of the service.
-const WAIT: Duration = Duration::from_secs(1);
 /// The most long polls in a row for messages that are counted and do not arrive.
 const POLLS: usize = 5;
 
@@ -115,7 +119,7 @@ impl Scan {
                 if until == Until::Counted && seen > 0 && seen == self.expected {
                     break;
                 }
-                wait = WAIT;
+                wait = MIN_WAIT;
             } else {
                 if self.old >= self.expected {
                     break;

@@ -221,6 +221,7 @@ impl dyn Driver {
                     Duration::ZERO
                 },
                 max_bytes: bytes_left.map(|left| left.div_ceil(asked.len())),
+                is_exhaustive: weights.is_exhaustive && found.jobs.is_empty(),
                 ..ClaimRequest::new(asked.clone(), request.lease)
             };
             let claims = self.claim_by_priority(claim, weights.is_rapid);

@@ -27,6 +27,8 @@ pub(crate) struct Weights {
     pub(crate) is_rapid: bool,
     /// The reservation takes no further job once its bodies have this size.
     pub(crate) max_bytes: Option<usize>,
+    /// Set by a drain for the reservation that may end it, and passed on to the driver's claims.
+    pub(crate) is_exhaustive: bool,
 }
 
 #[derive(Debug)]
@@ -58,6 +60,7 @@ impl Weights {
             strict,
             is_rapid: false,
             max_bytes: None,
+            is_exhaustive: false,
         }
     }
 

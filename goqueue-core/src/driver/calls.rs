@@ -136,6 +136,9 @@ pub struct ClaimRequest {
     /// Takes no further job of a queue once the bodies from that queue have this size, and then sets [`Claim::has_more`].
     /// It is at least 1. A worker that reserves ahead sets it to bound its memory, since it does not know the size of the next jobs.
     pub max_bytes: Option<usize>,
+    /// Whether an empty result ends a drain. A driver whose claims ask only some of its servers has
+    /// to ask all of them, even if that takes longer.
+    pub is_exhaustive: bool,
 }
 
 impl ClaimRequest {
@@ -149,6 +152,7 @@ impl ClaimRequest {
             wait: Duration::ZERO,
             priority: None,
             max_bytes: None,
+            is_exhaustive: false,
         }
     }
 }

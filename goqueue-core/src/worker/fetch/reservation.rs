@@ -25,7 +25,12 @@ pub(super) async fn reserve_last(
         // A reservation that is interrupted may have missed jobs.
         let change = shared.claim_token();
         rationing(shared).inspect(|rationing| rationing.expect_jobs());
-        let jobs = reserve(shared, request.clone(), weights, queue_slots, grants).await?;
+
+        weights.is_exhaustive = is_maintained;
+        let reserved = reserve(shared, request.clone(), weights, queue_slots, grants).await;
+        weights.is_exhaustive = false;
+
+        let jobs = reserved?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
