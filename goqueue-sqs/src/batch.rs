@@ -15,7 +15,6 @@ use goqueue_core::retry::TransientBackoff;
 
 use crate::{
     attributes::Outgoing,
-    connection::once,
     driver::Inner,
     error::{Fault, Meaning, Operation},
     limits::{MAX_BATCH, MAX_MESSAGE, attribute_size, seconds},
@@ -25,7 +24,7 @@ use crate::{
 
 /// The most concurrent calls, if order does not matter.
 const AT_ONCE: usize = 8;
-/// The most attempts for throttled entries.
+/// The most attempts for entries that the service has not processed.
 const TRIES: usize = 5;
 
 /// The index of an entry, and its result: the id of a sent message, otherwise an empty text.
@@ -33,6 +32,9 @@ type Answer = (usize, Result<String, Fault>);
 
 /// The ids of the successful entries of a call, with their results, and the failed entries.
 type Returned = (Vec<(String, String)>, Vec<BatchResultErrorEntry>);
+
+/// Returns whether an entry has to be processed before a later one.
+type Order<T> = fn(&T, &T) -> bool;
 
 /// The entries of one call, with their indexes.
 struct Call<T> {
@@ -59,13 +61,9 @@ impl Inner {
                 .current()
                 .send_message_batch()
                 .queue_url(&queue.url);
-            let call = call.set_entries(Some(entries.collect())).customize();
-            // FIFO queues deduplicate retries. Elsewhere a retry could store a message twice.
-            let call = if is_fifo {
-                call
-            } else {
-                call.config_override(once())
-            };
+            // The SDK repeats a failed call. A standard queue may then have a message twice, but it
+            // may also deliver any message twice.
+            let call = call.set_entries(Some(entries.collect()));
             let done = call.send().await.map(|done| {
                 let sent = done
                     .successful
@@ -75,7 +73,9 @@ impl Inner {
             });
             self.answers(&queue, operation, done)
         };
-        batched(messages, size_of, is_fifo, operation, call).await
+
+        let order = is_fifo.then_some(must_precede as Order<Outgoing>);
+        batched(messages, size_of, order, operation, call).await
     }
 
     /// Deletes messages.
@@ -110,7 +110,7 @@ impl Inner {
         let messages = messages
             .into_iter()
             .map(|message| (Arc::clone(&message.queue), message));
-        batched(messages.collect(), |_| 0, false, operation, call).await
+        batched(messages.collect(), |_| 0, None, operation, call).await
     }
 
     /// Hides messages, each for its duration from now.
@@ -147,7 +147,7 @@ impl Inner {
         let messages = messages
             .into_iter()
             .map(|one| (Arc::clone(&one.0.queue), one));
-        batched(messages.collect(), |_| 0, false, operation, call).await
+        batched(messages.collect(), |_| 0, None, operation, call).await
     }
 
     /// Returns the result of each entry of a call: of the successful ones with their ids, and of the
@@ -181,26 +181,31 @@ fn size_of(message: &Outgoing) -> usize {
     message.message_body().len() + sizes.sum::<usize>()
 }
 
+/// Returns whether the order of two messages matters on a FIFO queue.
+fn must_precede(earlier: &Outgoing, later: &Outgoing) -> bool {
+    earlier.message_group_id == later.message_group_id
+        || earlier.message_deduplication_id == later.message_deduplication_id
+}
+
 /// Makes as many calls as the entries need, and returns a result for each entry.
 async fn batched<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Fault>>>(
     entries: Vec<(Arc<SqsQueue>, T)>,
     size: impl Fn(&T) -> usize,
-    in_order: bool,
+    order: Option<Order<T>>,
     operation: Operation,
     call: impl Fn(Arc<SqsQueue>, Vec<(usize, T)>) -> Fut,
 ) -> Vec<Result<String, Fault>> {
     let mut results = vec![None; entries.len()];
-    // A retry in order would go behind later entries that succeeded.
-    let (at_once, tries) = if in_order { (1, 1) } else { (AT_ONCE, TRIES) };
+    let at_once = if order.is_some() { 1 } else { AT_ONCE };
     let calls = split(entries, size).into_iter();
-    let calls = calls.map(|entries| call_until_done(entries, tries, &call));
+    let calls = calls.map(|entries| call_until_done(entries, order, &call));
     let mut calls = stream::iter(calls).buffered(at_once);
     while let Some(answers) = calls.next().await {
         let has_failed = answers.iter().any(|(_, result)| result.is_err());
         for (index, result) in answers {
             results[index] = Some(result);
         }
-        if in_order && has_failed {
+        if order.is_some() && has_failed {
             break;
         }
     }
@@ -235,17 +240,17 @@ fn split<T>(entries: Vec<(Arc<SqsQueue>, T)>, size: impl Fn(&T) -> usize) -> Vec
     calls
 }
 
-/// Makes one call, and repeats it for throttled entries: only those were certainly not processed.
+/// Makes one call, and repeats it for the entries that the service has not processed.
 async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Fault>>>(
     Call {
         queue, mut entries, ..
     }: Call<T>,
-    tries: usize,
+    order: Option<Order<T>>,
     call: impl Fn(Arc<SqsQueue>, Vec<(usize, T)>) -> Fut,
 ) -> Vec<Answer> {
     let mut done = Vec::with_capacity(entries.len());
     let mut backoff = TransientBackoff::new();
-    for left in (0..tries).rev() {
+    for left in (0..TRIES).rev() {
         let answers = match once_created(|| call(Arc::clone(&queue), entries.clone())).await {
             Ok(answers) => answers,
             Err(fault) => {
@@ -255,14 +260,14 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
                 failed.collect()
             }
         };
-        let is_refused = |result: &Result<_, Fault>| {
-            result
-                .as_ref()
-                .is_err_and(|fault| fault.meaning == Meaning::Refused)
+
+        let overtaken = order.map_or_else(Vec::new, |order| overtaken(&entries, &answers, order));
+        let may_repeat = |(index, result): &Answer| {
+            let is_refused = matches!(result, Err(fault) if fault.meaning == Meaning::Refused);
+            is_refused && left > 0 && !overtaken.contains(index)
         };
-        let (again, answered): (Vec<_>, Vec<_>) = answers
-            .into_iter()
-            .partition(|(_, result)| left > 0 && is_refused(result));
+        let (again, answered): (Vec<_>, Vec<_>) = answers.into_iter().partition(may_repeat);
+
         done.extend(answered);
         entries.retain(|(index, _)| again.iter().any(|(refused, _)| refused == index));
         if entries.is_empty() {
@@ -271,4 +276,22 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
         tokio::time::sleep(backoff.next_pause()).await;
     }
     done
+}
+
+/// Returns the indexes of the entries that a retry would put behind one that has to follow them.
+fn overtaken<T>(entries: &[(usize, T)], answers: &[Answer], must_precede: Order<T>) -> Vec<usize> {
+    let is_stored = |index| {
+        answers
+            .iter()
+            .any(|(at, result)| *at == index && result.is_ok())
+    };
+
+    let mut overtaken = Vec::new();
+    for (position, (index, entry)) in entries.iter().enumerate() {
+        let mut later = entries[position + 1..].iter();
+        if later.any(|(at, later)| is_stored(*at) && must_precede(entry, later)) {
+            overtaken.push(*index);
+        }
+    }
+    overtaken
 }

@@ -134,7 +134,7 @@ fn ring_client() -> aws_sdk_sqs::config::SharedHttpClient {
     })
 }
 
-/// The configuration of calls that must not be retried after a timeout.
+/// The configuration of calls whose duration is measured.
 pub(crate) fn once() -> aws_sdk_sqs::config::Builder {
     Config::builder().retry_config(RetryConfig::disabled())
 }

@@ -86,13 +86,19 @@ pub(super) async fn check(
     };
     let address = endpoint.unwrap_or_else(|| format!("https://sqs.{region}.amazonaws.com"));
     // The first call loads the credentials and connects, with retries. The SDK corrects a wrong
-    // clock only in a retry, and not all calls are retried.
+    // clock only in a retry, which would hide that problem.
     let mut began = Instant::now();
     let mut result = ping(client, "connect", true).await;
-    if result.is_ok() {
+    let is_connected = result.is_ok();
+    if is_connected {
         began = Instant::now();
         result = ping(client, "connect", false).await;
     }
+    if is_connected && result.as_ref().is_err_and(Fault::is_transient) {
+        began = Instant::now();
+        result = ping(client, "connect", true).await;
+    }
+
     let took = began.elapsed();
     if let Err(fault) = result {
         let role = settings.table.role_arn.as_deref();
