@@ -1,10 +1,10 @@
 //! Batch calls, which send, delete or hide up to ten messages each.
 
-use std::{error::Error, future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use aws_sdk_sqs::{
     config::http::HttpResponse,
-    error::{ProvideErrorMetadata, SdkError},
+    error::SdkError,
     types::{
         BatchResultErrorEntry, ChangeMessageVisibilityBatchRequestEntry as HideEntry,
         DeleteMessageBatchRequestEntry as DeleteEntry,
@@ -19,6 +19,7 @@ use crate::{
     error::{Fault, Meaning, Operation},
     limits::{MAX_BATCH, MAX_MESSAGE, attribute_size, seconds},
     message::Message,
+    permission::CallError,
     queues::{SqsQueue, once_created},
 };
 
@@ -152,7 +153,7 @@ impl Inner {
 
     /// Returns the result of each entry of a call: of the successful ones with their ids, and of the
     /// failed ones.
-    fn answers<E: ProvideErrorMetadata + Error + 'static>(
+    fn answers<E: CallError>(
         &self,
         queue: &SqsQueue,
         operation: Operation,

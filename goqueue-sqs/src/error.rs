@@ -9,7 +9,7 @@ use aws_sdk_sqs::{
 };
 use goqueue_core::Error;
 
-use crate::driver::NAME;
+use crate::{driver::NAME, permission::CallError};
 
 /// The operation, as a verb for "failed to …".
 pub(crate) type Operation = &'static str;
@@ -76,6 +76,10 @@ const NO_QUEUE: &[&str] = &[
     "AWS.SimpleQueueService.NonExistentQueue",
 ];
 
+/// SQS also uses the code of a missing queue for one that the caller may not see. Only this part of
+/// the message differs.
+const NO_ACCESS: &str = "do not have access";
+
 const DENIED: &[&str] = &[
     "AccessDenied",
     "AccessDeniedException",
@@ -120,10 +124,10 @@ impl Fault {
     }
 
     /// The fault of a whole call.
-    pub(crate) fn of<E>(operation: Operation, error: &SdkError<E, HttpResponse>) -> Self
-    where
-        E: ProvideErrorMetadata + StdError + 'static,
-    {
+    pub(crate) fn of<E: CallError>(
+        operation: Operation,
+        error: &SdkError<E, HttpResponse>,
+    ) -> Self {
         let code = error.code();
         let text = describe(error, code);
         let says = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
@@ -153,6 +157,15 @@ impl Fault {
             // The call was not sent because of an invalid setting.
             _ => Meaning::Permanent,
         };
+
+        // KMS names the permission on the key itself.
+        if meaning == Meaning::Denied && !says(&["KmsAccessDenied", "KMS.", "kms:"]) {
+            let code = code.unwrap_or_default();
+            let message = without_request(error.message().unwrap_or_default());
+            let text = format!("{code}: needs `{}`: {message}", E::PERMISSION);
+            return Self::new(meaning, operation, text);
+        }
+
         let advice = if says(&["enabled: sso", "enabled: credentials-process"]) {
             "; enable the feature `sqs-profiles` of goqueue"
         } else if says(&["SSO token", "sso/cache", "Session token not found"]) {
@@ -175,6 +188,19 @@ impl Fault {
         Self::new(meaning, operation, format!("{}: {message}", entry.code()))
     }
 
+    /// Adds the name of the queue if a permission on it is missing.
+    pub(crate) fn on_queue(mut self, on_sqs: &str) -> Self {
+        if self.meaning == Meaning::Denied {
+            let _ = write!(self.text, " (queue `{on_sqs}`)");
+        }
+        self
+    }
+
+    /// Returns whether the queue is missing, or the service leaves that open.
+    pub(crate) fn may_lack_queue(&self) -> bool {
+        self.meaning == Meaning::NoQueue || self.text.contains(NO_ACCESS)
+    }
+
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self.meaning, Meaning::Refused | Meaning::Unknown)
     }
@@ -193,9 +219,9 @@ fn meaning_of(code: &str, message: &str, status: u16) -> Meaning {
     };
     if is_of(GONE) || (is_of(&["InvalidParameterValue"]) && is_about_receipt(message)) {
         Meaning::Gone
-    } else if is_of(NO_QUEUE) {
+    } else if is_of(NO_QUEUE) && !message.contains(NO_ACCESS) {
         Meaning::NoQueue
-    } else if is_of(DENIED) {
+    } else if is_of(DENIED) || is_of(NO_QUEUE) {
         Meaning::Denied
     } else if is_of(REFUSED) || status == 429 {
         Meaning::Refused

@@ -38,6 +38,7 @@ mod long_poll;
 mod message;
 mod names;
 mod notes;
+mod permission;
 mod push;
 mod queues;
 mod routing;

@@ -133,7 +133,7 @@ impl Inner {
             _ => {}
         }
         let url = match url_of(&self.clients.current(), &on_sqs, operation).await {
-            Err(fault) if fault.meaning == Meaning::NoQueue && create => {
+            Err(fault) if fault.may_lack_queue() && create => {
                 self.create(&on_sqs, kind, operation).await?
             }
             Err(fault) if fault.meaning == Meaning::NoQueue => {
@@ -158,10 +158,13 @@ impl Inner {
 
     /// Returns the fault of a call on a queue. A deleted queue is removed from the cache.
     pub(crate) fn fault_on(&self, queue: &SqsQueue, fault: Fault, operation: Operation) -> Fault {
-        if fault.meaning != Meaning::NoQueue {
-            return fault;
+        if fault.may_lack_queue() {
+            self.queues.lock().remove(&queue.on_sqs);
         }
-        self.queues.lock().remove(&queue.on_sqs);
+
+        if fault.meaning != Meaning::NoQueue {
+            return fault.on_queue(&queue.on_sqs);
+        }
         self.no_such_queue(&queue.on_sqs, operation)
     }
 
@@ -200,7 +203,7 @@ impl Inner {
                 let client = self.clients.current();
                 once_created(|| url_of(&client, on_sqs, operation)).await
             }
-            Err(error) => Err(Fault::of(operation, &error)),
+            Err(error) => Err(Fault::of(operation, &error).on_queue(on_sqs)),
         }
     }
 
@@ -270,7 +273,7 @@ pub(crate) async fn once_created<T, F: Future<Output = Result<T, Fault>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Fault> {
     match call().await {
-        Err(fault) if fault.meaning == Meaning::NoQueue => {}
+        Err(fault) if fault.may_lack_queue() => {}
         result => return result,
     }
     sleep(CREATION).await;
@@ -285,7 +288,7 @@ pub(crate) async fn url_of(
 ) -> Result<String, Fault> {
     match client.get_queue_url().queue_name(on_sqs).send().await {
         Ok(answer) => Ok(answer.queue_url.unwrap_or_default()),
-        Err(error) => Err(Fault::of(operation, &error)),
+        Err(error) => Err(Fault::of(operation, &error).on_queue(on_sqs)),
     }
 }
 

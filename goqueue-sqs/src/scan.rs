@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     claim::Receive,
     driver::Inner,
-    error::Fault,
+    error::{Fault, Meaning},
     inspect::INSPECT,
     limits::{MAX_BATCH, MIN_WAIT},
     message::Message,
@@ -193,10 +193,11 @@ impl Scan {
 }
 
 fn log_failures(results: Vec<Result<String, Fault>>) {
-    for fault in results.into_iter().filter_map(Result::err) {
-        tracing::debug!(
+    let mut faults = results.into_iter().filter_map(Result::err);
+    if let Some(fault) = faults.find(|fault| fault.meaning != Meaning::Gone) {
+        tracing::warn!(
             error = fault.text(),
-            "failed to hide, show or delete a scanned message"
+            "failed to hide, show or delete scanned messages; they are visible within a minute"
         );
     }
 }

@@ -6,22 +6,20 @@ use aws_sdk_sqs::{Client, types::QueueAttributeName as Attribute};
 use futures_util::{StreamExt, stream};
 use goqueue_core::{QueueName, driver::Finding};
 
-use super::{
-    connection::without_secrets,
-    permissions::{ATTRIBUTES, LIST, Refused, URL},
-};
+use super::{connection::without_secrets, permissions::Refused};
 use crate::{
     config::Settings,
     error::{Fault, Meaning},
     limits::{MAX_MESSAGE, RETENTION},
     names::{Kind, Names},
+    permission::{ATTRIBUTES, LIST, URL},
     queues::{attributes_of_new, redrive_policy, url_of},
 };
 
 const QUEUES: &str = "queues";
 const KINDS: [Kind; 2] = [Kind::Jobs, Kind::DeadLetters];
 /// The most concurrent calls.
-const AT_ONCE: usize = 8;
+pub(super) const AT_ONCE: usize = 8;
 /// The most names in one text.
 const NAMED: usize = 5;
 
@@ -98,7 +96,7 @@ impl Survey {
             .filter_map(|on_sqs| names.queue_of(on_sqs))
             .filter(is_ours);
         let mut queues: BTreeSet<_> = wanted.served.iter().cloned().chain(existing).collect();
-        if queues.is_empty() {
+        if queues.is_empty() && !refused.has(LIST) {
             queues.extend(QueueName::new("default"));
         }
         let pairs =
@@ -182,6 +180,10 @@ pub(super) fn check(survey: &Survey, wanted: &Wanted<'_>) -> Vec<Finding> {
             !is_fifo
         );
         findings.push(Finding::warning("fifo", found, fix));
+    }
+    if survey.refused.has(URL) || (survey.refused.has(LIST) && survey.pairs.is_empty()) {
+        let fix = "allow the refused actions, and run the check again";
+        findings.push(Finding::unknown(QUEUES, "not all queues can be seen", fix));
     }
     if findings.is_empty() {
         let existing = survey

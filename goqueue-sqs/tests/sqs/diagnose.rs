@@ -326,7 +326,12 @@ async fn refused_actions_are_named() {
         let permissions = about(&findings, "permissions", &refused);
         assert_eq!(permissions.status, status, "{permissions:?}");
         let fix = permissions.fix.as_deref().unwrap();
-        let start = format!("allow `{action}` on `arn:aws:sqs:us-east-1:");
+        let resource = if call == "ListQueues" {
+            "*`"
+        } else {
+            "arn:aws:sqs:us-east-1:"
+        };
+        let start = format!("allow `{action}` on `{resource}");
         assert!(fix.starts_with(&start), "{fix}");
     }
 }
