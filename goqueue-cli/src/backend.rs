@@ -85,12 +85,16 @@ impl Backend {
         can_page(&self.0)
     }
 
-    /// Prints a note if the queue has never been used.
-    pub(crate) async fn note_unknown(&self, queue: &QueueName, guess: Guess) -> Result {
-        let known = self.inspect()?.queues().await?;
+    /// Prints a note if the queue has never been used. It is only a hint, so there is none if the
+    /// queues cannot be listed.
+    pub(crate) async fn note_unknown(&self, queue: &QueueName, guess: Guess) {
+        let Ok(inspect) = self.inspect() else { return };
+        let Ok(known) = inspect.queues().await else {
+            return;
+        };
+
         let known: Vec<&str> = known.iter().map(QueueName::as_str).collect();
         note_unknown("queue", queue.as_str(), &known, guess, "goqueue queues");
-        Ok(())
     }
 
     /// Closes the connection. The command has ended by then, so an error changes nothing.

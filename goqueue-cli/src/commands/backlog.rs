@@ -14,12 +14,11 @@ use crate::{
 
 /// Returns the given queues, or else all. Notes those that were never used.
 pub(super) async fn chosen(backend: &Backend, given: &[QueueName]) -> Result<Vec<QueueName>> {
-    let used = backend.inspect()?.queues().await?;
     if given.is_empty() {
-        return Ok(used);
+        return Ok(backend.inspect()?.queues().await?);
     }
-    for name in given.iter().filter(|name| !used.contains(name)) {
-        backend.note_unknown(name, Guess::Nearest).await?;
+    for name in given {
+        backend.note_unknown(name, Guess::Nearest).await;
     }
     Ok(given.to_vec())
 }

@@ -26,7 +26,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 
 pub(super) async fn pause(backend: &Backend, args: Pause) -> Result {
     let queue = args.queue.as_str();
-    backend.note_unknown(&args.queue, Guess::Nearest).await?;
+    backend.note_unknown(&args.queue, Guess::Nearest).await;
     let mut pause = backend.queue().pause(queue);
     if let Some(duration) = args.duration {
         pause = pause.resume_after(duration);
@@ -67,7 +67,7 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
             // Also without a match, since jobs may be on their way, as in an outbox.
             backend.queue().cancel_named(queue.as_str(), &name).await?;
             if !may_match || !backend.can_page() {
-                backend.note_unknown(queue, Guess::Nothing).await?;
+                backend.note_unknown(queue, Guess::Nothing).await;
             }
             if !may_match {
                 return output::text(&format!(

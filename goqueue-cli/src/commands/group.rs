@@ -70,7 +70,7 @@ async fn list(backend: &Backend, queues: &[QueueName], most: usize, output: Outp
 async fn read(backend: &Backend, Which { queue, key }: &Which) -> Result<GroupLine> {
     let line = GroupLine::read(backend.queue(), queue, key).await?;
     if line.group.jobs() == 0 {
-        backend.note_unknown(queue, Guess::Nearest).await?;
+        backend.note_unknown(queue, Guess::Nearest).await;
         say!("note: no job of group `{}` is due or running", plain(key));
     }
     Ok(line)

@@ -111,7 +111,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
 async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Option<u64>> {
     let (inspect, mut queues) = (backend.inspect()?, args.queues.clone());
     for queue in &queues {
-        backend.note_unknown(queue, Guess::Nearest).await?;
+        backend.note_unknown(queue, Guess::Nearest).await;
     }
     if queues.is_empty() {
         queues = inspect.queues().await?;

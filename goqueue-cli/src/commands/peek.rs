@@ -50,7 +50,7 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
         let which = if selector.is_empty() { "" } else { "matching " };
         match queue {
             Some(queue) => {
-                backend.note_unknown(queue, Guess::Nearest).await?;
+                backend.note_unknown(queue, Guess::Nearest).await;
                 say!("note: queue `{queue}` has no {which}{state} jobs");
             }
             None => say!("note: no queue has {which}{state} jobs"),

@@ -12,7 +12,7 @@ pub(super) async fn run(backend: &Backend, args: &Purge) -> Result {
     let before = inspect.stats(queue).await?;
     let waiting = before.ready + before.scheduled;
     if waiting == 0 {
-        backend.note_unknown(queue, Guess::Nothing).await?;
+        backend.note_unknown(queue, Guess::Nothing).await;
     }
     let jobs = counted(waiting, "job");
     confirm(

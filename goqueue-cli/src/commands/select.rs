@@ -156,7 +156,7 @@ impl Run<'_> {
                 Action::Retry => Guess::Nearest,
                 _ => Guess::Nothing,
             };
-            self.backend.note_unknown(queue, guess).await?;
+            self.backend.note_unknown(queue, guess).await;
         }
         if (self.is_dry && !self.output.json) || !(self.is_dry || self.is_confirmed) {
             describe(&change.details.summary, self.queues);

@@ -62,7 +62,7 @@ async fn by_conditions(backend: &Backend, args: &StopRun) -> Result {
         found.entry(job.queue().clone()).or_default().push(job.id());
     }
     if let Some(queue) = args.queues.queue.as_ref().filter(|_| matched == 0) {
-        backend.note_unknown(queue, Guess::Nothing).await?;
+        backend.note_unknown(queue, Guess::Nothing).await;
     }
     let what = format!("{} of {}", counted(matched, "run"), args.queues.label());
     if args.dry_run {

@@ -297,13 +297,29 @@ impl Mover {
         }
     }
 
+    /// Returns whether the source is known to have no other queues than these.
+    async fn are_all(&self, queues: &[QueueName]) -> Result<bool> {
+        match self.source.inspect()?.queues().await {
+            Ok(all) => Ok(all.iter().all(|queue| queues.contains(queue))),
+            // Listing may need a permission of its own.
+            Err(
+                error @ Error::Backend {
+                    transient: false, ..
+                },
+            ) => {
+                if self.source.state_store().is_some() {
+                    tracing::warn!(%error, "failed to list the queues; state that they share stays");
+                }
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     async fn move_all(&self) -> Result<()> {
         self.compare_backends().await?;
-        let (queues, all) = (
-            self.selected().await?,
-            self.source.inspect()?.queues().await?,
-        );
-        let is_whole = self.queues.is_none() || all.iter().all(|queue| queues.contains(queue));
+        let queues = self.selected().await?;
+        let is_whole = self.queues.is_none() || self.are_all(&queues).await?;
         let scope = Scope { queues, is_whole };
         self.locked(ALL_STATE, || Box::pin(self.carry_state(&scope)))
             .await?;

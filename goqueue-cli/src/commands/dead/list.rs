@@ -44,7 +44,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
     if let Some(queue) = queue {
         let all = backend.inspect()?.stats(queue).await?.dead;
         if all == 0 {
-            backend.note_unknown(queue, Guess::Nearest).await?;
+            backend.note_unknown(queue, Guess::Nearest).await;
         }
         let (shown, all) = (count(dead_letters.len() as u64), count(all));
         say!("note: showing {shown} of {all} dead letters in queue `{queue}`");
