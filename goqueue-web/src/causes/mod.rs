@@ -143,7 +143,7 @@ pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Resul
     let started = Instant::now();
     let page = if can_page(queue) { PAGE } else { MAX_READ };
     let mut found: HashMap<CauseKey, Cause> = HashMap::new();
-    let mut causes = Causes::default();
+    let mut causes = Causes::unread(queue, lines);
     let mut unread = VecDeque::new();
     for line in lines.iter().filter(|line| line.dead > 0) {
         unread.push_back(Unread::new(queue, &line.queue, State::Dead).await?);
@@ -166,10 +166,12 @@ pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Resul
             unread.push_back(one);
         }
     }
-    read_retries(queue, lines, &mut found, &mut causes).await?;
-    let all: u64 = lines.iter().map(|line| line.dead).sum();
+    if can_page(queue) {
+        read_retries(queue, lines, &mut found, &mut causes).await?;
+    }
+
     // Jobs may have died since the queues were counted.
-    causes.all = all.max(causes.read);
+    causes.all = causes.all.max(causes.read);
     causes.causes = found.into_values().collect();
     causes.causes.sort_by_cached_key(|cause| {
         let size = std::cmp::Reverse((cause.all.count, cause.all.retrying));
@@ -187,14 +189,11 @@ async fn read_retries(
 ) -> Result<()> {
     let started = Instant::now();
     let mut unread = VecDeque::new();
-    // SQS counts a job that waits for a retry as running.
-    let may_have_retries =
-        |line: &&&QueueLine| line.scheduled > 0 || (!can_page(queue) && line.running > 0);
-    for line in Vec::from_iter(lines.iter().filter(may_have_retries)) {
+    for line in Vec::from_iter(lines.iter().filter(|line| line.scheduled > 0)) {
         unread.push_back(Unread::new(queue, &line.queue, State::Scheduled).await?);
     }
     while let Some(mut one) = unread.pop_front() {
-        if !can_page(queue) || one.room(RETRIES) == 0 || started.elapsed() > READ_TIME {
+        if one.room(RETRIES) == 0 || started.elapsed() > READ_TIME {
             causes.partly_checked.push(one.name.to_string());
             continue;
         }
@@ -232,6 +231,21 @@ fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
 }
 
 impl Causes {
+    /// Returns what the counts alone show. Overviews use no more on a backend that cannot page,
+    /// since listing its dead letters receives and hides all of them.
+    pub(crate) fn unread(queue: &Queue, lines: &[&QueueLine]) -> Self {
+        // SQS counts a job that waits for a retry as running.
+        let unlisted = lines
+            .iter()
+            .filter(|line| !can_page(queue) && line.scheduled + line.running > 0);
+
+        Self {
+            all: lines.iter().map(|line| line.dead).sum(),
+            partly_checked: unlisted.map(|line| line.queue.clone()).collect(),
+            ..Self::default()
+        }
+    }
+
     /// Records a permanent error of one queue, which must not hide the failures of the others.
     fn unless_refused<T>(&mut self, queue: &str, result: Result<T>) -> Result<Option<T>> {
         match result {

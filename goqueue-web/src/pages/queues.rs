@@ -1,6 +1,6 @@
 //! The list of all queues, with current problems above it.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, sync::Arc};
 
 use goqueue_core::{Result, history::History};
 use maud::{Markup, html};
@@ -14,6 +14,7 @@ use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
     report::{
+        can_page,
         human::at_least,
         json::{QueueLine, WatchedQueue},
         problems::{Observed, Problems, find},
@@ -25,7 +26,11 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         return Ok(Reply::json(&cx.sample.stats));
     }
     let stats = &cx.sample.stats;
-    let causes = cx.shared.causes(&cx.sample).await;
+    let causes = if can_page(cx.queue()) {
+        cx.shared.causes(&cx.sample).await
+    } else {
+        Arc::new(Causes::unread(cx.queue(), &cx.sample.queue_lines()))
+    };
     let last_hour = history::read_last_hour(cx, None).await;
     let found = problems(cx, &causes, last_hour.as_ref()).await;
     let mut queues: Vec<&WatchedQueue> = stats.queues.iter().collect();

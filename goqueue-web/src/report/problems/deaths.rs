@@ -64,7 +64,7 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
 }
 
 /// Returns a problem for all dead letters, whose ages are unknown.
-pub(super) fn by_count(lines: &[QueueLine]) -> Option<Problem> {
+pub(super) fn by_count(lines: &[&QueueLine]) -> Option<Problem> {
     let with_dead = || lines.iter().filter(|line| line.dead > 0);
     let jobs: u64 = with_dead().map(|line| line.dead).sum();
 
@@ -72,7 +72,7 @@ pub(super) fn by_count(lines: &[QueueLine]) -> Option<Problem> {
         "dead_letters",
         format!("{} died", counted(jobs, "job")),
         "their errors were not read".into(),
-        "see why with `goqueue queues`, then retry or delete them".into(),
+        "see why with `goqueue dead list --all-queues`, then retry or delete them".into(),
         Cure::Failures,
     );
     with_dead().for_each(|line| problem.add_queue(&line.queue));

@@ -233,7 +233,11 @@ pub(crate) async fn find(queue: &Queue, seen: &Observed<'_>) -> Problems {
         let error = format!("timed out checking the jobs after {SEARCH_TIME:?}");
         found.unchecked.push(error);
     }
-    deaths::find(seen.causes, &mut found);
+    if can_page(queue) {
+        deaths::find(seen.causes, &mut found);
+    } else {
+        found.problems.extend(deaths::by_count(&seen.lines));
+    }
 
     found.problems.extend_from_slice(&seen.log.problems);
     found.unchecked.extend_from_slice(&seen.log.unchecked);

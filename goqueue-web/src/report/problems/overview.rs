@@ -6,7 +6,7 @@ use goqueue_core::{Queue, QueueName, Result, backlog::Backlog, history::Period};
 use goqueue_log::Log;
 use serde::Serialize;
 
-use super::{Observed, Problems, deaths, find, log};
+use super::{Observed, Problems, find, log};
 use crate::{
     causes::{self, Causes},
     report::{can_page, has_log, human::now, json::QueueLine, quick_counts},
@@ -36,24 +36,17 @@ pub struct QueueRow {
     pub has_more_retrying: bool,
 }
 
-/// How an overview learns of dead letters and retries.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Failures {
-    Read,
-    Counted,
-}
-
 impl Overview {
     /// Finds the problems of the queues with these counts, and those of the log.
+    ///
+    /// Where listing dead letters receives and hides them, as on SQS, it only counts them. They are
+    /// then a problem for as long as there are any.
     pub async fn read(queue: &Queue, lines: Vec<QueueLine>) -> Self {
-        Self::read_with(queue, lines, None, Failures::Read).await
+        Self::read_with(queue, lines, None).await
     }
 
     /// Like [`read`](Self::read), with estimated counts of these queues or of all. Without `log`,
     /// it checks the log of the backend.
-    ///
-    /// Where listing dead letters receives and hides them, as on SQS, it only counts them. They are
-    /// then a problem for as long as there are any.
     pub async fn read_quickly(
         queue: &Queue,
         names: Option<&[QueueName]>,
@@ -64,20 +57,10 @@ impl Overview {
             None => quick_counts(queue, &queue.inspect()?.queues().await?).await?,
         };
         let lines = counts.into_iter().map(|one| one.line).collect();
-        let failures = if can_page(queue) {
-            Failures::Read
-        } else {
-            Failures::Counted
-        };
-        Ok(Self::read_with(queue, lines, log, failures).await)
+        Ok(Self::read_with(queue, lines, log).await)
     }
 
-    async fn read_with(
-        queue: &Queue,
-        lines: Vec<QueueLine>,
-        log: Option<&Log>,
-        failures: Failures,
-    ) -> Self {
+    async fn read_with(queue: &Queue, lines: Vec<QueueLine>, log: Option<&Log>) -> Self {
         let mut errors = Problems::default();
         let ready = lines.iter().filter(|line| line.ready > 0);
         let ready = Vec::from_iter(ready.flat_map(|line| QueueName::new(&line.queue)));
@@ -86,9 +69,10 @@ impl Overview {
         let backlogs = BTreeMap::from_iter(backlogs.map(|one| (one.queue.to_string(), one)));
 
         let all = Vec::from_iter(&lines);
-        let causes = match failures {
-            Failures::Read => causes::read(queue, &all, now()).await,
-            Failures::Counted => Ok(Causes::default()),
+        let causes = if can_page(queue) {
+            causes::read(queue, &all, now()).await
+        } else {
+            Ok(Causes::unread(queue, &all))
         };
         let causes: Causes = errors
             .unless_failed("read the failures", causes)
@@ -107,9 +91,6 @@ impl Overview {
         };
         let mut found = find(queue, &seen).await;
         found.unchecked.extend(errors.unchecked);
-        if failures == Failures::Counted {
-            found.problems.extend(deaths::by_count(&lines));
-        }
 
         let row = |line: QueueLine| QueueRow {
             retrying: causes.retrying_of(&line.queue),
