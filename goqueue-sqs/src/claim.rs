@@ -23,10 +23,10 @@ pub(crate) const CLAIM: Operation = "claim";
 /// How long an empty queue is skipped while other queues have jobs.
 const SKIPPED: Duration = Duration::from_secs(1);
 
-/// How long a queue is skipped after a permanent error, so that the others are served.
+/// How long a queue is skipped after a lasting error, so that the others are served.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// When each queue last returned a permanent error.
+/// When each queue last returned a permanent error, or was at its limit in flight.
 pub(crate) type Refusals = Mutex<HashMap<QueueName, Instant>>;
 
 /// One receive.
@@ -130,7 +130,10 @@ impl Inner {
                 match received {
                     Ok(received) => messages.extend(received),
                     Err(fault) => {
-                        if matches!(fault.meaning, Meaning::Denied | Meaning::Permanent) {
+                        if matches!(
+                            fault.meaning,
+                            Meaning::Denied | Meaning::OverLimit | Meaning::Permanent
+                        ) {
                             self.refusals
                                 .lock()
                                 .insert(queue.name.clone(), Instant::now());

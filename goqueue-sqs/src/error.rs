@@ -30,6 +30,8 @@ pub(crate) enum Meaning {
     NoQueue,
     /// The service did not act; retry later.
     Refused,
+    /// The queue has too many messages in flight to deliver more.
+    OverLimit,
     /// The connection was lost, the call timed out, or the service had an internal error. It may
     /// have acted.
     Unknown,
@@ -54,7 +56,6 @@ const REFUSED: &[&str] = &[
     "SlowDown",
     "PriorRequestNotComplete",
     "TransactionInProgressException",
-    "OverLimit",
     "KmsThrottled",
     "KMS.ThrottlingException",
     "QueueDeletedRecently",
@@ -202,7 +203,10 @@ impl Fault {
     }
 
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self.meaning, Meaning::Refused | Meaning::Unknown)
+        matches!(
+            self.meaning,
+            Meaning::Refused | Meaning::OverLimit | Meaning::Unknown
+        )
     }
 
     /// Returns the error text, prefixed with the service's error code if there is one.
@@ -223,6 +227,8 @@ fn meaning_of(code: &str, message: &str, status: u16) -> Meaning {
         Meaning::NoQueue
     } else if is_of(DENIED) || is_of(NO_QUEUE) {
         Meaning::Denied
+    } else if is_of(&["OverLimit"]) {
+        Meaning::OverLimit
     } else if is_of(REFUSED) || status == 429 {
         Meaning::Refused
     } else if status >= 500 || status == 408 || status == 200 || is_of(INTERNAL) {

@@ -132,12 +132,12 @@ async fn a_silent_service_fails_calls_and_work_resumes_after_it() {
 
 #[tokio::test]
 async fn a_queue_that_is_refused_does_not_stop_the_others() {
-    let run = async |refused: &'static str| {
+    let run = async |refused: &'static str, code: &'static str| {
         let url = MINISTACK.url(Kind::Standard);
         let (direct, proxy) = (client(&url).await, Proxy::before(&url).await);
         proxy.rewrite(move |action, request, reply| {
             if action == refused && request.to_string().contains("-locked") {
-                *reply = json!({ "__type": "x#AccessDeniedException", "message": "no" });
+                *reply = json!({ "__type": code, "message": "no" });
             }
         });
         let worker = Worker::builder(&client(&proxy.through(&url)).await)
@@ -155,5 +155,9 @@ async fn a_queue_that_is_refused_does_not_stop_the_others() {
             until(|| handle.stats().succeeded >= done as u64).await;
         }
     };
-    tokio::join!(run("GetQueueUrl"), run("ReceiveMessage"));
+    tokio::join!(
+        run("GetQueueUrl", "x#AccessDeniedException"),
+        run("ReceiveMessage", "x#AccessDeniedException"),
+        run("ReceiveMessage", "x#OverLimit")
+    );
 }
