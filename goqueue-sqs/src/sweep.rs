@@ -64,7 +64,8 @@ impl Inner {
 }
 
 impl Sweep {
-    /// Returns the dead letters by id, or only those received until `wanted` was found.
+    /// Returns the dead letters by id, or only those received until `wanted` was found. Fails if
+    /// some are hidden, since the caller would take them for absent.
     pub(crate) async fn list(
         mut self,
         wanted: Option<JobId>,
@@ -93,13 +94,18 @@ impl Sweep {
             }
             is_full = listed.len() >= MAX_LISTED || bytes >= MAX_BYTES;
         }
-        if !is_found(&listed) && (is_full || self.scan.missed > 0) {
-            let why = if is_full {
-                "one listing covers no more".into()
-            } else {
-                self.missed()
-            };
-            tracing::warn!("only {} dead letters were read: {why}", listed.len());
+
+        if is_found(&listed) {
+            return Ok(listed);
+        }
+
+        let read = listed.len();
+        if self.scan.missed > 0 {
+            let text = format!("{read} dead letters were read, but {}", self.missed());
+            return Err(Fault::new(Meaning::Refused, INSPECT, text).into());
+        }
+        if is_full {
+            tracing::warn!("only {read} dead letters were read: one listing covers no more");
         }
         Ok(listed)
     }

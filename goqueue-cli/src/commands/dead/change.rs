@@ -65,7 +65,10 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
     let (backend, queue) = (run.backend, run.queues.queue.as_ref());
     // Only a job that was listed can be set aside, and only one with a state store has steps.
     let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
-    let is_whole = ids.is_empty() && run.selector.is_empty() && !backend.can_page() && !needs_ids;
+    let before = count_unpaged(run, ids).await?;
+    // A count of zero may be old, and would skip the confirmation.
+    let is_whole = queue.is_some() && before > 0 && run.selector.is_empty() && !needs_ids;
+
     let mut change = run.change(&[State::Dead]);
     change.details.followed.handling = on_followed;
     let mut change = match queue {
@@ -73,8 +76,8 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
             let there = there(backend, queue, ids).await?;
             change.of_ids(there.into_iter().map(|id| (queue.clone(), id)))
         }
-        Some(queue) if is_whole => {
-            change.details.summary.matched = backend.inspect()?.stats(queue).await?.dead;
+        _ if is_whole => {
+            change.details.summary.matched = before;
             change.of_ids([])
         }
         _ => run
@@ -82,6 +85,14 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
             .await
             .map_err(|failure| failure.instead(ADVICE))?,
     };
+
+    // A listing has a limit, and old counts may keep the driver from noticing hidden dead letters.
+    let mut unread = 0;
+    if !is_whole && before > change.checked() {
+        let counted = before.min(count_unpaged(run, ids).await?);
+        unread = counted.saturating_sub(change.checked());
+    }
+
     let mut is_interrupted = false;
     let mut refused = 0;
     if !run.ask(&change).await? {
@@ -122,7 +133,36 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
         let letters = counted(refused, "dead letter");
         return Err(Failure::new(format!("failed to retry {letters}")));
     }
+
+    // Copies of a dead letter are counted, but are listed and removed as one.
+    let left = change.checked().saturating_sub(change.changed().done);
+    if unread > 0 && count_unpaged(run, ids).await? > left {
+        let letters = counted(unread, "dead letter");
+        let help = "they are hidden by another process or beyond the limit of a listing, or the \
+                    count is out of date; run the command again in a minute";
+        return Err(Failure::new(format!("failed to check about {letters}")).help(help));
+    }
     Ok(())
+}
+
+/// Counts the dead letters that the command has to go through on a backend that cannot page.
+/// Returns zero on other backends, and if the dead letters are named.
+async fn count_unpaged(run: &Run<'_>, ids: &[JobId]) -> Result<u64> {
+    if run.backend.can_page() || !ids.is_empty() {
+        return Ok(0);
+    }
+
+    let inspect = run.backend.inspect()?;
+    let queues = match &run.queues.queue {
+        Some(queue) => vec![queue.clone()],
+        None => inspect.queues().await?,
+    };
+
+    let mut dead = 0;
+    for queue in &queues {
+        dead += inspect.stats(queue).await?.dead;
+    }
+    Ok(dead)
 }
 
 /// Changes the chosen dead letters, and returns whether that was interrupted.
