@@ -92,12 +92,7 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let mut failure = Self::new(match &error {
-            Error::Unsupported { driver, capability } => {
-                format!("driver `{driver}` does not support {capability}")
-            }
-            error => error.to_string(),
-        });
+        let mut failure = Self::new(error.to_string());
         failure.is_unsupported = matches!(error, Error::Unsupported { .. });
         failure.is_transient = error.is_transient();
         if failure.is_transient {

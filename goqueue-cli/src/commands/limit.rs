@@ -24,13 +24,7 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, command: Limit) -> Result {
-    let done = on_queue(backend.queue(), command).await;
-    done.map_err(|failure| {
-        failure.instead("set `state.url` to the URL of a Redis server or an SQL database")
-    })
-}
-
-async fn on_queue(queue: &Queue, command: Limit) -> Result {
+    let queue = backend.queue();
     match command {
         Limit::List(output) => list(queue, output).await,
         Limit::Set(args) => set(queue, args).await,
