@@ -15,11 +15,13 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use tokio::time::Instant;
 
 use super::{
     gate::Gate,
     jobs::{counts, mail, many_die},
     places::{Kind, Place, on_backends},
+    program::PATIENCE,
 };
 
 /// More than three steps of the command.
@@ -124,7 +126,20 @@ async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
         (LETTERS..=LETTERS + 10).contains(&(ready + dead)),
         "{ready} + {dead}"
     );
-    place.run(&retry);
+
+    let crashed = Instant::now();
+    loop {
+        let answer = place.run(&retry);
+        if answer.code == Some(0) {
+            break;
+        }
+        assert!(
+            answer.stderr.contains("try again in a minute"),
+            "{answer:?}"
+        );
+        assert!(crashed.elapsed() < 2 * PATIENCE, "they stay hidden");
+    }
+
     let ids = take_all(&queue).await;
     assert!(ids.len() as u64 <= LETTERS + 10, "{}", ids.len());
     let distinct: BTreeSet<JobId> = ids.into_iter().collect();
