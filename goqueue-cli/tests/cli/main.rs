@@ -50,6 +50,8 @@ mod selecting;
 mod serve;
 mod settings;
 mod sqs;
+#[cfg(unix)]
+mod strict_sqs;
 #[cfg(target_os = "linux")]
 mod terminal;
 mod usage;

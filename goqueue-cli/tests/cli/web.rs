@@ -24,7 +24,7 @@ use super::{
 };
 
 /// A running `goqueue web`.
-struct Web {
+pub(super) struct Web {
     process: Child,
     address: String,
 }
@@ -37,7 +37,7 @@ impl Drop for Web {
 }
 
 impl Web {
-    fn start(place: &Place, args: &[&str]) -> Self {
+    pub(super) fn start(place: &Place, args: &[&str]) -> Self {
         let args = [&["web", "--listen", "127.0.0.1:0"], args].concat();
         Self::of(place.command(&args))
     }
@@ -57,7 +57,13 @@ impl Web {
     }
 
     /// Sends a request and returns the status and the body.
-    fn ask(&self, request: &str, host: &str, headers: &str, body: &str) -> (u16, String) {
+    pub(super) fn ask(
+        &self,
+        request: &str,
+        host: &str,
+        headers: &str,
+        body: &str,
+    ) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         let length = body.len();
         write!(

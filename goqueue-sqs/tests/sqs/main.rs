@@ -13,5 +13,6 @@ mod formats;
 mod hops;
 mod messages;
 mod sink;
+mod strict;
 mod support;
 mod sweeps;

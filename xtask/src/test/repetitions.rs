@@ -33,6 +33,7 @@ const REPETITIONS: &[&str] = &[
     // At a size that shows how the costs grow.
     "c28_selections::a_cancellation_starts_and_fails_no_job",
     "cli health::costs::the_calls_of_a_scrape",
+    "cli strict_sqs::costs::overviews_cost_the_same_beside_thousands",
     "facade scale::",
     "log consumers::a_backlog_of_keys",
     "memory c12_bulk::failures_within_a_batch",

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 pub use answering::answering;
 pub use harness::{Kind, Service, SqsHarness};
-pub use proxy::{Instead, Proxy};
+pub use proxy::{Instead, Policy, Proxy};
 
 /// The fast service, which rejects expired receipt handles.
 pub const MINISTACK: Service = Service {

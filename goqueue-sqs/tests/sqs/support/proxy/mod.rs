@@ -1,5 +1,18 @@
+//! A proxy in front of an emulator. The tests of the command and the example `strict` share it.
+
+#![allow(
+    dead_code,
+    unreachable_pub,
+    clippy::unwrap_used,
+    reason = "each program uses its part, and a test fails by panicking"
+)]
+
+mod habits;
+mod policy;
+
 use std::{
     collections::BTreeMap,
+    ops::ControlFlow,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -13,6 +26,12 @@ use tokio::{
     sync::oneshot,
     task::JoinHandle,
 };
+
+use habits::Habits;
+pub use policy::Policy;
+
+/// The status and the body of a response.
+type Response = (&'static str, Value);
 
 /// An HTTP proxy to a service. It counts calls and can fail some of them.
 pub struct Proxy {
@@ -37,6 +56,8 @@ struct State {
     requests: Mutex<Vec<(String, Value)>>,
     hold: Mutex<Option<Hold>>,
     rewrite: Mutex<Option<Box<Rewrite>>>,
+    policy: Mutex<Option<Policy>>,
+    habits: Mutex<Option<Habits>>,
 }
 
 type Rewrite = dyn FnMut(&str, &Value, &mut Value) + Send;
@@ -78,6 +99,19 @@ impl Proxy {
         Self { port, state, task }
     }
 
+    /// Starts a proxy with the policy of the README and the [habits] of the real service.
+    pub async fn strict(url: &str, seed: u64) -> Self {
+        let proxy = Self::before(url).await;
+        proxy.enforce(Policy::of_readme(url));
+        *proxy.state.habits.lock().unwrap() = Some(Habits::new(seed));
+        proxy
+    }
+
+    /// Refuses the calls that a policy does not allow.
+    pub fn enforce(&self, policy: Policy) {
+        *self.state.policy.lock().unwrap() = Some(policy);
+    }
+
     /// Returns the driver URL through this proxy.
     pub fn through(&self, url: &str) -> String {
         let (head, rest) = url.split_once("endpoint=http://").unwrap();
@@ -85,7 +119,7 @@ impl Proxy {
         format!("{head}endpoint=http://127.0.0.1:{}&{options}", self.port)
     }
 
-    /// Returns the number of forwarded calls by action.
+    /// Returns the number of calls by action, without those that got an [`Instead`].
     pub fn calls(&self) -> BTreeMap<String, usize> {
         self.state.calls.lock().unwrap().clone()
     }
@@ -183,10 +217,7 @@ async fn pass(mut client: TcpStream, target: &str, state: &State) -> std::io::Re
             client.write_all(answer(status, &body).as_bytes()).await?;
             continue;
         }
-        // The service closes idle connections.
-        let mut server = TcpStream::connect(target).await?;
-        server.write_all(&request).await?;
-        let Some(mut reply) = read_message(&mut server).await? else {
+        let Some(mut reply) = serve(&request, target, state).await? else {
             return Ok(());
         };
         if let Some(rewrite) = &mut *state.rewrite.lock().unwrap() {
@@ -216,6 +247,60 @@ async fn pass(mut client: TcpStream, target: &str, state: &State) -> std::io::Re
         }
         client.write_all(&reply).await?;
     }
+}
+
+/// Returns the response of the emulator, after the policy and the habits have had their effect.
+async fn serve(request: &[u8], target: &str, state: &State) -> std::io::Result<Option<Vec<u8>>> {
+    let action = action(request);
+    let mut parameters = body(request);
+    let respond = |(status, body): Response| Ok(Some(answer(status, &body.to_string()).into()));
+
+    if let Some(policy) = &*state.policy.lock().unwrap()
+        && let Some(refusal) = policy.refusal(&action, &parameters)
+    {
+        return respond(refusal);
+    }
+    if state.habits.lock().unwrap().is_none() {
+        return forward(request, target).await;
+    }
+
+    let habits = || state.habits.lock().unwrap();
+    let is_retry = find(request, b"attempt=1;").is_none();
+    let before = habits()
+        .as_mut()
+        .unwrap()
+        .before(&action, &mut parameters, is_retry);
+    let withheld = match before {
+        ControlFlow::Break(response) => return respond(response),
+        ControlFlow::Continue(withheld) => withheld,
+    };
+
+    let reply = forward(&with_body(request, &parameters), target).await?;
+    Ok(reply.map(|reply| {
+        let mut changed = body(&reply);
+        habits()
+            .as_mut()
+            .unwrap()
+            .after(&action, &parameters, withheld, &mut changed);
+        with_body(&reply, &changed)
+    }))
+}
+
+async fn forward(request: &[u8], target: &str) -> std::io::Result<Option<Vec<u8>>> {
+    // The service closes idle connections.
+    let mut server = TcpStream::connect(target).await?;
+    server.write_all(request).await?;
+    read_message(&mut server).await
+}
+
+/// Replaces the body of a request or a response. The emulators check no signature.
+fn with_body(message: &[u8], body: &Value) -> Vec<u8> {
+    let head = String::from_utf8_lossy(&message[..find(message, b"\r\n\r\n").unwrap()]);
+    let is_kept = |line: &&str| !line.to_ascii_lowercase().starts_with("content-length:");
+    let head = Vec::from_iter(head.lines().filter(is_kept)).join("\r\n");
+
+    let body = body.to_string();
+    format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).into()
 }
 
 fn held(state: &State, action: &str) -> Option<oneshot::Receiver<()>> {
