@@ -1,5 +1,6 @@
 //! The integration tests of this crate, in one program so that they are linked once.
 
+mod account;
 mod attempts;
 mod conformance;
 mod connect;
