@@ -12,14 +12,18 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    claim::Receive, driver::Inner, error::Fault, inspect::INSPECT, limits::MAX_BATCH,
-    message::Message, names::Kind, queues::SqsQueue,
+    claim::Receive,
+    driver::Inner,
+    error::{Fault, Meaning},
+    inspect::INSPECT,
+    limits::{MAX_BATCH, MIN_WAIT},
+    message::Message,
+    names::Kind,
+    queues::SqsQueue,
 };
 
 /// How long messages are hidden at most, after a crash.
 const HIDDEN: Duration = Duration::from_secs(60);
-/// The shortest long poll, which asks all servers of the service.
-const WAIT: Duration = Duration::from_secs(1);
 /// The most long polls in a row for messages that are counted and do not arrive.
 const POLLS: usize = 5;
 
@@ -115,7 +119,7 @@ impl Scan {
                 if until == Until::Counted && seen > 0 && seen == self.expected {
                     break;
                 }
-                wait = WAIT;
+                wait = MIN_WAIT;
             } else {
                 if self.old >= self.expected {
                     break;
@@ -189,10 +193,11 @@ impl Scan {
 }
 
 fn log_failures(results: Vec<Result<String, Fault>>) {
-    for fault in results.into_iter().filter_map(Result::err) {
-        tracing::debug!(
+    let mut faults = results.into_iter().filter_map(Result::err);
+    if let Some(fault) = faults.find(|fault| fault.meaning != Meaning::Gone) {
+        tracing::warn!(
             error = fault.text(),
-            "failed to hide, show or delete a scanned message"
+            "failed to hide, show or delete scanned messages; they are visible within a minute"
         );
     }
 }
