@@ -24,26 +24,25 @@ pub(crate) fn items(
     let output = &attributes.output.as_ref()?.value;
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
 
-    // With the lifetime, a bound may be false, as it is in a program that only enqueues.
+    // This comes first, so that its error is the first one for a missing or leftover handler.
+    let check = attributes
+        .is_registered()
+        .then(|| quote!(impl #ident where #ident: #krate::OutputHandler {}));
+
+    // Without the check, a leftover `impl Handler` would make the compiler ask for type annotations.
+    // With this other name for `Self`, it reports the conflict. Generic types cannot use that name.
+    let own = if check.is_none() && generics.params.is_empty() {
+        quote!(<::core::option::Option<Self> as ::core::iter::IntoIterator>::Item)
+    } else {
+        quote!(Self)
+    };
+
+    // With the lifetime, the bound may be false, as it is in a program that only enqueues.
     let mut handled = generics.clone();
     let if_handled = handled.make_where_clause();
-    let mut check = None;
-
-    if attributes.is_registered() {
-        // A leftover `impl Handler` then does not conflict with ours, so the first error is that of
-        // the check, which has the cure.
-        if_handled
-            .predicates
-            .push(parse_quote!(for<'any> Self: #krate::OutputHandler));
-        check = Some(quote!(impl #ident where #ident: #krate::OutputHandler {}));
-    } else {
-        // No check is possible here. This name for `Self` makes the compiler report a leftover
-        // `impl Handler` as a conflict, instead of asking for type annotations.
-        let own = quote!(<::core::option::Option<Self> as ::core::iter::IntoIterator>::Item);
-        if_handled
-            .predicates
-            .push(parse_quote!(for<'any> #own: #krate::OutputHandler));
-    }
+    if_handled
+        .predicates
+        .push(parse_quote!(for<'any> #own: #krate::OutputHandler));
 
     Some(quote! {
         #[automatically_derived]

@@ -109,8 +109,8 @@ impl Shared {
             }
         }
 
-        // The caller's transaction may have cancelled a holder that needs no pin. It then reads that
-        // key itself, as it does those that it pins.
+        // The read above does not see a `cancel_in` of the caller's transaction. That transaction reads
+        // the keys in `waiting` again, so the keys that it may have freed have to be among them.
         let unpinned = holders
             .iter()
             .filter(|(key, holder)| holder.is_some() && !waiting.contains(*key));

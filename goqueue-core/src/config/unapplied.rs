@@ -13,7 +13,8 @@ impl Config {
             warn_once(
                 &["driver"],
                 "no backend is set, so jobs and messages stay in memory and are lost at exit: set \
-                 `driver` in goqueue.toml, or GOQUEUE_DRIVER; the URL `memory://` silences this",
+                 `driver` in goqueue.toml, or GOQUEUE_DRIVER; `memory://` there or in `with_driver` \
+                 silences this",
             );
         }
     }

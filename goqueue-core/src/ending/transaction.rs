@@ -43,8 +43,9 @@ impl Queue {
             return Ok(removal);
         };
 
-        // The driver does not tell whether the job has run, so it may have steps and children.
-        let ties = Ties::of_stored(id, body, true, Duration::ZERO);
+        // The driver does not tell whether the job has run, and so may have steps and children.
+        let may_have_run = true;
+        let ties = Ties::of_stored(id, body, may_have_run, Duration::ZERO);
         let ends = Ends::new(name, Cause::Cancelled, vec![ties]);
         let key = intention::key(id, random_number());
         store

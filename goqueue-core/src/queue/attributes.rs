@@ -9,22 +9,22 @@ type CopyOption = fn(&mut JobOptions, &JobOptions);
 /// The attributes that depend on the backend. Each comes after those that it needs.
 const ATTRIBUTES: [(&str, CopyOption); 9] = [
     ("`unique`, `unique_by` or `unique_key`", |to, from| {
-        to.unique_key.clone_from(&from.unique_key)
+        to.unique_key.clone_from(&from.unique_key);
     }),
     ("`unique_for`", |to, from| to.unique_for = from.unique_for),
     ("`unique_until_started`", |to, from| {
-        to.unique_until_started = from.unique_until_started
+        to.unique_until_started = from.unique_until_started;
     }),
     ("`ordering_key`", |to, from| {
-        to.ordering_key.clone_from(&from.ordering_key)
+        to.ordering_key.clone_from(&from.ordering_key);
     }),
     ("`priority`", |to, from| to.priority = from.priority),
     ("`group`", |to, from| to.group.clone_from(&from.group)),
     ("`group_concurrency`", |to, from| {
-        to.group_concurrency = from.group_concurrency
+        to.group_concurrency = from.group_concurrency;
     }),
     ("`group_rate`", |to, from| {
-        to.group_rate.clone_from(&from.group_rate)
+        to.group_rate.clone_from(&from.group_rate);
     }),
     ("`tracked`", |to, from| to.tracked_for = from.tracked_for),
 ];

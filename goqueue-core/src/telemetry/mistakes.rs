@@ -54,12 +54,14 @@ fn is_similar(one: &str, other: &str) -> bool {
         return false;
     }
 
+    let one = one.to_lowercase();
+    let other = other.to_lowercase();
     let slips = match one.len().max(other.len()) {
         ..4 => 0,
-        4..6 => 1,
-        _ => 2,
+        6.. if one.contains(&other) || other.contains(&one) => 2,
+        _ => 1,
     };
-    strsim::osa_distance(&one.to_lowercase(), &other.to_lowercase()) <= slips
+    strsim::osa_distance(&one, &other) <= slips
 }
 
 #[cfg(test)]
@@ -75,5 +77,7 @@ mod tests {
             assert!(!is_similar(other, "mail"), "{other}");
         }
         assert!(!is_similar("cpu", "gpu"));
+        assert!(!is_similar("imports", "exports"));
+        assert!(!is_similar("sync-eu", "sync-us"));
     }
 }

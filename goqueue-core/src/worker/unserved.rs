@@ -24,8 +24,8 @@ use crate::{
 
 /// A worker that ends sooner takes no turn, since it would probably not finish the sweep.
 const FIRST_AFTER: Duration = Duration::from_secs(600);
-/// The pauses before the checks of a new worker for jobs that no worker serves. A wrong queue mostly
-/// comes with new code, and later the sweeps check. By the first, other new workers have reported.
+/// The pauses between a new worker's checks for queues without a worker. Such a mistake mostly comes
+/// with a deploy; later, only the sweeps check. The first pause lets other new workers report themselves.
 const FIRST_CHECKS: [Duration; 3] = [
     Duration::from_secs(10),
     Duration::from_secs(50),
@@ -85,14 +85,20 @@ impl Background for UnservedQueues {
             };
             shared.until_settled(rounds).await;
 
-            if mode == Mode::Drain && serves_all_its_types(shared) {
-                shared.unless_aborted(check(shared)).await;
-            }
-
             // A worker that cron starts may never live until its first round.
             if !is_recorded && shared.stats.read(0).dead > 0 {
                 shared.unless_aborted(record(store, retention)).await;
             }
+        })
+    }
+
+    fn before_drain<'a>(&'a self, shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            // Outside a `TestQueue`, other programs may drain the other queues.
+            if shared.settings.has_test_clock {
+                check(shared).await;
+            }
+            Ok(())
         })
     }
 }
@@ -142,13 +148,6 @@ async fn check_after_start(shared: &Shared, mode: Mode) {
             check(shared).await;
         }
     }
-}
-
-/// Returns whether a drain is meant to leave no job. One of chosen queues is not.
-fn serves_all_its_types(shared: &Shared) -> bool {
-    let served = shared.settings.queue_names();
-    let is_served = |name: &&str| served.iter().any(|queue| queue.as_str() == *name);
-    shared.run.registry().queues().iter().all(is_served)
 }
 
 /// Warns of each queue that has jobs and no worker.

@@ -61,7 +61,7 @@ impl JobContext {
             Some(output) => output.decode(ledger.queue.codecs(), &format!("output of `{name}`")),
             None => serde_json::from_str("null").map_err(|_| {
                 JobError::permanent(format!(
-                    "job `{name}` has no output: it has not succeeded, or did not call `cx.output` or return a value"
+                    "job `{name}` has no output: it has not succeeded, or has returned no value"
                 ))
             }),
         }

@@ -153,9 +153,8 @@ async fn a_unit_test_names_the_queue_that_its_worker_lacks() {
         .await
         .unwrap();
 
-    let of_one_queue = with_type::<Reader>(mailer(test.queue())).queue("mail", 1);
-    let log = logged(Level::WARN, test.drain_with(of_one_queue)).await;
-    assert!(!log.contains("reminders"), "{log}");
+    let of_both = mailer(test.queue()).queue("mail", 1).queue("reminders", 1);
+    assert_eq!(logged(Level::WARN, test.drain_with(of_both)).await, "");
 
     let log = logged(Level::WARN, test.drain_with(mailer(test.queue()))).await;
     assert_one(&log, "queue `reminders` has jobs, but no running worker");
