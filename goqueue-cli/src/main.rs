@@ -14,6 +14,7 @@ mod backend;
 mod commands;
 mod confirm;
 mod failure;
+mod lag;
 mod output;
 mod progress;
 

@@ -150,7 +150,7 @@ impl Inner {
                 _ if has_more && received < left => {}
                 _ => {
                     let jobs = self.accept(messages).await;
-                    // A long poll that ends with jobs that are not due says nothing about the rest.
+                    // Jobs that are not due also end a long poll, so a drain has to ask again.
                     let has_more = has_more || (request.is_exhaustive && jobs.len() < received);
                     return Ok(Claim {
                         jobs,

@@ -24,7 +24,9 @@ use crate::{
 
 /// How long messages are hidden at most, after a crash.
 const HIDDEN: Duration = Duration::from_secs(60);
-/// The most long polls in a row for messages that are counted and do not arrive.
+/// How long the counts of SQS lag, with a margin. It also outlasts [`HIDDEN`].
+const LAG: Duration = Duration::from_secs(65);
+/// How many long polls in a row look for messages that are counted and do not arrive.
 const POLLS: usize = 5;
 
 /// A lock per queue URL: concurrent scans would hide messages from each other.
@@ -58,6 +60,9 @@ pub(crate) enum Until {
     Counted,
     /// A long poll must be empty.
     Empty,
+    /// Like `Empty`, but waits up to [`LAG`] while SQS counts further dead letters. Only time tells
+    /// an old count from dead letters that another process hides.
+    Confirmed,
 }
 
 impl Scan {
@@ -92,6 +97,9 @@ impl Scan {
     /// Returns the next messages; none at the end. The caller deletes or [keeps](Self::keep) each of them.
     pub(crate) async fn next(&mut self, until: Until) -> Result<Vec<Arc<Message>>, Fault> {
         let (mut wait, mut polls, mut repeats) = (Duration::ZERO, 0, 0);
+        let awaits_counts = until == Until::Confirmed && matches!(self.kind, Kind::DeadLetters);
+        let began = Instant::now();
+
         while !self.cancelled.is_cancelled() && !self.has_caught_up() {
             if self.renewed.elapsed() > HIDDEN / 2 {
                 self.renewed = Instant::now();
@@ -124,12 +132,20 @@ impl Scan {
                 if self.old >= self.expected {
                     break;
                 }
+
                 polls += 1;
+                let is_last = polls >= POLLS && (!awaits_counts || began.elapsed() >= LAG);
                 let (visible, hidden) = self.left().await?;
-                if visible + hidden == 0 || polls == POLLS {
+                if visible + hidden == 0 || is_last {
                     // Visible ones would have arrived by now: their count is out of date.
                     self.missed = hidden;
                     break;
+                }
+
+                if polls == POLLS {
+                    tracing::warn!(
+                        "SQS counts more dead letters than were read; waiting up to a minute for its counts"
+                    );
                 }
             }
         }

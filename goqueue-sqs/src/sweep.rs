@@ -64,8 +64,8 @@ impl Inner {
 }
 
 impl Sweep {
-    /// Returns the dead letters by id, or only those received until `wanted` was found. Fails if
-    /// some are hidden, since the caller would take them for absent.
+    /// Returns the dead letters by id, or only those received until `wanted` was found. It only
+    /// warns if SQS counts more, since that count may be old.
     pub(crate) async fn list(
         mut self,
         wanted: Option<JobId>,
@@ -94,18 +94,13 @@ impl Sweep {
             }
             is_full = listed.len() >= MAX_LISTED || bytes >= MAX_BYTES;
         }
-
-        if is_found(&listed) {
-            return Ok(listed);
-        }
-
-        let read = listed.len();
-        if self.scan.missed > 0 {
-            let text = format!("{read} dead letters were read, but {}", self.missed());
-            return Err(Fault::new(Meaning::Refused, INSPECT, text).into());
-        }
-        if is_full {
-            tracing::warn!("only {read} dead letters were read: one listing covers no more");
+        if !is_found(&listed) && (is_full || self.scan.missed > 0) {
+            let why = if is_full {
+                "one listing covers no more".into()
+            } else {
+                self.missed()
+            };
+            tracing::warn!("only {} dead letters were read: {why}", listed.len());
         }
         Ok(listed)
     }
@@ -148,7 +143,7 @@ impl Sweep {
             let until = if has_all(&removed) {
                 Until::Counted
             } else {
-                Until::Empty
+                Until::Confirmed
             };
             let messages = match self.scan.next(until).await {
                 Ok(messages) => messages,

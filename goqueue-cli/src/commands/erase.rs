@@ -5,6 +5,7 @@ use crate::{
     backend::Backend,
     confirm::confirm,
     failure::{Failure, Result},
+    lag::{self, Unpaged},
     output::{self, human::count, table::Table},
 };
 
@@ -17,6 +18,8 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
         "this permanently deletes the dead letters, finished jobs, batches and workflows with the tag `{tag}`"
     );
     confirm(&what, args.confirm.yes)?;
+
+    let (_, unread) = Unpaged::of(backend, None).await?.ids(true).await?;
     let erased = backend.queue().erase(tag).await?;
     let jobs = erased
         .live_jobs
@@ -49,6 +52,9 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
     }
     if !erased.has_searched_queues {
         say!("note: this backend cannot list waiting jobs, so some may have the tag");
+    }
+    if unread > 0 {
+        return Err(lag::failure(unread));
     }
     if live.is_empty() {
         return Ok(());

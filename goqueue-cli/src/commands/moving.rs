@@ -1,6 +1,9 @@
 //! `goqueue move`.
 
-use goqueue::{Config, Mover, Queue, QueueName, driver, mover::MoveReport};
+use goqueue::{
+    Config, Mover, Queue, QueueName, driver,
+    mover::{Left, MoveReport},
+};
 use serde::Serialize;
 use tokio::sync::watch;
 
@@ -9,6 +12,7 @@ use crate::{
     backend::{Backend, Guess},
     confirm::confirm,
     failure::{Failure, Result},
+    lag,
     output::{self, human::counted},
     progress::{Interrupt, Progress},
 };
@@ -79,10 +83,20 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
             );
         }
     };
-    let report = tokio::join!(work, show).0.map_err(|error| {
+    let mut report = tokio::join!(work, show).0.map_err(|error| {
         let done = moved(&latest.borrow());
         Failure::from(error).help(format!("{done}; fix the cause and repeat the command"))
     })?;
+
+    if !args.follow && !backend.can_page() && report.left.iter().any(is_only_counted) {
+        let agree = async || {
+            report.left = recount(backend, &report.left).await?;
+            Ok(interrupt.is_on() || !report.left.iter().any(is_only_counted))
+        };
+        let waited = lag::wait(agree).await;
+        waited.map_err(|failure| failure.help(moved(&report)))?;
+    }
+
     for what in &report.carried {
         say!("note: carried {what}");
     }
@@ -105,6 +119,32 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
         return Err(Failure::said());
     }
     Ok(())
+}
+
+/// Returns whether the mover knows of these only from the counts of the source.
+fn is_only_counted(left: &Left) -> bool {
+    left.example.is_none()
+}
+
+/// Returns what is left by the latest counts of the source.
+async fn recount(backend: &Backend, before: &[Left]) -> Result<Vec<Left>> {
+    let mut after = before.to_vec();
+    for left in after.iter_mut().filter(|left| is_only_counted(left)) {
+        let stats = backend.inspect()?.stats(&left.queue).await?;
+        let all = if left.dead {
+            stats.dead
+        } else {
+            stats.ready + stats.scheduled + stats.running
+        };
+
+        let read = before.iter().filter(|other| {
+            other.queue == left.queue && other.dead == left.dead && !is_only_counted(other)
+        });
+        left.count = all.saturating_sub(read.map(|other| other.count).sum());
+    }
+
+    after.retain(|left| left.count > 0);
+    Ok(after)
 }
 
 /// Asks for confirmation. Returns the number of jobs and dead letters, if the move has an end.

@@ -15,13 +15,11 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
-use tokio::time::Instant;
 
 use super::{
     gate::Gate,
     jobs::{counts, mail, many_die},
     places::{Kind, Place, on_backends},
-    program::PATIENCE,
 };
 
 /// More than three steps of the command.
@@ -126,19 +124,8 @@ async fn a_scan_that_is_stopped_loses_nothing_and_goes_on(kind: Kind) {
         (LETTERS..=LETTERS + 10).contains(&(ready + dead)),
         "{ready} + {dead}"
     );
-
-    let crashed = Instant::now();
-    loop {
-        let answer = place.run(&retry);
-        if answer.code == Some(0) {
-            break;
-        }
-        assert!(
-            answer.stderr.contains("try again in a minute"),
-            "{answer:?}"
-        );
-        assert!(crashed.elapsed() < 2 * PATIENCE, "they stay hidden");
-    }
+    place.run(&["dead", "list", "mail"]).out();
+    place.run(&retry).out();
 
     let ids = take_all(&queue).await;
     assert!(ids.len() as u64 <= LETTERS + 10, "{}", ids.len());

@@ -12,8 +12,7 @@ use goqueue_conformance::MemoryDriver;
 use goqueue_core::{
     Handler, Job, JobContext, JobError, JobResult, Queue, Worker,
     driver::{
-        Driver, Inspect, NewJob, PageRequest, PushOutcome, QueueShare, ReserveRequest, Settlement,
-        Verdict,
+        Driver, Inspect, NewJob, PushOutcome, QueueShare, ReserveRequest, Settlement, Verdict,
     },
     limit::Limit,
 };
@@ -225,7 +224,7 @@ async fn enqueue_and_finish(backend: &Queue) -> goqueue_core::Result<()> {
 }
 
 #[tokio::test]
-async fn a_listing_fails_if_another_process_hides_dead_letters() {
+async fn a_listing_is_partial_if_another_process_hides_dead_letters() {
     let url = MINISTACK.url(Kind::Standard);
     let driver = connect(&url).await;
     make_dead_letters(&driver, 3).await;
@@ -234,17 +233,7 @@ async fn a_listing_fails_if_another_process_hides_dead_letters() {
         .queue_url(url_of(&url, "q-dead").await);
     receive.visibility_timeout(600).send().await.unwrap();
 
-    let error = driver
-        .dead_letters(&queue("q"), PageRequest::first(9))
-        .await
-        .unwrap_err();
-    assert!(error.is_transient(), "{error}");
-    assert!(
-        error
-            .to_string()
-            .contains("2 dead letters were read, but about 1 more"),
-        "{error}"
-    );
+    assert_eq!(listed(&driver).await.len(), 2);
 }
 
 /// The calls are made one after another, so the seed decides everything.

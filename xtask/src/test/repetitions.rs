@@ -79,6 +79,13 @@ const REPETITIONS: &[&str] = &[
     "runtime waits::given_up::a_pinned_step",
     // In real time, with the default lease and grace period.
     "facade incidents::",
+    // In real time, with the minute by which the counts of SQS lag.
+    "cli interrupt::a_scan_that_is_stopped",
+    "cli strict_sqs::commands::a_retry_fails_if",
+    "cli strict_sqs::lag::a_move",
+    "cli strict_sqs::lag::the_rest",
+    "sweeps::dead_letters_that_another_process_holds",
+    "sweeps::the_count_may_be_too_high",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
     // At the other isolation levels, and through an outbox.

@@ -20,9 +20,13 @@ use crate::{
     backend::Backend,
     commands::select::Run,
     failure::{Failure, Result},
+    lag::{self, Unpaged},
     output::human::counted,
     progress::{Interrupt, follow},
 };
+
+/// The most dead letters in one listing of SQS.
+const MAX_LISTED: u64 = 10_000;
 
 pub(in crate::commands) async fn retry(backend: &Backend, args: Retry) -> Result {
     let run = Run {
@@ -65,33 +69,38 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
     let (backend, queue) = (run.backend, run.queues.queue.as_ref());
     // Only a job that was listed can be set aside, and only one with a state store has steps.
     let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
-    let before = count_unpaged(run, ids).await?;
-    // A count of zero may be old, and would skip the confirmation.
-    let is_whole = queue.is_some() && before > 0 && run.selector.is_empty() && !needs_ids;
-
-    let mut change = run.change(&[State::Dead]);
-    change.details.followed.handling = on_followed;
-    let mut change = match queue {
-        Some(queue) if !ids.is_empty() => {
-            let there = there(backend, queue, ids).await?;
-            change.of_ids(there.into_iter().map(|id| (queue.clone(), id)))
-        }
-        _ if is_whole => {
-            change.details.summary.matched = before;
-            change.of_ids([])
-        }
-        _ => run
-            .search(change)
-            .await
-            .map_err(|failure| failure.instead(ADVICE))?,
+    let unpaged = Unpaged::of(backend, queue).await?;
+    let before = unpaged.count().await?;
+    let takes_all = queue.is_some() && ids.is_empty() && run.selector.is_empty() && !needs_ids;
+    let is_whole = match run.action {
+        // A retry of `Selection::All` skips hidden dead letters, so name them if they fit a listing.
+        Action::Retry => takes_all && before > MAX_LISTED,
+        // A count of zero may be old, and would skip the confirmation.
+        _ => takes_all && before > 0,
     };
 
-    // A listing has a limit, and old counts may keep the driver from noticing hidden dead letters.
-    let mut unread = 0;
-    if !is_whole && before > change.checked() {
-        let counted = before.min(count_unpaged(run, ids).await?);
-        unread = counted.saturating_sub(change.checked());
-    }
+    let begin = || {
+        let mut change = run.change(&[State::Dead]);
+        change.details.followed.handling = on_followed;
+        change
+    };
+    let (mut change, mut unread) = match queue {
+        Some(queue) if !ids.is_empty() => {
+            let (there, unread) = there(run, &unpaged, queue, ids).await?;
+            let there = there.into_iter().map(|id| (queue.clone(), id));
+            (begin().of_ids(there), unread)
+        }
+        _ if is_whole => {
+            let mut change = begin();
+            change.details.summary.matched = before;
+            (change.of_ids([]), 0)
+        }
+        _ => {
+            let search = async || run.search(begin()).await;
+            let found = unpaged.read(!run.is_dry, search, Change::checked).await;
+            found.map_err(|failure| failure.instead(ADVICE))?
+        }
+    };
 
     let mut is_interrupted = false;
     let mut refused = 0;
@@ -134,35 +143,23 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
         return Err(Failure::new(format!("failed to retry {letters}")));
     }
 
-    // Copies of a dead letter are counted, but are listed and removed as one.
+    if is_whole && run.action == Action::Retry && !run.is_dry && change.changed().done < before {
+        unread = before - change.changed().done;
+        lag::wait(async || Ok(unpaged.count().await? == 0)).await?;
+    }
+
+    // The surplus may have been copies of dead letters, which are removed with their originals.
     let left = change.checked().saturating_sub(change.changed().done);
-    if unread > 0 && count_unpaged(run, ids).await? > left {
-        let letters = counted(unread, "dead letter");
-        let help = "they are hidden by another process or beyond the limit of a listing, or the \
-                    count is out of date; run the command again in a minute";
-        return Err(Failure::new(format!("failed to check about {letters}")).help(help));
-    }
-    Ok(())
-}
-
-/// Counts the dead letters that the command has to go through on a backend that cannot page.
-/// Returns zero on other backends, and if the dead letters are named.
-async fn count_unpaged(run: &Run<'_>, ids: &[JobId]) -> Result<u64> {
-    if run.backend.can_page() || !ids.is_empty() {
-        return Ok(0);
+    if unread == 0 || unpaged.count().await? <= left {
+        return Ok(());
     }
 
-    let inspect = run.backend.inspect()?;
-    let queues = match &run.queues.queue {
-        Some(queue) => vec![queue.clone()],
-        None => inspect.queues().await?,
-    };
-
-    let mut dead = 0;
-    for queue in &queues {
-        dead += inspect.stats(queue).await?.dead;
+    if run.is_dry {
+        let letters = counted(unread, "more dead letter");
+        say!("note: the backend counts {letters}; they are out of reach, or the count is old");
+        return Ok(());
     }
-    Ok(dead)
+    Err(lag::failure(unread))
 }
 
 /// Changes the chosen dead letters, and returns whether that was interrupted.
@@ -214,9 +211,16 @@ async fn in_one_go(
     }
 }
 
-/// Returns the IDs that are dead letters of the queue, and names the others.
-async fn there(backend: &Backend, queue: &QueueName, ids: &[JobId]) -> Result<BTreeSet<JobId>> {
-    let letters = backend
+/// Returns the IDs that are dead letters of the queue, and names the others. If there are
+/// others, it also returns how many dead letters could not be read.
+async fn there(
+    run: &Run<'_>,
+    unpaged: &Unpaged<'_>,
+    queue: &QueueName,
+    ids: &[JobId],
+) -> Result<(BTreeSet<JobId>, u64)> {
+    let letters = run
+        .backend
         .queue()
         .jobs()
         .queue(queue.as_str())
@@ -226,8 +230,18 @@ async fn there(backend: &Backend, queue: &QueueName, ids: &[JobId]) -> Result<BT
     while let Some(letter) = letters.next().await {
         found.insert(letter?.id());
     }
-    for id in BTreeSet::from_iter(ids.iter().copied()).difference(&found) {
+
+    let wanted = BTreeSet::from_iter(ids.iter().copied());
+    if found == wanted {
+        return Ok((found, 0));
+    }
+
+    let (all, unread) = unpaged.ids(!run.is_dry).await?;
+    found.extend(wanted.intersection(&all));
+    for id in wanted.difference(&found) {
         say!("note: queue `{queue}` has no dead letter `{id}`");
     }
-    Ok(found)
+
+    let unread = if found == wanted { 0 } else { unread };
+    Ok((found, unread))
 }

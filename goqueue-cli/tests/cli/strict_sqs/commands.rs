@@ -100,11 +100,7 @@ async fn a_queue_is_moved_and_purged_without_listing_queues(kind: Kind) {
     let moved = account
         .place
         .run(&["move", "mail", "--yes", "--to", &target.url]);
-    // An old count makes it report jobs that may be hidden.
-    assert!(
-        moved.code == Some(0) || moved.stdout.contains("hidden, "),
-        "{moved:?}"
-    );
+    moved.out();
     assert_eq!(counts(&account.direct).await, (0, 0));
     assert_eq!(counts(&target.queue().await).await, (1, 3));
 
@@ -179,7 +175,7 @@ fn count_as(account: &Account, count: &'static str) {
 on_backends!(a_retry_fails_if_it_has_not_read_all_dead_letters: sqs);
 async fn a_retry_fails_if_it_has_not_read_all_dead_letters(kind: Kind) {
     let account = Account::new(kind, 3, None).await;
-    // As if another process had just hidden five more.
+    // As if another process kept hiding five more.
     count_as(&account, "8");
 
     let answer = account.run("dead retry mail --all --reason exhausted");

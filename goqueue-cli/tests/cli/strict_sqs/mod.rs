@@ -2,6 +2,7 @@
 
 mod commands;
 mod costs;
+mod lag;
 mod permissions;
 #[path = "../../../../goqueue-sqs/tests/sqs/support/proxy/mod.rs"]
 mod proxy;
