@@ -128,9 +128,8 @@ async fn every_reader_gets_the_value(config: &Config) -> Result<()> {
 
 #[tokio::test]
 async fn every_reader_gets_the_value_in_memory_and_on_sqlite() -> Result<()> {
-    let file = sqlite(&unique());
     every_reader_gets_the_value(&patient("memory://", "")).await?;
-    every_reader_gets_the_value(&patient("memory://", "").with_driver(&file)).await
+    every_reader_gets_the_value(&patient(&sqlite(&unique()), "")).await
 }
 
 #[tokio::test]
