@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use goqueue_core::{
     Error, JobId, QueueName, Result,
     driver::{Claim, ClaimRequest, QueueShare, Reserved},
+    job::DEFAULT_QUEUE,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -72,6 +73,8 @@ impl Inner {
                 queues.push(None);
                 continue;
             }
+
+            let is_first_refusal = !self.refusals.lock().contains_key(&share.queue);
             let found = self.find(&share.queue, Kind::Jobs, create, CLAIM).await;
             if let Err(Error::Backend {
                 transient: false, ..
@@ -81,7 +84,22 @@ impl Inner {
                     .lock()
                     .insert(share.queue.clone(), Instant::now());
             }
-            queues.push(found?);
+
+            // Workers serve `default` unasked, so a role may lack it, and SQS does not tell such a
+            // role whether it exists.
+            match found {
+                Err(
+                    error @ Error::Backend {
+                        transient: false, ..
+                    },
+                ) if share.queue.as_str() == DEFAULT_QUEUE && shares.len() > 1 => {
+                    if is_first_refusal {
+                        tracing::warn!(%error, "failed to find the queue `default`; skipping it");
+                    }
+                    queues.push(None);
+                }
+                found => queues.push(found?),
+            }
         }
         match shares
             .iter()

@@ -101,7 +101,8 @@ pub(crate) type Queues = Mutex<HashMap<String, Known>>;
 #[derive(Clone, Debug)]
 pub(crate) enum Known {
     Queue(Arc<SqsQueue>),
-    MissingSince(Instant),
+    /// With whether a worker has warned of that.
+    MissingSince(Instant, bool),
 }
 
 impl Inner {
@@ -127,11 +128,14 @@ impl Inner {
         operation: Operation,
     ) -> Result<Option<Arc<SqsQueue>>> {
         let on_sqs = self.settings.names.on_sqs(name, kind)?;
-        match self.queues.lock().get(&on_sqs) {
-            Some(Known::Queue(queue)) => return Ok(Some(Arc::clone(queue))),
-            Some(Known::MissingSince(since)) if since.elapsed() < MISSING => return Ok(None),
-            _ => {}
-        }
+        let known = self.queues.lock().get(&on_sqs).cloned();
+        let is_reported = match known {
+            Some(Known::Queue(queue)) => return Ok(Some(queue)),
+            Some(Known::MissingSince(since, _)) if since.elapsed() < MISSING => return Ok(None),
+            Some(Known::MissingSince(_, is_reported)) => is_reported,
+            None => false,
+        };
+
         let url = match url_of(&self.clients.current(), &on_sqs, operation).await {
             Err(fault) if fault.may_lack_queue() && create => {
                 self.create(&on_sqs, kind, operation).await?
@@ -139,10 +143,15 @@ impl Inner {
             Err(fault) if fault.meaning == Meaning::NoQueue => {
                 // With `create_queues`, another process may create it at any time.
                 if !self.settings.table.create_queues {
-                    if operation == CLAIM {
-                        tracing::warn!(queue = on_sqs, "queue does not exist; skipping it");
+                    if operation == CLAIM && !is_reported {
+                        tracing::warn!(
+                            queue = on_sqs,
+                            "queue does not exist; skipping it: create it, or name only the other \
+                             queues in `worker.queues`"
+                        );
                     }
-                    let missing = Known::MissingSince(Instant::now());
+                    let missing =
+                        Known::MissingSince(Instant::now(), is_reported || operation == CLAIM);
                     self.queues.lock().insert(on_sqs, missing);
                 }
                 return Ok(None);

@@ -272,3 +272,23 @@ async fn the_proxy_shows_each_habit() {
     }
     assert!(empty_polls > 0 && copies > 0 && !bodies.is_sorted());
 }
+
+#[tokio::test]
+async fn a_drain_does_without_a_default_queue_that_its_role_may_not_see() {
+    let url = MINISTACK.url(Kind::Standard);
+    client(&url)
+        .await
+        .enqueue_all((1..10).map(Numbered))
+        .await
+        .unwrap();
+
+    let proxy = Proxy::strict(&url, 1).await;
+    proxy.enforce(Policy::of_readme(&url).without_on("sqs:GetQueueUrl", "default"));
+    let url = proxy
+        .through(&url)
+        .replace("create_queues=true", "create_queues=false");
+
+    let runs = Runs::default();
+    runs.worker(&client(&url).await).drain().await.unwrap();
+    assert_eq!(runs.distinct(), 9);
+}

@@ -83,8 +83,14 @@ impl HealthCell {
     }
 
     pub(crate) fn bad(&self, error: &crate::error::Error) {
-        if self.change(HealthStatus::Unhealthy, Some(error)) != HealthStatus::Unhealthy {
+        if self.change(HealthStatus::Unhealthy, Some(error)) == HealthStatus::Unhealthy {
+            return;
+        }
+
+        if error.is_transient() {
             tracing::warn!(%error, "backend is unreachable; retrying with backoff");
+        } else {
+            tracing::warn!(%error, "backend has refused a call; retrying with backoff");
         }
     }
 
