@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use rusqlite::Connection;
 
-use crate::file;
+use crate::{error::moved, file};
 
 /// The size of a connection's page cache in KiB. Each commit empties it, so a larger one would only hold memory.
 const CACHE: i64 = 256;
@@ -17,17 +17,20 @@ const MAX_SPARE: usize = 4;
 
 pub(crate) struct Reader {
     path: PathBuf,
+    /// The [`file::identity`] at the start.
+    identity: Option<(u64, u64)>,
     /// `None` once the reader is closed.
-    spare: Mutex<Option<Vec<Spare>>>,
+    spare: Mutex<Option<Vec<Connection>>>,
 }
-
-/// A connection, with the [`file::identity`] at the time when it was opened.
-struct Spare(Connection, Option<(u64, u64)>);
 
 impl Reader {
     pub(crate) fn new(path: PathBuf) -> Self {
         let spare = Mutex::new(Some(Vec::new()));
-        Self { path, spare }
+        Self {
+            identity: file::identity(&path),
+            path,
+            spare,
+        }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -39,19 +42,18 @@ impl Reader {
         &self,
         query: impl FnOnce(&Connection) -> rusqlite::Result<T>,
     ) -> rusqlite::Result<T> {
-        let identity = file::identity(&self.path);
-        let spare = self.spare.lock().as_mut().and_then(Vec::pop);
-        let connection = match spare {
-            Some(Spare(connection, opened)) if opened == identity => connection,
-            _ => self.open()?,
-        };
+        if file::identity(&self.path) != self.identity {
+            return Err(moved());
+        }
 
+        let spare = self.spare.lock().as_mut().and_then(Vec::pop);
+        let connection = spare.map_or_else(|| self.open(), Ok)?;
         let answer = query(&connection)?;
 
         if let Some(spare) = &mut *self.spare.lock()
             && spare.len() < MAX_SPARE
         {
-            spare.push(Spare(connection, identity));
+            spare.push(connection);
         }
         Ok(answer)
     }

@@ -22,8 +22,15 @@ pub struct Setting {
 }
 
 /// The file or variable that set each key.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct Sources(BTreeMap<String, Option<String>>);
+
+/// Lists only the keys whose source has a name.
+impl std::fmt::Debug for Sources {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_map().entries(self.named()).finish()
+    }
+}
 
 impl Sources {
     pub(super) fn add(&mut self, key: impl Into<String>, source: impl Into<String>) {
@@ -38,6 +45,12 @@ impl Sources {
     /// Returns whether `key` is set, also by a text of TOML, which has no name.
     pub(super) fn has(&self, key: &str) -> bool {
         self.0.contains_key(key)
+    }
+
+    fn named(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0
+            .iter()
+            .filter_map(|(key, source)| Some((key, source.as_ref()?)))
     }
 
     /// Adds every key below `value`.
@@ -94,11 +107,7 @@ impl Config {
                 .strip_prefix(key)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
-        let mut sources = self
-            .sources
-            .0
-            .iter()
-            .filter_map(|(key, source)| Some((key, source.as_ref()?)));
+        let mut sources = self.sources.named();
         let (_, variable) = sources
             .find(|(other, source)| is_meant(other) && source.starts_with(super::load::PREFIX))?;
         Some(variable)

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 32] = [
+const FILLED: [(&str, &str); 33] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -37,6 +37,7 @@ const FILLED: [(&str, &str); 32] = [
     ("set_priority", sql::SET_PRIORITY),
     ("remove_job", sql::REMOVE_JOB),
     ("remove_job keeping hold", sql::REMOVE_JOB_KEEPING_HOLD),
+    ("remove_job_in", sql::REMOVE_JOB_IN),
     ("runs", sql::RUNS),
     ("runs_of_jobs", sql::RUNS_OF_JOBS),
     ("runs_with", sql::RUNS_WITH),
