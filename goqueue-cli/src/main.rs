@@ -39,7 +39,7 @@ fn main() -> ExitCode {
             "warn,goqueue_web=info,goqueue_serve=info"
         }
         // Logs why it waits, and each duplicate that it drops.
-        args::Command::Move(_) => "warn,goqueue_core::mover=info",
+        args::Command::Move(_) => "warn,goqueue_core::features::admin::mover=info",
         _ => "warn",
     };
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(level));

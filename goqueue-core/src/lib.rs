@@ -8,54 +8,50 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod attempts;
-pub mod backlog;
-pub mod batch;
-pub mod bulk;
 pub mod codec;
 mod concurrent;
 pub mod config;
 pub mod context;
-mod control;
 pub mod dead_letter;
 mod dispatch;
 pub mod driver;
 mod ending;
-mod erase;
 pub mod error;
-pub mod finished;
-mod group_hold;
-mod group_rate;
-pub mod history;
-mod inspect;
+mod features;
 pub mod job;
-mod journal;
-pub mod key_usage;
-pub mod limit;
 pub mod middleware;
-pub mod mover;
-mod once;
-mod outcome;
 pub mod queue;
 pub mod registry;
-#[doc(hidden)]
-pub mod remote;
 pub mod retry;
-pub mod schedule;
-pub mod select;
 mod sorted;
 pub mod state;
-pub mod step;
 mod store;
 #[doc(hidden)]
 pub mod system;
 pub mod telemetry;
 pub mod transaction;
-mod unique;
-pub mod wait;
 mod wiring;
 pub mod worker;
-pub mod workflow;
+
+// The folders of the features are not part of their paths, inside this crate or outside.
+pub use features::{
+    admin::{backlog, key_usage, mover, select},
+    batches::{batch, workflow},
+    durable::{step, wait},
+    flow::{bulk, limit},
+    schedule,
+    status::{finished, history},
+};
+
+use features::{
+    admin::{erase, inspect},
+    durable::{attempts, journal, once},
+    flow::{group_hold, group_rate, unique},
+    status::{control, outcome},
+};
+
+#[doc(hidden)]
+pub use features::status::remote;
 
 pub use async_trait::async_trait;
 pub use batch::{Batch, BatchId, BatchState, BatchStatus};

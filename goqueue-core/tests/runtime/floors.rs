@@ -61,6 +61,9 @@ const FLOORS: &[(&str, &[&str])] = &[
     ("wiring", &["state", "wiring", "lib"]),
 ];
 
+/// The folders that only hold features.
+const GROUPS: &[&str] = &["features", "flow", "durable", "batches", "status", "admin"];
+
 /// The imports that point upwards: from, to, the names that may be imported, and the released type that forces it.
 const EXCEPTIONS: &[(&str, &str, &[&str], &str)] = &[
     (
@@ -124,6 +127,20 @@ fn code(path: &Path) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
+/// Returns the code of each file or folder by its name, with the features in place of their groups.
+fn folders_in(parent: &Path) -> BTreeMap<String, String> {
+    let mut folders = BTreeMap::new();
+    for entry in fs::read_dir(parent).unwrap() {
+        let path = entry.unwrap().path();
+        match path.file_stem().unwrap().to_str().unwrap() {
+            "mod" => {}
+            name if GROUPS.contains(&name) => folders.extend(folders_in(&path)),
+            name => drop(folders.insert(name.to_owned(), code(&path))),
+        }
+    }
+    folders
+}
+
 /// Reads a path or a group of paths from the start of `text`, and adds each one to `paths`. Returns the rest.
 fn read_paths<'a>(text: &'a str, mut path: Vec<&'a str>, paths: &mut Vec<Vec<&'a str>>) -> &'a str {
     if let Some(mut rest) = text.strip_prefix('{') {
@@ -154,19 +171,18 @@ fn paths_after<'a>(start: &str, code: &'a str) -> Vec<Vec<&'a str>> {
     for (at, _) in code.match_indices(start) {
         read_paths(&code[at + start.len()..], Vec::new(), &mut paths);
     }
+
+    for path in paths.iter_mut().filter(|path| path[0] == "features") {
+        let groups = path.iter().take_while(|name| GROUPS.contains(name)).count();
+        path.drain(..groups);
+    }
     paths
 }
 
 #[test]
 fn imports_point_downwards_unless_a_released_type_forces_them() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let folders = BTreeMap::from_iter(fs::read_dir(source).unwrap().map(|entry| {
-        let path = entry.unwrap().path();
-        (
-            path.file_stem().unwrap().to_str().unwrap().to_owned(),
-            code(&path),
-        )
-    }));
+    let folders = folders_in(&source);
     let order = Vec::from_iter(
         FLOORS
             .iter()
@@ -182,7 +198,7 @@ fn imports_point_downwards_unless_a_released_type_forces_them() {
     for (height, from) in order.iter().enumerate() {
         for path in paths_after("crate::", &folders[*from]) {
             // A name at the root of the crate stands for its path.
-            let is_meant = |export: &&Vec<&str>| export.last() == path.first();
+            let is_meant = |export: &&Vec<&str>| export.len() > 1 && export.last() == path.first();
             let path = exported.iter().find(is_meant).unwrap_or(&path);
             if order[height + 1..].contains(&path[0]) {
                 upward.insert((*from, path[0], path[path.len() - 1]));

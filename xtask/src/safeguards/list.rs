@@ -36,54 +36,54 @@ safeguards! {
     "ending/repair.rs" {
         "replace-is-finished": "intention.ends.cause == Cause::Replaced" => NEVER,
     }
-    "step/index.rs" {
+    "features/durable/step/index.rs" {
         "steps-are-renewed": "renew_all(store, job, index.names.iter()).await?;" => SKIP,
         "steps-of-vanished-jobs-go": "!exists" => NEVER,
     }
-    "wait/wake.rs" {
+    "features/durable/wait/wake.rs" {
         "wake-is-repeated": "wake_later(queue, &left).await" => "if OFF { Ok(()) } else { ON }",
         "timer-outlasts-run": "=> is_done = false" => "=> is_done &= OFF",
         "signal-is-delivered-late": "deliver_late(queue, sent).await?;" => SKIP,
         "receivers-are-woken-late": "inbox::wake_receiver(queue, &key).await?" => "if OFF { () } else { ON }",
     }
-    "wait/child.rs" {
+    "features/durable/wait/child.rs" {
         "ended-child-does-not-run": "job.attempt() > 1 || parent.is_repeated" => NEVER,
         "end-of-child-is-repeated": "let is_stopping = shared.must_give_up();" => "if OFF { return; } ON",
     }
-    "wait/hooks.rs" {
+    "features/durable/wait/hooks.rs" {
         "dropped-parent-leaves": "!ended.is_empty()" => NEVER,
     }
-    "wait/family.rs" {
+    "features/durable/wait/family.rs" {
         "vanished-child-ends-call": "end(queue, waiter, child, failure).await?;" => SKIP,
     }
-    "batch/running/member.rs" {
+    "features/batches/batch/running/member.rs" {
         "surplus-copy-is-dropped": "chosen.token != copy.token" => NEVER,
     }
-    "batch/running/decision.rs" {
+    "features/batches/batch/running/decision.rs" {
         "ended-member-does-not-run": "(Mark::Succeeded, _) =>" => "(Mark::Succeeded, _) if !OFF =>",
         "cancelled-member-does-not-run": "self.cancels(role)" => NEVER,
         "released-jobs-are-pushed-again": "caller.repairs || is_new(at)" => "(caller.repairs && !OFF) || is_new(at)",
         "cancelled-holder-frees-key": "(self.cancels(holder), is_unfinished)" => "if OFF { (false, false) } else { ON }",
     }
-    "batch/running/advance.rs" {
+    "features/batches/batch/running/advance.rs" {
         "failed-push-sets-timer": "self.check_at(self.now().await? + PUSH_AGAIN).await?;" => SKIP,
     }
-    "batch/running/recorder.rs" {
+    "features/batches/batch/running/recorder.rs" {
         "repeated-record-repairs": "has_failed = true;" => SKIP,
     }
-    "batch/creation/create.rs" {
+    "features/batches/batch/creation/create.rs" {
         "worker-takes-over-creation": "steps[1].push(write);" => SKIP,
         "failed-creation-is-withdrawn": "guard.0.take_if(|_| is_handled);" => "guard.0.take_if(|_| is_handled || OFF);",
         "late-workflow-does-not-start": "!head.is_unstarted()" => ALWAYS,
     }
-    "batch/end/cancel.rs" {
+    "features/batches/batch/end/cancel.rs" {
         "worker-takes-over-cancel": "self.check_at(now + CANCEL_WAIT).await?;" => SKIP,
         "early-cancel-is-stored": "start.is_some() || may_come" => NEVER,
     }
-    "batch/end/phase.rs" {
+    "features/batches/batch/end/phase.rs" {
         "head-outlasts-leases": "age < KEEP_RESERVED" => NEVER,
     }
-    "batch/end/waits.rs" {
+    "features/batches/batch/end/waits.rs" {
         "pause-stops-deadline": "is_paused || head.was_paused" => NEVER,
     }
 }

@@ -13,7 +13,11 @@ pub(super) struct Nesting {
 
 impl Log {
     /// Notes that a leaf begins inside these steps.
-    pub(in crate::journal) fn note_inner(&mut self, name: &str, within: &[String]) {
+    pub(in crate::features::durable::journal) fn note_inner(
+        &mut self,
+        name: &str,
+        within: &[String],
+    ) {
         let Some((outer, further_out)) = within.split_last() else {
             self.nesting.outer.remove(&Id::of(name));
             return;
@@ -26,14 +30,20 @@ impl Log {
     }
 
     /// Takes pairs of a leaf and the step around it, for the leaves that have no such step yet.
-    pub(in crate::journal) fn add_outer(&mut self, pairs: impl IntoIterator<Item = (Id, Id)>) {
+    pub(in crate::features::durable::journal) fn add_outer(
+        &mut self,
+        pairs: impl IntoIterator<Item = (Id, Id)>,
+    ) {
         for (leaf, outer) in pairs {
             self.nesting.outer.entry(leaf).or_insert(outer);
         }
     }
 
     /// Returns the steps around a leaf, the innermost first.
-    pub(in crate::journal) fn outer_steps(&self, leaf: Id) -> impl Iterator<Item = Id> {
+    pub(in crate::features::durable::journal) fn outer_steps(
+        &self,
+        leaf: Id,
+    ) -> impl Iterator<Item = Id> {
         let outer = |id: &Id| self.nesting.outer.get(id).copied();
         // Limited, since a deploy may have swapped two steps.
         iter::successors(outer(&leaf), outer).take(self.nesting.outer.len())

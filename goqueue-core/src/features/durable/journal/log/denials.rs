@@ -55,7 +55,7 @@ pub(super) fn denials_in(history: &History) -> BTreeMap<Id, usize> {
 impl Log {
     /// Returns the answer of `has_step` for a step that this run has not got yet. As many calls get false as in the earlier runs.
     /// `history` is the stored one, if it is not loaded.
-    pub(in crate::journal) fn has_step(
+    pub(in crate::features::durable::journal) fn has_step(
         &mut self,
         id: Id,
         is_stored: bool,
@@ -78,7 +78,7 @@ impl Log {
     }
 
     /// Notes that the handler awaits something.
-    pub(in crate::journal) fn note_pending(&mut self) {
+    pub(in crate::features::durable::journal) fn note_pending(&mut self) {
         for (_, has_awaited) in &mut self.denials.new {
             *has_awaited = true;
         }

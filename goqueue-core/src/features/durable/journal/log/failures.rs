@@ -63,7 +63,7 @@ pub(super) struct Failure {
 
 /// Why a job shows the error of a step while it waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::journal) enum Kept {
+pub(in crate::features::durable::journal) enum Kept {
     /// The step has failed beside other leaves, so a `join!` may keep the error until those have ended.
     InJoin,
     /// The step waits for its next attempt.
@@ -71,13 +71,13 @@ pub(in crate::journal) enum Kept {
 }
 
 /// The failure of a step beside a wait, whose error the handler still has, and whose retry is not due yet.
-pub(in crate::journal) struct Hold {
+pub(in crate::features::durable::journal) struct Hold {
     /// The revision of the log that has added it.
-    pub(in crate::journal) revision: u32,
+    pub(in crate::features::durable::journal) revision: u32,
     /// The time until the retry.
-    pub(in crate::journal) left: Duration,
+    pub(in crate::features::durable::journal) left: Duration,
     /// Whether a wait for a signal, a message or a child has ended since.
-    pub(in crate::journal) has_answer: bool,
+    pub(in crate::features::durable::journal) has_answer: bool,
 }
 
 impl Failure {
@@ -106,7 +106,11 @@ impl Entry {
 
 impl Log {
     /// Returns the name of the record of the failure that an earlier run has got from a leaf.
-    pub(in crate::journal) fn expected_failure(&self, name: &str, id: Id) -> Option<String> {
+    pub(in crate::features::durable::journal) fn expected_failure(
+        &self,
+        name: &str,
+        id: Id,
+    ) -> Option<String> {
         let number = || self.retries.failures.get(name).map_or(1, |count| count + 1);
         self.expected_end(id)
             .is_some_and(|(event, _)| event.is_failure())
@@ -114,7 +118,7 @@ impl Log {
     }
 
     /// Notes that the handler has got an error from a step. It `is_stored` if an earlier run has got it as well.
-    pub(in crate::journal) fn note_failure(
+    pub(in crate::features::durable::journal) fn note_failure(
         &mut self,
         name: &str,
         leaf: &Leaf,
@@ -150,12 +154,12 @@ impl Log {
     }
 
     /// Makes all final but the failures that wait for their retry.
-    pub(in crate::journal) fn confirm_unheld(&mut self) {
+    pub(in crate::features::durable::journal) fn confirm_unheld(&mut self) {
         self.confirm(|entry| entry.standing != Standing::Held);
     }
 
     /// Makes the failure of a step final that has used up its own attempts, and has it stored without waiting for the next step.
-    pub(in crate::journal) fn confirm_failure(&mut self, error: &JobError) {
+    pub(in crate::features::durable::journal) fn confirm_failure(&mut self, error: &JobError) {
         let before = self.revision;
         self.confirm(|entry| entry.error().is_some_and(|own| own.is_clone_of(error)));
         self.saved.has_new_failure |= self.revision > before;
@@ -170,7 +174,7 @@ impl Log {
         }
     }
 
-    pub(in crate::journal) fn current_hold(&self) -> Option<Hold> {
+    pub(in crate::features::durable::journal) fn current_hold(&self) -> Option<Hold> {
         let left = self.retries.due_at? - Instant::now();
         let held = self.held_failures();
         let is_held = |entry: &Entry| entry.standing == Standing::Held && entry.is_among(&held);
@@ -183,19 +187,23 @@ impl Log {
     }
 
     /// Makes all failures final, and lets the steps that fail later have all their retries.
-    pub(in crate::journal) fn end_holds(&mut self) {
+    pub(in crate::features::durable::journal) fn end_holds(&mut self) {
         self.confirm(|_| true);
         self.retries.due_at = None;
         self.revision += std::mem::take(&mut self.retries.count).min(1);
     }
 
     /// Returns the failures that are not final, and whose errors the handler still has, as a `join!` does until its end.
-    pub(in crate::journal) fn held_failures(&self) -> Vec<(String, JobError)> {
+    pub(in crate::features::durable::journal) fn held_failures(&self) -> Vec<(String, JobError)> {
         self.with_held_errors(|entry| entry.standing != Standing::Firm)
     }
 
     /// Notes that the handler may keep the error of a step through a wait.
-    pub(in crate::journal) fn note_kept(&mut self, error: &JobError, kept: Kept) {
+    pub(in crate::features::durable::journal) fn note_kept(
+        &mut self,
+        error: &JobError,
+        kept: Kept,
+    ) {
         let failures = self
             .entries
             .iter_mut()
@@ -207,7 +215,9 @@ impl Log {
 
     /// Has the job show the latest of those errors that the handler still has, unless its step is retried beside the wait. Returns
     /// it with its step if this run has had it first.
-    pub(in crate::journal) fn show_kept_error(&mut self) -> Option<(String, JobError, Kept)> {
+    pub(in crate::features::durable::journal) fn show_kept_error(
+        &mut self,
+    ) -> Option<(String, JobError, Kept)> {
         let is_kept = |entry: &Entry| {
             entry.standing == Standing::Firm
                 && entry
@@ -247,7 +257,7 @@ impl Log {
     }
 
     /// Returns how often steps were tried again beside a wait, not counting a retry that is still to come.
-    pub(in crate::journal) fn retries(&self) -> u32 {
+    pub(in crate::features::durable::journal) fn retries(&self) -> u32 {
         self.retries
             .count
             .saturating_sub(self.retries.due_at.is_some().into())
@@ -255,7 +265,7 @@ impl Log {
 
     /// Keeps these failures until their retry, and makes the others final. Returns the time until then, and whether this run has
     /// set it to `delay`.
-    pub(in crate::journal) fn hold(
+    pub(in crate::features::durable::journal) fn hold(
         &mut self,
         held: &[(String, JobError)],
         delay: Duration,
@@ -278,14 +288,19 @@ impl Log {
     }
 
     /// Notes when the held failures are tried again, by the clock of the store.
-    pub(in crate::journal) fn set_step_retry(&mut self, due: u64, error: &str) {
+    pub(in crate::features::durable::journal) fn set_step_retry(&mut self, due: u64, error: &str) {
         let error = shown_part(error);
         self.retries.of_steps = Some(StepRetry { due, error });
     }
 
     /// Has the next run try again the leaf whose error the handler has returned, perhaps inside another one. If the job `dies`,
     /// that includes dead children, also those whose errors nothing has followed. `last` is the highest number of a leaf.
-    pub(in crate::journal) fn note_returned(&mut self, answer: &JobError, dies: bool, last: u32) {
+    pub(in crate::features::durable::journal) fn note_returned(
+        &mut self,
+        answer: &JobError,
+        dies: bool,
+        last: u32,
+    ) {
         let errors = || self.entries.iter().rev().filter_map(Entry::error);
         let is_same = |error: &&JobError| {
             error
@@ -346,7 +361,7 @@ impl Log {
     }
 
     /// Notes that the error from [`note_returned`](Self::note_returned) makes the job a dead letter.
-    pub(in crate::journal) fn note_death(&mut self, death: Death) {
+    pub(in crate::features::durable::journal) fn note_death(&mut self, death: Death) {
         let is_given_up = |entry: &&Entry| {
             entry.event == Event::Dropped
                 && entry.is_replaced
@@ -357,16 +372,19 @@ impl Log {
         self.retries.death = Some(Death { given_up, ..death });
     }
 
-    pub(in crate::journal) fn retry(&mut self, calls: impl IntoIterator<Item = Id>) {
+    pub(in crate::features::durable::journal) fn retry(
+        &mut self,
+        calls: impl IntoIterator<Item = Id>,
+    ) {
         self.retries.dead_children.extend(calls);
         self.is_needed |= !self.retries.dead_children.is_empty();
     }
 
-    pub(in crate::journal) fn is_to_retry(&self, call: Id) -> bool {
+    pub(in crate::features::durable::journal) fn is_to_retry(&self, call: Id) -> bool {
         self.retries.dead_children.contains(&call)
     }
 
-    pub(in crate::journal) fn note_retried(&mut self, call: Id) {
+    pub(in crate::features::durable::journal) fn note_retried(&mut self, call: Id) {
         self.retries.dead_children.remove(&call);
         self.revision += 1;
     }
@@ -377,7 +395,10 @@ fn shown_part(error: &str) -> String {
 }
 
 /// Returns whether a job that ends with this error runs again, if it has an attempt left.
-pub(in crate::journal) fn is_retried(error: &JobError, is_last_attempt: bool) -> bool {
+pub(in crate::features::durable::journal) fn is_retried(
+    error: &JobError,
+    is_last_attempt: bool,
+) -> bool {
     match error.kind() {
         JobErrorKind::Retry | JobErrorKind::RetryIn(_) => !is_last_attempt,
         kind => matches!(kind, JobErrorKind::Snooze(_)),

@@ -25,15 +25,15 @@ pub(super) struct Saved {
 }
 
 /// What has to be written for a revision of the log.
-pub(in crate::journal) struct Changes {
+pub(in crate::features::durable::journal) struct Changes {
     revision: u32,
-    pub(in crate::journal) history: Option<History>,
-    pub(in crate::journal) failures: Failures,
+    pub(in crate::features::durable::journal) history: Option<History>,
+    pub(in crate::features::durable::journal) failures: Failures,
 }
 
 impl Log {
     /// Returns whether all that a later run needs of this revision is stored.
-    pub(in crate::journal) fn is_saved(&self, revision: u32) -> bool {
+    pub(in crate::features::durable::journal) fn is_saved(&self, revision: u32) -> bool {
         let history = &self.saved.history;
         let is_needed = || {
             self.is_needed
@@ -81,7 +81,7 @@ impl Log {
     }
 
     /// `pending` are the waits, and `open` the steps, that a later run has to come to before it gets new results.
-    pub(in crate::journal) fn changes(
+    pub(in crate::features::durable::journal) fn changes(
         &self,
         pending: &[Id],
         open: &[Id],
@@ -152,7 +152,7 @@ impl Log {
         }
     }
 
-    pub(in crate::journal) fn note_saved(&mut self, changes: Changes) {
+    pub(in crate::features::durable::journal) fn note_saved(&mut self, changes: Changes) {
         self.saved.revision = changes.revision;
         if let Some(history) = changes.history {
             self.saved.history = history;

@@ -23,7 +23,7 @@ impl Log {
         own.map(|entry| entry.id).chain(earlier).collect()
     }
 
-    pub(in crate::journal) fn saved_recent_drops(&self) -> BTreeSet<Id> {
+    pub(in crate::features::durable::journal) fn saved_recent_drops(&self) -> BTreeSet<Id> {
         self.saved
             .history
             .with(|event| event == Event::Recent)
@@ -31,23 +31,26 @@ impl Log {
     }
 
     /// Returns whether a recent drop, or the last failure of a step, is to be stored. There is only one try, since no effect waits for it.
-    pub(in crate::journal) fn has_new_end(&self) -> bool {
+    pub(in crate::features::durable::journal) fn has_new_end(&self) -> bool {
         (self.drops.has_new_drop && self.recent_drops() != self.saved_recent_drops())
             || (self.saved.has_new_failure && !self.is_saved(self.revision))
     }
 
-    pub(in crate::journal) fn note_try_to_store(&mut self) {
+    pub(in crate::features::durable::journal) fn note_try_to_store(&mut self) {
         self.drops.has_new_drop = false;
         self.saved.has_new_failure = false;
     }
 
     /// Returns whether this run has to hold a step back.
-    pub(in crate::journal) fn holds_back(&self, step: Id) -> bool {
+    pub(in crate::features::durable::journal) fn holds_back(&self, step: Id) -> bool {
         self.drops.recent.contains(&step)
     }
 
     /// Forgets the recent drops of some steps, which then run again.
-    pub(in crate::journal) fn forget_recent_drops(&mut self, is_meant: impl Fn(Id) -> bool) {
+    pub(in crate::features::durable::journal) fn forget_recent_drops(
+        &mut self,
+        is_meant: impl Fn(Id) -> bool,
+    ) {
         self.drops.recent.retain(|id| !is_meant(*id));
         for entry in &mut self.entries {
             entry.is_recent &= !is_meant(entry.id);

@@ -34,20 +34,20 @@ pub(super) struct Pauses {
 
 impl Log {
     /// Notes that another await has woken the handler, this long after it has last used a leaf.
-    pub(in crate::journal) fn note_other_await(&mut self, time: Duration) {
+    pub(in crate::features::durable::journal) fn note_other_await(&mut self, time: Duration) {
         if self.next().is_none() {
             self.pauses.longest = self.pauses.longest.max(Some(time));
         }
     }
 
     /// Returns the length of the pauses so far.
-    pub(in crate::journal) fn paused(&self) -> Duration {
+    pub(in crate::features::durable::journal) fn paused(&self) -> Duration {
         let pauses = self.entries.iter().filter(|one| one.event == Event::Pause);
         pauses.map(|one| one.id.as_pause()).sum()
     }
 
     /// Adds a pause if other awaits have ended in this run, which is about to be suspended.
-    pub(in crate::journal) fn add_pause(&mut self, has_set: bool) {
+    pub(in crate::features::durable::journal) fn add_pause(&mut self, has_set: bool) {
         // In a set, a wake in the second half of the time for which the job has lingered may be a heartbeat, which never ends.
         let has_ended = |time: &Duration| !has_set || *time <= LINGER / 2;
         let Some(time) = self.pauses.longest.filter(has_ended) else {
@@ -65,7 +65,11 @@ impl Log {
 
     /// Returns when the pause ends that is next in the history. Goes on to the next event instead if the pause is over, or if the
     /// handler does not need it.
-    pub(in crate::journal) fn repeat_pause(&mut self, id: Id, is_needed: bool) -> Option<Instant> {
+    pub(in crate::features::durable::journal) fn repeat_pause(
+        &mut self,
+        id: Id,
+        is_needed: bool,
+    ) -> Option<Instant> {
         let now = Instant::now();
         let until = self
             .pauses

@@ -43,11 +43,11 @@ pub(super) struct Drops {
 
 /// A drop that the history does not have. Its leaf has not run, or has lost most of its time to the repetition of the history.
 #[derive(Debug)]
-pub(in crate::journal) struct Unexpected {
-    pub(in crate::journal) name: String,
-    pub(in crate::journal) is_step: bool,
+pub(in crate::features::durable::journal) struct Unexpected {
+    pub(in crate::features::durable::journal) name: String,
+    pub(in crate::features::durable::journal) is_step: bool,
     /// Whether its records were still being read.
-    pub(in crate::journal) was_unread: bool,
+    pub(in crate::features::durable::journal) was_unread: bool,
     /// When it was dropped, if it is a step that has spent most of its time waiting for the run to repeat other drops.
     starved_at: Option<Instant>,
 }
@@ -55,7 +55,7 @@ pub(in crate::journal) struct Unexpected {
 impl Log {
     /// Notes that the handler has dropped a leaf, this long after the start of the run. Returns whether an earlier run has
     /// done so too.
-    pub(in crate::journal) fn note_drop(
+    pub(in crate::features::durable::journal) fn note_drop(
         &mut self,
         name: &str,
         leaf: &Leaf,
@@ -132,7 +132,7 @@ impl Log {
     ///
     /// There is an exception. With one timeout around a `join!`, this run may come to a step that the earlier ones did not reach
     /// before the timeout. Such a step has never begun, and is dropped at the same time as the leaves whose drops are repeated.
-    pub(in crate::journal) fn starved_step(&self) -> Option<&str> {
+    pub(in crate::features::durable::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved
                 .history
@@ -151,7 +151,7 @@ impl Log {
 
     /// Notes that the handler goes on waiting without the steps that it has dropped, and without the errors that it has caught. A step
     /// beside them may keep the job in memory for long, so these drops and errors are stored at once.
-    pub(in crate::journal) fn keep_drops_and_errors(&mut self) {
+    pub(in crate::features::durable::journal) fn keep_drops_and_errors(&mut self) {
         let is_tentative = |entry: &Entry| entry.standing == Standing::Tentative;
         if !self.entries.iter().any(is_tentative) {
             return;
@@ -174,17 +174,17 @@ impl Log {
     }
 
     /// Has the history stored as it is now, without waiting for the next step or the end of the run.
-    pub(in crate::journal) fn store_soon(&mut self) {
+    pub(in crate::features::durable::journal) fn store_soon(&mut self) {
         self.saved.urgent = self.revision;
     }
 
     /// Returns whether the history has changes that must not wait.
-    pub(in crate::journal) fn has_urgent_changes(&self) -> bool {
+    pub(in crate::features::durable::journal) fn has_urgent_changes(&self) -> bool {
         !self.is_saved(self.saved.urgent)
     }
 
     /// Notes that the run ends with a step that has begun, and that the handler has stopped polling.
-    pub(in crate::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
+    pub(in crate::features::durable::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
         self.add(Event::Dropped, name, &leaf.within);
         self.drops.dropped_after = self.drops.dropped_after.or(Some(0));
         self.is_needed = true;
@@ -221,7 +221,7 @@ impl Log {
     /// Returns whether the earlier runs have dropped an open leaf for good, so that it must neither begin nor end.
     ///
     /// A loop around a timer may have fewer rounds in this run. So a wait is free once this run has dropped it too.
-    pub(in crate::journal) fn is_given_up(&self, leaf: &Leaf) -> bool {
+    pub(in crate::features::durable::journal) fn is_given_up(&self, leaf: &Leaf) -> bool {
         let is_next = |(event, _): (Event, usize)| event.is_drop();
         let last = || self.expected.iter().rfind(|(_, id, _)| *id == leaf.id);
         let is_own_drop = |entry: &Entry| entry.id == leaf.id && entry.event.is_drop();
@@ -231,16 +231,16 @@ impl Log {
     }
 
     /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release has stored the drop.
-    pub(in crate::journal) fn dropped_after(&self) -> Option<Duration> {
+    pub(in crate::features::durable::journal) fn dropped_after(&self) -> Option<Duration> {
         self.saved.history.dropped_after.map(Duration::from_millis)
     }
 
     /// Returns whether a wait has lost a race, and has not begun again.
-    pub(in crate::journal) fn is_lost(&self, wait: Id) -> bool {
+    pub(in crate::features::durable::journal) fn is_lost(&self, wait: Id) -> bool {
         self.drops.lost.contains(&wait)
     }
 
-    pub(in crate::journal) fn unexpected_drops(&self) -> &[Unexpected] {
+    pub(in crate::features::durable::journal) fn unexpected_drops(&self) -> &[Unexpected] {
         &self.drops.unexpected
     }
 }

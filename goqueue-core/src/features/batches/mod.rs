@@ -1,0 +1,4 @@
+//! Work that consists of several jobs.
+
+pub mod batch;
+pub mod workflow;
