@@ -8,4 +8,3 @@ mod files;
 mod readme;
 mod repeatable;
 mod session;
-mod tree;
