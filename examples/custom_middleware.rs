@@ -41,7 +41,8 @@ impl Handler for BuildReport {
 
 /// 1. A function: code before `next.run` runs before the job, the rest after it.
 async fn log_result(request: JobRequest, next: Next) -> JobResult {
-    let (name, started) = (request.name().to_owned(), Instant::now());
+    let name = request.name().to_owned();
+    let started = Instant::now();
     let result = next.run(request).await;
     let took = started.elapsed().as_millis();
     match &result {

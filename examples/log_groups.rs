@@ -132,7 +132,8 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
     let kill = Arc::new(Notify::new());
     let killed = Arc::clone(&kill);
     let log = connect(url).await?;
-    let (own_name, own_log) = (name.to_owned(), log.clone());
+    let own_name = name.to_owned();
+    let own_log = log.clone();
     let handler = async move |event: Event, cx: MessageContext| {
         if cx.attempt() > 1 {
             let order = &cx.message().partition;

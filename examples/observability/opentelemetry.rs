@@ -127,7 +127,8 @@ impl SpanExporter for Printer {
                 span.name
             );
             for link in span.links.iter() {
-                let (trace, linked) = (link.span_context.trace_id(), link.span_context.span_id());
+                let trace = link.span_context.trace_id();
+                let linked = link.span_context.span_id();
                 line.push_str(&format!("  link to {linked} of {trace}"));
             }
             if let Status::Error { description } = &span.status {

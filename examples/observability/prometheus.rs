@@ -178,7 +178,8 @@ impl Endpoint {
     }
 
     async fn answer(&self, mut stream: TcpStream) -> std::io::Result<()> {
-        let (mut request, mut buffer) = (Vec::new(), [0; 1024]);
+        let mut request = Vec::new();
+        let mut buffer = [0; 1024];
         while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < 16_384 {
             match stream.read(&mut buffer).await? {
                 0 => break,

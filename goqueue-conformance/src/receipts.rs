@@ -124,7 +124,8 @@ pub async fn check(
         let _ = answer.send(Err(error));
     }
     worker.stop().await?;
-    let (name, all) = (QueueName::new(Debit::QUEUE)?, Selection::Ids(vec![id]));
+    let name = QueueName::new(Debit::QUEUE)?;
+    let all = Selection::Ids(vec![id]);
     assert_eq!(queue.inspect()?.requeue_dead(&name, all).await?, 1);
     let mut worker = Deliveries::start(queue, DAY / 24)?;
     let (cx, answer) = worker.next().await?;

@@ -121,7 +121,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn results_keep_their_order_and_limits_apply() {
-        let (seconds, results) = ([5, 1, 3], Some(vec![5, 1, 3]));
+        let seconds = [5, 1, 3];
+        let results = Some(vec![5, 1, 3]);
         assert_eq!(
             timed(try_join_all(taking(&seconds))).await,
             (results.clone(), 5)

@@ -167,7 +167,8 @@ impl WorkerBuilder {
         self.state.insert_unlisted(held_groups.clone());
         let group_rates = Arc::new(GroupRates::default());
         let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
-        let (replaced, journals) = (Arc::new(Replaced), Arc::new(Journals::default()));
+        let replaced = Arc::new(Replaced);
+        let journals = Arc::new(Journals::default());
         self.state.insert_unlisted(journals.clone());
         let children = Arc::new(Children(journals.clock.clone()));
         self.state.insert_unlisted(Gatherer::new(&self.settings));

@@ -186,10 +186,8 @@ mod tests {
 
     #[test]
     fn a_letter_goes_back_and_dies_again_under_ids_of_its_own() {
-        let (topic, group) = (
-            TopicName::new("orders").unwrap(),
-            GroupName::new("billing").unwrap(),
-        );
+        let topic = TopicName::new("orders").unwrap();
+        let group = GroupName::new("billing").unwrap();
         let own = Metadata::from([("tenant".to_owned(), "acme".to_owned())]);
         let first = message(MessageId::new("o-1").unwrap(), own.clone());
         let (id, metadata) = dead_letter(&first, &topic, &group, 3, "no", 99);

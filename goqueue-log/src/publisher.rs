@@ -160,7 +160,8 @@ impl Publisher {
 /// Splits messages into calls, in order. A message larger than the limit of a call is sent alone.
 fn batches(messages: Vec<Outgoing>, most: usize, bytes: usize) -> Vec<Vec<Outgoing>> {
     let mut batches = Vec::new();
-    let (mut batch, mut size) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut size = 0;
     for message in messages {
         let more = message.size();
         if !batch.is_empty() && (batch.len() >= most || size + more > bytes) {

@@ -11,7 +11,8 @@ use crate::{DeadLetterFacts, GroupName, LogAdmin, Message, MessageId, StoreKind,
 const STEP: usize = 500;
 
 fn short_id(facts: &DeadLetterFacts) -> String {
-    let (id, group) = (facts.original_id.as_str(), &facts.group);
+    let id = facts.original_id.as_str();
+    let group = &facts.group;
     match facts.requeues {
         0 => format!("{id}@{group}"),
         requeues => format!("{id}@{group}+{requeues}"),

@@ -121,7 +121,8 @@ fn schedule(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
 }
 
 pub(crate) fn duration(duration: Duration) -> TokenStream {
-    let (seconds, nanos) = (duration.as_secs(), duration.subsec_nanos());
+    let seconds = duration.as_secs();
+    let nanos = duration.subsec_nanos();
     quote!(::core::time::Duration::new(#seconds, #nanos))
 }
 

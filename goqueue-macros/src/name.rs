@@ -32,10 +32,10 @@ impl Name {
                 span,
             });
         }
-        let (whole, invalid) = (value.text()?.value(), |problem: &str| {
-            Error::new(span, problem)
-        });
-        let (mut text, mut separator) = (whole.as_str(), None);
+        let whole = value.text()?.value();
+        let invalid = |problem: &str| Error::new(span, problem);
+        let mut text = whole.as_str();
+        let mut separator = None;
         if whole.contains(VARIANT) {
             let start = whole
                 .strip_suffix(VARIANT)
@@ -43,7 +43,8 @@ impl Name {
             text = start.ok_or_else(|| invalid("expected `{variant}` at the end, after a separator: write it as `name = \"account.{variant}\"`"))?;
             separator = whole[text.len()..].chars().next();
         }
-        let (mut parts, mut sample) = (Vec::new(), String::new());
+        let mut parts = Vec::new();
+        let mut sample = String::new();
         while let Some((before, rest)) = text.split_once('{') {
             let constant = rest.split_once('}').and_then(|(inner, after)| {
                 Some((LitStr::new(inner, span).parse::<Expr>().ok()?, after))
@@ -70,10 +71,8 @@ impl Name {
 
     /// Returns the default: the name of the type.
     pub(crate) fn of_type(input: &DeriveInput) -> Result<Self> {
-        let (name, span) = (
-            input.ident.unraw().to_string().to_snake_case(),
-            input.ident.span(),
-        );
+        let name = input.ident.unraw().to_string().to_snake_case();
+        let span = input.ident.span();
         value::job_name(&name).map_err(|problem| {
             Error::new(
                 span,
@@ -112,7 +111,8 @@ impl Name {
                 "`{variant}` needs an enum: remove it from the name of a struct",
             ));
         };
-        let (mut names, mut arms) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut arms = Vec::new();
         for (at, variant) in data
             .variants
             .iter()

@@ -87,7 +87,8 @@ impl Value {
     }
 
     fn expected(&self, allowed: &str) -> Error {
-        let (name, expr) = (self.attribute, &self.expr);
+        let name = self.attribute;
+        let expr = &self.expr;
         Error::new_spanned(
             expr,
             format!("`{name}`: expected {allowed}, got {}", quote!(#expr)),

@@ -15,7 +15,8 @@ pub(crate) struct Tag {
 impl Tag {
     pub(crate) fn read(value: &Value) -> Result<Self> {
         let source = value.text()?;
-        let (mut text, span) = (source.value(), source.span());
+        let mut text = source.value();
+        let span = source.span();
         let invalid = |problem: &str| {
             Error::new(
                 span,
@@ -32,7 +33,8 @@ impl Tag {
                 expressions,
             });
         }
-        let (mut format, mut expressions) = (String::new(), Vec::new());
+        let mut format = String::new();
+        let mut expressions = Vec::new();
         while let Some((before, rest)) = text.split_once('{') {
             let (inner, after) = rest
                 .split_once('}')

@@ -80,7 +80,8 @@ impl Value {
         match number.base10_parse::<u32>() {
             Ok(attempts @ 1..) if !negative => Ok(attempts),
             _ => {
-                let (sign, digits) = (if negative { "-" } else { "" }, number.base10_digits());
+                let sign = if negative { "-" } else { "" };
+                let digits = number.base10_digits();
                 let allowed = format!("1 to {} (the first run counts)", u32::MAX);
                 Err(self.out_of_range(format!("{sign}{digits}"), &allowed))
             }

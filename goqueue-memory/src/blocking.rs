@@ -42,7 +42,8 @@ impl Blocking for MemoryDriver {
     async fn ready_counts(&self, queue: &QueueName, held: &[GroupId]) -> Result<ReadyCounts> {
         let mut store = self.store()?;
         let queue = store.queue(queue);
-        let (due, mut counts) = (..=queue.last_due(), ReadyCounts::new([0; 4], true));
+        let due = ..=queue.last_due();
+        let mut counts = ReadyCounts::new([0; 4], true);
         for (_, job) in queue.waiting.range(due).chain(queue.running.range(due)) {
             counts.free += 1;
             let is_held = !held.is_empty() && job.placed_in().is_some_and(|id| held.contains(&id));
@@ -70,9 +71,12 @@ impl Blocking for MemoryDriver {
         }
         let mut parts = [&queue.waiting, &queue.running].into_iter();
         let job = parts.find_map(|jobs| jobs.get(&jobs.rank_of(id)?));
-        Ok(job.map(|job| match job.has_place {
-            true => Standing::Placed,
-            false => Standing::Free,
+        Ok(job.map(|job| {
+            if job.has_place {
+                Standing::Placed
+            } else {
+                Standing::Free
+            }
         }))
     }
 

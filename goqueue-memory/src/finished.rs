@@ -92,7 +92,8 @@ impl FinishedStore for MemoryDriver {
     }
 
     async fn delete_runs(&self, positions: &[RunPosition]) -> Result<u64> {
-        let (runs, mut deleted) = (&mut self.store()?.runs, 0);
+        let runs = &mut self.store()?.runs;
+        let mut deleted = 0;
         for at in positions {
             if let Some(run) = runs.by_seq.remove(&at.seq) {
                 runs.by_job.remove(&(run.head.id, at.seq));

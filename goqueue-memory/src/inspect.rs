@@ -45,10 +45,8 @@ impl Queue {
         after: Rank,
     ) -> impl Iterator<Item = Range<'_, Rank, Box<Job>>> {
         let now = self.last_due();
-        let (due, later) = (
-            (Excluded(after.min(now)), Included(now)),
-            (Excluded(after.max(now)), Unbounded),
-        );
+        let due = (Excluded(after.min(now)), Included(now));
+        let later = (Excluded(after.max(now)), Unbounded);
         let (parts, range) = match state {
             JobState::Ready => (vec![&self.waiting, &self.blocked, &self.running], due),
             JobState::Scheduled => (vec![&self.waiting, &self.blocked], later),
@@ -231,7 +229,8 @@ impl Queue {
                 self.dead.insert(id, dead);
                 continue;
             }
-            let (attempts, lost) = (0, 0);
+            let attempts = 0;
+            let lost = 0;
             let job = Job {
                 attempts,
                 lost,

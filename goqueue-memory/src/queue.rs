@@ -399,7 +399,8 @@ impl Queue {
 
     /// Removes expired dead letters and expired holds of unique keys. Returns how many dead letters.
     pub(crate) fn clean_up(&mut self, retention: Duration) -> u64 {
-        let (now, before) = (self.now, self.dead.len());
+        let now = self.now;
+        let before = self.dead.len();
         self.unique_keys
             .retain(|_, holder| holder.is_live || now < holder.until);
         self.dead

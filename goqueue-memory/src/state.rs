@@ -141,7 +141,8 @@ impl StateStore for MemoryDriver {
     async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
         let after = page.after.clone().unwrap_or_default();
         let (kind, id) = after.split_once('/').unwrap_or_default();
-        let (store, after) = (self.store()?, RecordKey::stored(kind, id));
+        let store = self.store()?;
+        let after = RecordKey::stored(kind, id);
         let left = |at: Option<Duration>| at.map(|at| at.saturating_sub(store.now));
         let rest = store
             .records

@@ -153,7 +153,8 @@ impl Shared {
         queues: &[QueueName],
         idle: Duration,
     ) -> Result<Vec<Duration>, Fault> {
-        let (due, pause) = (self.next_due(queues).await?, self.pause(idle));
+        let due = self.next_due(queues).await?;
+        let pause = self.pause(idle);
         Ok(due.into_iter().map(|due_in| due_in.min(pause)).collect())
     }
 
@@ -212,7 +213,9 @@ impl Shared {
         session: &mut Session<'_>,
         request: &'a ClaimRequest,
     ) -> Result<(Vec<Scan<'a>>, Vec<Answer>), Fault> {
-        let (mut message, mut scans, mut end_turn) = (Message::new(), Vec::new(), None);
+        let mut message = Message::new();
+        let mut scans = Vec::new();
+        let mut end_turn = None;
         for (n, from) in request.queues.iter().enumerate() {
             let mut scan = self.scan(&from.queue, request.priority, from.share);
             scan.reads_sizes = request.max_bytes.is_some();
@@ -420,7 +423,8 @@ fn after(time: impl Display, seq: impl Display) -> String {
 }
 
 fn reserved(row: &MySqlRow) -> Result<(u64, Reserved), Fault> {
-    let (queue, id) = (row::queue(row)?, row::id(row)?);
+    let queue = row::queue(row)?;
+    let id = row::id(row)?;
     let body: &[u8] = row::get(row, "body")?;
     let group = Route::of(body).group;
     let delivery = Delivery {

@@ -19,7 +19,9 @@ pub(crate) fn fixed<T>(mut rows: &[T], is_prepared: bool) -> impl Iterator<Item 
 /// Turns the values in a text into placeholders: hexadecimal literals, the queue at the start of a row or after `=`,
 /// and numbers after `+`. No literal contains a quote.
 pub(crate) fn with_placeholders(text: &str) -> Statement {
-    let (mut sql, mut values, mut parts) = (String::new(), Vec::new(), text.split('\''));
+    let mut sql = String::new();
+    let mut values = Vec::new();
+    let mut parts = text.split('\'');
     while let Some(code) = parts.next() {
         let mut terms = code.split("+ ");
         sql.extend(terms.next());

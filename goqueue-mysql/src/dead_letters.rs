@@ -31,9 +31,10 @@ impl MysqlDeadLetters {
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
         let config = config.without_other_backends();
         // A sink is usually another backend than `config.driver`, which `MysqlDriver::with_pool` would warn of.
-        let config = match config.driver.scheme() == crate::driver::NAME {
-            true => config,
-            false => config.with_driver(Config::default().driver),
+        let config = if config.driver.scheme() == crate::driver::NAME {
+            config
+        } else {
+            config.with_driver(Config::default().driver)
         };
         Ok(Self(MysqlDriver::with_pool(pool, &config).await?))
     }

@@ -162,7 +162,8 @@ fn unreachable(fault: Fault) -> Finding {
 /// lease.
 fn lease(config: &Config, settings: &MysqlConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
-    let (lease, timeout) = (config.worker.lease, settings.answer_timeout);
+    let lease = config.worker.lease;
+    let timeout = settings.answer_timeout;
     let found = format!("`worker.lease` {lease:?}, `mysql.answer_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);

@@ -343,7 +343,8 @@ impl Shared {
     where
         F: Future<Output = Result<T, Fault>>,
     {
-        let (mut backoff, mut was_denied) = (TransientBackoff::new(), false);
+        let mut backoff = TransientBackoff::new();
+        let mut was_denied = false;
         for _ in 1..MOST_TRIES {
             match self.with_timeout(transaction()).await {
                 Err(fault) if fault.is_contention() => sleep(backoff.next_pause()).await,

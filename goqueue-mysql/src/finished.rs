@@ -23,7 +23,8 @@ const MAX_ROWS: usize = 100;
 #[async_trait]
 impl FinishedStore for MysqlDriver {
     async fn add_runs(&self, runs: &[StoredRun]) -> Result<()> {
-        let (shared, mut message) = (self.shared(), Message::new());
+        let shared = self.shared();
+        let mut message = Message::new();
         message.add(BEGIN);
         for runs in chunks(runs, MAX_ROWS, StoredRun::size) {
             message.add(sql!("add_runs", shared.settings.prefix, rows = rows(runs)));
@@ -43,7 +44,9 @@ impl FinishedStore for MysqlDriver {
         before: RunPosition,
         limit: usize,
     ) -> Result<Vec<RunHead>> {
-        let (prefix, ended_at, seq) = (&self.shared().settings.prefix, before.ended_at, before.seq);
+        let prefix = &self.shared().settings.prefix;
+        let ended_at = before.ended_at;
+        let seq = before.seq;
         let by = |index: &str, condition: String| {
             sql!(
                 "runs",
@@ -107,7 +110,8 @@ impl FinishedStore for MysqlDriver {
         if runs.is_empty() {
             return Ok(0);
         }
-        let (shared, mut message) = (self.shared(), Message::new());
+        let shared = self.shared();
+        let mut message = Message::new();
         let seqs = list(runs.iter().map(|at| at.seq));
         message.add(BEGIN);
         let deleted = message.add(sql!("delete_runs", shared.settings.prefix, seqs = seqs));
@@ -124,7 +128,8 @@ impl MysqlDriver {
         statements: impl IntoIterator<Item = String>,
         read: fn(&MySqlRow) -> Result<T, Fault>,
     ) -> Result<Vec<T>> {
-        let (shared, mut message) = (self.shared(), Message::new());
+        let shared = self.shared();
+        let mut message = Message::new();
         for statement in statements {
             message.add(statement);
         }
@@ -145,7 +150,8 @@ impl MysqlDriver {
 
 fn rows(runs: &[StoredRun]) -> String {
     joined(runs, ",", |text, run| {
-        let (head, tags) = (&run.head, run.tags.join("\n"));
+        let head = &run.head;
+        let tags = run.tags.join("\n");
         write!(
             text,
             "({},{}",
@@ -170,8 +176,10 @@ fn tags(runs: &[StoredRun]) -> String {
         .iter()
         .flat_map(|run| run.tags.iter().map(|tag| (&run.head, tag)));
     joined(tags, " UNION ALL ", |text, (run, tag)| {
-        let (id, ended_at) = (run.id.as_uuid(), run.position.ended_at);
-        let (id, tag) = (Hex(id.as_bytes()), Hex(tag.as_bytes()));
+        let id = run.id.as_uuid();
+        let ended_at = run.position.ended_at;
+        let id = Hex(id.as_bytes());
+        let tag = Hex(tag.as_bytes());
         write!(
             text,
             "SELECT {id} AS id, {ended_at} AS ended_at, {tag} AS tag"

@@ -163,8 +163,10 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(());
         }
-        let (prefix, seqs) = (&self.settings.prefix, list(seqs.iter().copied()));
-        let (mut session, mut message) = (self.pool.session().await?, Message::new());
+        let prefix = &self.settings.prefix;
+        let seqs = list(seqs.iter().copied());
+        let mut session = self.pool.session().await?;
+        let mut message = Message::new();
         message.add(BEGIN);
         let locked = message.add(sql!(
             "lock_joining",
@@ -174,12 +176,15 @@ impl Shared {
         ));
         let known = message.add(sql!("groups_of", prefix, seqs = seqs));
         let answers = session.open(message).await?;
-        let (known, mut jobs, mut rows) = (seqs_in(&answers[known].rows)?, Vec::new(), Vec::new());
+        let known = seqs_in(&answers[known].rows)?;
+        let mut jobs = Vec::new();
+        let mut rows = Vec::new();
         for row in &answers[locked].rows {
-            let (seq, route): (u64, _) =
-                (row::get(row, "seq")?, Route::of(row::get(row, "route")?));
+            let seq: u64 = row::get(row, "seq")?;
+            let route = Route::of(row::get(row, "route")?);
             if let Some(of) = route.group.filter(|_| !known.contains(&seq)) {
-                let (queue, offset) = (row::queue(row)?, routing::offset(route.priority));
+                let queue = row::queue(row)?;
+                let offset = routing::offset(route.priority);
                 rows.push(format!(
                     "({seq}, {}, 0, x'{}', {}, {offset})",
                     Name(&queue),
@@ -254,7 +259,8 @@ impl Shared {
         jobs: &[(Group, u64)],
         change: String,
     ) -> Result<BTreeMap<i64, Vec<u64>>, Fault> {
-        let (prefix, mut question) = (&self.settings.prefix, Message::new());
+        let prefix = &self.settings.prefix;
+        let mut question = Message::new();
         // One more than have changed, so that a group grows to a raised concurrency.
         let mut limits = BTreeMap::new();
         for (group, _) in jobs {
@@ -274,7 +280,8 @@ impl Shared {
         let firsts = put_first_jobs(&mut question, prefix, limits);
         let answers = session.open(question).await?;
 
-        let (mut places, mut next) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut places = BTreeMap::new();
+        let mut next = BTreeMap::<_, Vec<_>>::new();
         for row in &answers[counts].rows {
             places.insert(group_in(row)?, row::get::<u64>(row, "places")?);
         }
@@ -309,7 +316,8 @@ impl Shared {
         session: &mut Session<'_>,
         queue: &QueueName,
     ) -> Result<bool, Fault> {
-        let (prefix, mut ids) = (&self.settings.prefix, Vec::new());
+        let prefix = &self.settings.prefix;
+        let mut ids = Vec::new();
         let find = Message::of(&sql!("lost_places", prefix, queue = Name(queue)));
         for row in &session.finish(find).await?[0].rows {
             ids.push(Hex(row::get(row, "group_id")?).to_string());
@@ -317,7 +325,8 @@ impl Shared {
         if ids.is_empty() {
             return Ok(false);
         }
-        let (mut question, mut message) = (Message::new(), Message::new());
+        let mut question = Message::new();
+        let mut message = Message::new();
         question.add(BEGIN);
         let lost = question.add(sql!(
             "lost_members",

@@ -178,11 +178,12 @@ impl Shared {
     async fn try_raise(&self, urgent: &Urgent, in_given: bool) -> Result<Message, Fault> {
         let prefix = &self.settings.prefix;
         let ask = |message: Message| async move {
-            match in_given {
-                true => self.beside(message).await.ok_or_else(|| {
+            if in_given {
+                self.beside(message).await.ok_or_else(|| {
                     Fault::Unusable("no connection of the driver is available".into())
-                }),
-                false => self.ask(|| message.clone()).await,
+                })
+            } else {
+                self.ask(|| message.clone()).await
             }
         };
         let read = self.jobs_to_raise(urgent, in_given);

@@ -27,7 +27,8 @@ const KEYS: Expiring = ["unique_keys", "queue", "unique_key", "taken_until"];
 
 impl Shared {
     pub(crate) async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance, Fault> {
-        let (prefix, retention) = (&self.settings.prefix, clock::millis(self.retention));
+        let prefix = &self.settings.prefix;
+        let retention = clock::millis(self.retention);
         let query = |queue: &QueueName| {
             sql!(
                 "needs_pass",

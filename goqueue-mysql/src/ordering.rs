@@ -70,8 +70,11 @@ pub(crate) async fn choose(
     scan: &Scan<'_>,
     mut found: Found,
 ) -> Result<Found, Fault> {
-    let (queue, mut limit) = (scan.queue, scan.limit);
-    let (mut chosen, mut left, mut has_blocked) = (Vec::new(), Vec::new(), false);
+    let queue = scan.queue;
+    let mut limit = scan.limit;
+    let mut chosen = Vec::new();
+    let mut left = Vec::new();
+    let mut has_blocked = false;
     for _ in 0..MOST_SCANS {
         let ordered = found.jobs.iter().filter_map(|job| {
             let key = job.ordering_key.clone()?;
@@ -227,7 +230,8 @@ pub(crate) fn join_numbered(
     ordered: &[(usize, &NewJob, &str)],
 ) {
     let rows = joined(ordered, ", ", |text, (n, job, key)| {
-        let (queue, key) = (Name(&job.queue), Hex(key.as_bytes()));
+        let queue = Name(&job.queue);
+        let key = Hex(key.as_bytes());
         write!(
             text,
             "({queue}, {key}, LAST_INSERT_ID() + {n} * @@auto_increment_increment)"

@@ -15,7 +15,8 @@ use crate::{
 impl Shared {
     pub(crate) async fn patch_record(&self, patch: &RecordPatch) -> Result<Option<Record>, Fault> {
         let expected = joined(&patch.expected, "", |text, (at, bytes)| {
-            let (from, length) = (at + 1, bytes.len());
+            let from = at + 1;
+            let length = bytes.len();
             write!(
                 text,
                 " AND SUBSTRING(value, {from}, {length}) = {}",
@@ -25,7 +26,8 @@ impl Shared {
         let starts = patch.changes.iter().map(|(at, bytes)| at + bytes.len());
         let changes = [0].into_iter().chain(starts).zip(&patch.changes);
         let changes = joined(changes, "", |text, (start, (at, bytes))| {
-            let (from, length) = (start + 1, at - start);
+            let from = start + 1;
+            let length = at - start;
             write!(text, "SUBSTRING(value, {from}, {length}), {}, ", Hex(bytes))
         });
         let mut message = Message::new();

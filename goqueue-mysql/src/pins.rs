@@ -89,11 +89,14 @@ impl Shared {
             jobs.iter()
                 .map(|job| (job.queue.clone(), job.key.clone().into())),
         );
-        let (prefix, all) = (&self.settings.prefix, Vec::from_iter(&keys));
-        let (mut session, mut question) = (self.pool.session().await?, Message::new());
-        let lock = match waits && session.may_wait() {
-            true => "FOR UPDATE",
-            false => "FOR UPDATE SKIP LOCKED",
+        let prefix = &self.settings.prefix;
+        let all = Vec::from_iter(&keys);
+        let mut session = self.pool.session().await?;
+        let mut question = Message::new();
+        let lock = if waits && session.may_wait() {
+            "FOR UPDATE"
+        } else {
+            "FOR UPDATE SKIP LOCKED"
         };
         question.add(BEGIN);
         let known = question.add(self.known_keys(&all, ""));
@@ -101,11 +104,9 @@ impl Shared {
         let mut freeing = Vec::new();
         for (at, job) in jobs.iter().enumerate().filter(|(_, job)| job.frees_key) {
             let id = job.id.as_uuid();
-            let (queue, key, id) = (
-                Name(&job.queue),
-                Hex(job.key.as_bytes()),
-                Hex(id.as_bytes()),
-            );
+            let queue = Name(&job.queue);
+            let key = Hex(job.key.as_bytes());
+            let id = Hex(id.as_bytes());
             freeing.push((
                 at,
                 question.add(sql!(
@@ -125,7 +126,8 @@ impl Shared {
         };
         let holders =
             |at: usize| Ok::<_, Fault>(parse(&values(&answers[at..=at])?).unwrap_or_default());
-        let (known, locked) = (holders(known)?, holders(locked)?);
+        let known = holders(known)?;
+        let locked = holders(locked)?;
         let may_start =
             |(job, key): (&KeyHolder, &Key)| locked.contains_key(key) || !has_key(&known, job, key);
         let may_start = Vec::from_iter(jobs.iter().zip(&keys).map(may_start));
@@ -137,16 +139,15 @@ impl Shared {
             .into_iter()
             .filter(|(at, _)| has_key(&locked, &jobs[*at], &keys[*at]))
         {
-            let (job, id) = (&jobs[at], jobs[at].id.as_uuid());
+            let job = &jobs[at];
+            let id = jobs[at].id.as_uuid();
             let seq: u64 = answers[found]
                 .rows
                 .first()
                 .map_or(Ok(0), |row| row::get(row, "seq"))?;
-            let (queue, key, id) = (
-                Name(&job.queue),
-                Hex(job.key.as_bytes()),
-                Hex(id.as_bytes()),
-            );
+            let queue = Name(&job.queue);
+            let key = Hex(job.key.as_bytes());
+            let id = Hex(id.as_bytes());
             message.add(sql!(
                 "free_key",
                 prefix,

@@ -102,7 +102,8 @@ impl Shared {
             self.known_keys(&Vec::from_iter(&keys), "FOR UPDATE NOWAIT")
         };
         session.keep_keys(keys, try_lock).await?;
-        let (connection, prefix) = (session.connection()?, &*self.settings.prefix);
+        let connection = session.connection()?;
+        let prefix = &*self.settings.prefix;
         let has_keys = |job: &&NewJob| job.unique.is_some() || job.ordering_key.is_some();
         let is_one_statement = attempts.is_empty()
             && !jobs.iter().any(has_keys)

@@ -43,8 +43,8 @@ pub(crate) async fn check_name(connection: &mut MySqlConnection) -> Result<Optio
     let Some(answer) = answers.first().and_then(|answer| answer.rows.first()) else {
         return Ok(None);
     };
-    let (version, comment): (String, String) =
-        (row::get(answer, "version")?, row::get(answer, "comment")?);
+    let version: String = row::get(answer, "version")?;
+    let comment: String = row::get(answer, "comment")?;
     let text = format!("{version} {comment}").to_ascii_lowercase();
     let is_named = |name: &&str| text.contains(&name.to_ascii_lowercase());
     if let Some((name, why)) = IMITATIONS.iter().find(|(name, _)| is_named(name)) {
@@ -92,7 +92,8 @@ pub(crate) async fn check_engines(
     let Some(table) = answers.first().and_then(|answer| answer.rows.first()) else {
         return Ok(());
     };
-    let (name, engine): (String, String) = (row::get(table, "name")?, row::get(table, "engine")?);
+    let name: String = row::get(table, "name")?;
+    let engine: String = row::get(table, "engine")?;
     Err(Fault::Unusable(format!(
         "`{name}` uses the engine {engine}, and {NOT_INNODB}: run `ALTER TABLE {name} ENGINE = InnoDB`"
     )))

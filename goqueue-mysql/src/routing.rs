@@ -158,10 +158,8 @@ impl Shared {
             }
         };
         let start = self.priorities.sorted.lock().get(queue).copied();
-        let (jobs, mut message) = (
-            self.routes(queue, start.unwrap_or((-STEP / 2, 0))).await?,
-            Message::new(),
-        );
+        let jobs = self.routes(queue, start.unwrap_or((-STEP / 2, 0))).await?;
+        let mut message = Message::new();
         for priority in [Priority::High, Priority::Low] {
             let own = jobs.iter().filter(|(_, route)| route.priority == priority);
             let seqs = self
@@ -198,10 +196,14 @@ impl Shared {
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<(), Fault> {
-        let (prefix, uuid) = (&self.settings.prefix, holder.as_uuid());
-        let (queue, key, id) = (Name(queue), Hex(key.as_bytes()), Hex(uuid.as_bytes()));
-        let (mut session, mut question, mut message) =
-            (self.pool.session().await?, Message::new(), Message::new());
+        let prefix = &self.settings.prefix;
+        let uuid = holder.as_uuid();
+        let queue = Name(queue);
+        let key = Hex(key.as_bytes());
+        let id = Hex(uuid.as_bytes());
+        let mut session = self.pool.session().await?;
+        let mut question = Message::new();
+        let mut message = Message::new();
         question.add(BEGIN);
         let found = question.add(sql!(
             "seq_of_job",

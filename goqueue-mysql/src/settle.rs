@@ -169,7 +169,8 @@ impl Shared {
             .iter()
             .filter(is_over)
             .filter_map(|end| jobs.get(&end.delivery.seq));
-        let (mut ordered, mut keys) = (Vec::new(), Vec::new());
+        let mut ordered = Vec::new();
+        let mut keys = Vec::new();
         for job in over {
             ordered.extend(
                 job.ordering_key
@@ -225,8 +226,10 @@ impl Shared {
     /// Adds statements to `message` that change the jobs' own rows. Returns the positions of their
     /// row counts.
     fn put_ends(&self, message: &mut Message, ends: &[End<'_>]) -> Vec<usize> {
-        let (mut over, mut retries, mut releases, mut dead) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut over = Vec::new();
+        let mut retries = Vec::new();
+        let mut releases = Vec::new();
+        let mut dead = Vec::new();
         for End {
             delivery, verdict, ..
         } in ends
@@ -246,7 +249,8 @@ impl Shared {
         let mut places = Vec::new();
         for dead in chunks(&dead, usize::MAX, |(.., error)| error.len()) {
             let verdicts = joined(dead, UNION, |text, (delivery, reason, error)| {
-                let (seq, reason) = (delivery.seq, DeadReason::as_str(reason));
+                let seq = delivery.seq;
+                let reason = DeadReason::as_str(reason);
                 write!(
                     text,
                     "SELECT {seq} AS seq, '{reason}' AS reason, {} AS error",
@@ -335,7 +339,8 @@ impl Shared {
     pub(crate) async fn replace_tokens(&self, old: &[Lease]) -> Result<Vec<Lease>, Fault> {
         let known = Vec::from_iter(old.iter().filter_map(Delivery::of));
         let replace = || async {
-            let (prefix, leases) = (&self.settings.prefix, leases(&known));
+            let prefix = &self.settings.prefix;
+            let leases = leases(&known);
             let mut message = Message::new();
             message.add(sql!(
                 "replace_tokens",
@@ -361,7 +366,8 @@ impl Shared {
     async fn extend_once(&self, deliveries: &[Delivery], by: Duration) -> Result<Valid, Fault> {
         let prefix = &self.settings.prefix;
         let mut session = self.pool.session().await?;
-        let (leases, lease) = (leases(deliveries), clock::millis(by));
+        let leases = leases(deliveries);
+        let lease = clock::millis(by);
         let mut message = Message::new();
         message.add(sql!("extend", prefix, leases = leases, lease = lease));
         let answers = session.finish(message).await?;
@@ -429,7 +435,8 @@ struct Job {
 
 impl Job {
     fn read(row: &MySqlRow) -> Result<Self, Fault> {
-        let (id, queue) = (row::id(row)?, row::queue(row)?);
+        let id = row::id(row)?;
+        let queue = row::queue(row)?;
         let key: Option<Vec<u8>> = row::get(row, "unique_key")?;
         Ok(Self {
             queue: queue.clone(),

@@ -71,7 +71,8 @@ impl Message {
     /// Adds statements, each of which ends with a semicolon and a line break. Returns the index of
     /// the first one's result.
     pub(crate) fn add(&mut self, text: impl AsRef<str>) -> usize {
-        let (place, text) = (self.statements, text.as_ref());
+        let place = self.statements;
+        let text = text.as_ref();
         self.text.push_str(text);
         self.statements += text.matches(";\n").count();
         self.ends.push(self.text.len());
@@ -96,7 +97,9 @@ impl Message {
         if self.text.len() <= MOST_BYTES {
             return vec![self.text];
         }
-        let (mut packets, mut start, mut end) = (Vec::new(), 0, 0);
+        let mut packets = Vec::new();
+        let mut start = 0;
+        let mut end = 0;
         for next in self.ends {
             if next - start > MOST_BYTES && end > start {
                 packets.push(self.text[start..end].to_owned());
@@ -164,7 +167,8 @@ pub(crate) fn chunks<T>(
     most: usize,
     size: impl Fn(&T) -> usize,
 ) -> impl Iterator<Item = &[T]> {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     rows.chunk_by(move |row, next| {
         count += 1;
         bytes += size(row);
@@ -264,7 +268,8 @@ mod tests {
 
     #[test]
     fn keys_of_a_queue_are_one_list() {
-        let (a, b) = (QueueName::new("a").unwrap(), QueueName::new("b").unwrap());
+        let a = QueueName::new("a").unwrap();
+        let b = QueueName::new("b").unwrap();
         let keys: [(_, &[u8]); 3] = [(&b, &[1]), (&a, &[2]), (&b, &[3])];
         assert_eq!(
             by_key("k", keys),

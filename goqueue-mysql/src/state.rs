@@ -145,7 +145,8 @@ impl Shared {
     fn put_writes(&self, message: &mut Message, writes: &[&RecordWrite]) {
         let prefix = &self.settings.prefix;
         let [write, ..] = writes else { return };
-        let (kind, id) = (Hex(write.key.kind.as_bytes()), Hex(write.key.id.as_bytes()));
+        let kind = Hex(write.key.kind.as_bytes());
+        let id = Hex(write.key.id.as_bytes());
         match (&write.record, write.condition) {
             (Some(_), WriteCondition::Version(_)) => message.add(sql!(
                 "change_records",
@@ -196,7 +197,8 @@ impl Shared {
         ));
         message.add(COMMIT);
         let answers = self.ask(|| message.clone()).await?;
-        let (rows, now) = (&answers[taken + 1].rows, &answers[taken + 2].rows[0]);
+        let rows = &answers[taken + 1].rows;
+        let now = &answers[taken + 2].rows[0];
         let mut next = None;
         let mut found = by_key(rows, |row| {
             let due_in = clock::duration(row::get(row, "due_in")?);
@@ -324,8 +326,10 @@ fn rows(writes: &[&RecordWrite]) -> String {
         .iter()
         .filter_map(|write| Some((write, write.record.as_ref()?)));
     joined(records, ",", |text, (write, Record { version, value })| {
-        let (kind, id) = (Hex(write.key.kind.as_bytes()), Hex(write.key.id.as_bytes()));
-        let (wakes_at, expires_at) = (time(write.wakes_in), time(write.expires_in));
+        let kind = Hex(write.key.kind.as_bytes());
+        let id = Hex(write.key.id.as_bytes());
+        let wakes_at = time(write.wakes_in);
+        let expires_at = time(write.expires_in);
         let value = Hex(value);
         write!(
             text,

@@ -85,7 +85,8 @@ impl Shared {
         record: &Record,
         lifetime: Lifetime,
     ) -> Result<bool, Fault> {
-        let (kind, id) = (Hex(key.kind.as_bytes()), Hex(key.id.as_bytes()));
+        let kind = Hex(key.kind.as_bytes());
+        let id = Hex(key.id.as_bytes());
         let [expires_at, wakes_at] = lifetime.times().map(crate::state::time);
         let mut message = Message::new();
         // Fails if the server has rolled the transaction back. The record would be committed by itself.
@@ -161,7 +162,8 @@ impl Shared {
             holders.extend(locked.ok_or_else(unexpected)?);
         }
 
-        let (mut outcomes, mut stored) = (Vec::new(), Vec::new());
+        let mut outcomes = Vec::new();
+        let mut stored = Vec::new();
         for job in jobs {
             match key_of(job).and_then(|key| holders.get_mut(&key)) {
                 Some(Some(holder)) => {

@@ -72,7 +72,8 @@ pub(crate) fn holders(
     prefix: &str,
     message: &mut Message,
 ) -> Result<Holders, Fault> {
-    let (mut holders, mut marked) = (Holders::new(), Vec::new());
+    let mut holders = Holders::new();
+    let mut marked = Vec::new();
     for row in rows {
         let key = Key::read(row)?;
         let is_repeated = row::get::<i64>(row, "marked")? != 0;

@@ -64,7 +64,8 @@ fn with_option(
     options: MySqlConnectOptions,
     option: &UrlOption,
 ) -> Result<MySqlConnectOptions, String> {
-    let (name, value) = (&option.name, &option.value);
+    let name = &option.name;
+    let value = &option.value;
     Ok(match &*option.key() {
         "sslmode" => options.ssl_mode(value.replace('-', "_").parse().map_err(|_| {
             format!(

@@ -65,10 +65,8 @@ impl Blocking for PostgresDriver {
             let list = rare(sql!("group_ids")).bind(queue.as_str());
             list.bind(most as i64).bind(LIMIT)
         };
-        let (rows, mut ids) = (
-            self.connections().rows("list groups", list).await?,
-            Vec::new(),
-        );
+        let rows = self.connections().rows("list groups", list).await?;
+        let mut ids = Vec::new();
         for row in &rows {
             ids.extend(GroupId::parse(column(row, "id")?));
         }
@@ -87,7 +85,8 @@ impl Blocking for PostgresDriver {
         };
         let rows = self.connections().rows("list groups", count).await?;
         let counts = |row| {
-            let (places, blocked) = (number(row, "places")?, number(row, "blocked")?);
+            let places = number(row, "places")?;
+            let blocked = number(row, "blocked")?;
             Ok(GroupCounts::new(places, blocked, most))
         };
         rows.iter().map(counts).collect()

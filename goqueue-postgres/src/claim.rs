@@ -183,10 +183,11 @@ impl PostgresDriver {
         request: &ClaimRequest,
     ) -> Result<Claim> {
         let token = random_token();
-        let horizon = match request.wait.is_zero() {
-            true => Duration::ZERO,
+        let horizon = if request.wait.is_zero() {
+            Duration::ZERO
+        } else {
             // The claimed jobs are ready again when their leases end.
-            false => self.horizon(&scan, false).min(request.lease),
+            self.horizon(&scan, false).min(request.lease)
         };
         let claim = |jobs: usize, bytes: usize| {
             let [jobs, bytes] = [jobs, bytes].map(|most| i64::try_from(most).unwrap_or(i64::MAX));

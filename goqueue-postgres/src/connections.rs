@@ -132,7 +132,8 @@ impl Connections {
         query: impl Fn(Option<&'static str>) -> Query,
     ) -> Result<Vec<PgRow>> {
         let _pass = self.gate.enter()?;
-        let (give_up, mut backoff) = (Instant::now() + self.lock_limit(), TransientBackoff::new());
+        let give_up = Instant::now() + self.lock_limit();
+        let mut backoff = TransientBackoff::new();
         let mut held = self.key_permits.acquire(keys.clone()).now_or_never();
         loop {
             let permit = held.as_ref().and_then(|_| self.pool.permit_to_wait());
@@ -152,7 +153,8 @@ impl Connections {
 
     /// Runs a statement, again after a conflict, or once with a new login.
     async fn run_until_decided(&self, query: impl Fn() -> Query) -> Result<Vec<PgRow>, Fault> {
-        let (mut conflicts, mut was_denied) = (0, false);
+        let mut conflicts = 0;
+        let mut was_denied = false;
         loop {
             match self.run(query(), self.settings.acquire_timeout).await {
                 Err(fault) if fault.is_conflict() && conflicts < MAX_CONFLICTS => conflicts += 1,

@@ -169,7 +169,8 @@ async fn writes(
 /// lease.
 fn lease(config: &Config, settings: &PostgresConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
-    let (lease, timeout) = (config.worker.lease, settings.answer_timeout);
+    let lease = config.worker.lease;
+    let timeout = settings.answer_timeout;
     let found = format!("`worker.lease` {lease:?}, `postgres.answer_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);
@@ -223,7 +224,8 @@ fn tables(version: i32, location: &Location) -> Finding {
 /// Compares the server's clock with this machine's, read before and after the query.
 fn clock(before: f64, server: f64, after: f64) -> Finding {
     const CHECK: &str = "clock offset";
-    let (behind, ahead) = (before - server, server - after);
+    let behind = before - server;
+    let ahead = server - after;
     if behind.max(ahead) <= MAX_OFFSET {
         return Finding::good(CHECK, "negligible");
     }
@@ -305,7 +307,8 @@ fn vacuum(row: &PgRow) -> Result<Finding, Fault> {
             "`ALTER SYSTEM SET autovacuum = on; SELECT pg_reload_conf()`",
         ));
     }
-    let (pid, age): (Option<i32>, Option<f64>) = (row.try_get("pid")?, row.try_get("age")?);
+    let pid: Option<i32> = row.try_get("pid")?;
+    let age: Option<f64> = row.try_get("age")?;
     let hidden: i64 = row.try_get("hidden")?;
     Ok(match (pid, age) {
         (Some(pid), Some(age)) if age > MAX_AGE => Finding::warning(

@@ -248,8 +248,8 @@ impl PostgresDriver {
     fn notify_soon<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) {
         if self.0.changes.add(queues) {
             self.0.sender.ensure(&self.0.closed, || {
-                let (changes, connections) =
-                    (Arc::clone(&self.0.changes), Arc::clone(&self.0.connections));
+                let changes = Arc::clone(&self.0.changes);
+                let connections = Arc::clone(&self.0.connections);
                 async move { changes.send_all(&connections).await }
             });
         }

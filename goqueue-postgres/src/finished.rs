@@ -132,7 +132,8 @@ fn position(row: &PgRow) -> Result<RunPosition> {
 
 fn head(row: &PgRow) -> Result<RunHead> {
     let id = Uuid::from_bytes(column(row, "job")?).into();
-    let (name, queue) = (column(row, "name")?, column(row, "queue")?);
+    let name = column(row, "name")?;
+    let queue = column(row, "queue")?;
     Ok(RunHead::new(
         position(row)?,
         id,

@@ -44,7 +44,8 @@ impl PostgresDriver {
         jobs: &[Claimed],
         token: i64,
     ) -> Result<Vec<i64>> {
-        let (mut seqs, mut first) = (Vec::new(), f64::INFINITY);
+        let mut seqs = Vec::new();
+        let mut first = f64::INFINITY;
         for job in jobs {
             if job.group.is_some() && !(job.has_key || job.is_ordered) {
                 seqs.push(job.seq);

@@ -55,9 +55,10 @@ pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&
     let query = keys(jobs)
         .iter()
         .fold(query, |query, array| array.bind(query));
-    let patience = match own.may_lack_connection() {
-        true => SHORT_PATIENCE,
-        false => PATIENCE,
+    let patience = if own.may_lack_connection() {
+        SHORT_PATIENCE
+    } else {
+        PATIENCE
     };
     let rows = timeout(patience, Box::pin(own.spare_rows(query))).await;
     matches!(rows, Ok(Some(rows)) if !rows.is_empty())
@@ -121,10 +122,8 @@ async fn raise(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
         return Box::pin(raise_committed(runner, jobs, to)).await;
     };
     let waits = !own.may_lack_connection();
-    let (own, jobs) = (
-        Arc::clone(own),
-        Vec::from_iter(jobs.iter().copied().cloned()),
-    );
+    let own = Arc::clone(own);
+    let jobs = Vec::from_iter(jobs.iter().copied().cloned());
     let task = tokio::spawn(async move {
         raise_committed(&mut Runner::Own(&own), &Vec::from_iter(&jobs), to).await;
     });

@@ -287,7 +287,8 @@ impl PostgresDriver {
         };
         let rows = self.connections().rows("list jobs", list).await?;
         let mut page = paged(page, &rows, |row| {
-            let (seq, at): (i64, String) = (column(row, "seq")?, column(row, "visible_after")?);
+            let seq: i64 = column(row, "seq")?;
+            let at: String = column(row, "visible_after")?;
             Ok((job(row, state)?, format!("{seq}/{at}")))
         })?;
         page.next = page.next.or(end.map(|end| format!("{}/{end}", i64::MAX)));

@@ -24,7 +24,8 @@ impl PostgresDriver {
                 .bind(secs(self.retention()))
                 .bind(LIMIT)
         };
-        let (mut letters, mut is_full) = (0, false);
+        let mut letters = 0;
+        let mut is_full = false;
         for row in self.connections().rows("maintain", delete).await? {
             letters = column(&row, "letters")?;
             is_full = [letters, column(&row, "holds")?, column(&row, "records")?].contains(&LIMIT);

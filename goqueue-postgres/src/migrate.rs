@@ -80,7 +80,8 @@ pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
          callers_timeout text := current_setting('lock_timeout');\nBEGIN\n"
     );
     if let Some(name) = PostgresConfig::of(config)?.schema {
-        let (quoted, set) = (schema::quoted(&name), schema::set_local(Some(&name)));
+        let quoted = schema::quoted(&name);
+        let set = schema::set_local(Some(&name));
         sql += &format!(
             "IF to_regnamespace('{quoted}') IS NULL THEN CREATE SCHEMA {quoted}; END IF;\n{set}\n"
         );
@@ -145,7 +146,8 @@ pub(crate) async fn check_server(
     let warning = requirements::untested(&name).inspect(|warning| tracing::warn!("{warning}"));
     let query = "SELECT current_setting('server_version_num'), current_setting('server_encoding')";
     let row = sqlx::raw_sql(query).fetch_one(connection).await?;
-    let (number, encoding): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
+    let number: &str = row.try_get(0)?;
+    let encoding: &str = row.try_get(1)?;
     match refusal(number.parse().unwrap_or_default(), encoding) {
         Some(problem) => Err(refuse(problem)),
         None => Ok((short, warning)),
@@ -189,7 +191,8 @@ pub(crate) async fn version(
                    coalesce(max(compatible_with), 0) AS compatible_with FROM goqueue_schema";
     let version = AssertSqlSafe(schema::qualified(version, found));
     let row = sqlx::raw_sql(version).fetch_one(connection).await?;
-    let (version, oldest): (i32, i32) = (row.try_get("version")?, row.try_get("compatible_with")?);
+    let version: i32 = row.try_get("version")?;
+    let oldest: i32 = row.try_get("compatible_with")?;
     if oldest > VERSION {
         return Err(Fault::Unusable(format!(
             "the tables have schema {version} of a newer goqueue, and this program knows schema \
@@ -253,9 +256,10 @@ async fn migrate_once(
         from = version(&mut tx, &location).await?;
     }
     for migration in MIGRATIONS.iter().skip(from.unsigned_abs() as usize) {
-        let migration = match is_first_try {
-            true => (*migration).to_owned(),
-            false => migration.replace(HAS_FEW_RECORDS, "false"),
+        let migration = if is_first_try {
+            (*migration).to_owned()
+        } else {
+            migration.replace(HAS_FEW_RECORDS, "false")
         };
         sqlx::raw_sql(AssertSqlSafe(migration))
             .execute(&mut *tx)

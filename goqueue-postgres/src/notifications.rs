@@ -97,11 +97,12 @@ impl Changes {
     }
 
     pub(crate) async fn send_now(&self, connections: &Connections, queues: Vec<&QueueName>) {
-        let (began, once_more) = (Instant::now(), {
+        let began = Instant::now();
+        let once_more = {
             let mut sent = self.sent.lock();
             sent.retain(|_, (at, _)| at.elapsed() < ONCE_MORE_AFTER);
             queues.iter().any(|queue| sent.contains_key(*queue))
-        });
+        };
         self.notify(connections, once_more, &queues).await;
         let sent = queues
             .into_iter()
@@ -111,7 +112,8 @@ impl Changes {
 
     /// Leaves queues to the next notification. Returns whether there are any.
     pub(crate) fn add<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName>) -> bool {
-        let (mut changed, mut has_any) = (self.queues.lock(), false);
+        let mut changed = self.queues.lock();
+        let mut has_any = false;
         for queue in queues {
             has_any = true;
             if !changed.contains(queue) {
@@ -184,7 +186,8 @@ impl Listener {
             match self.subscribe(&servers, turn).await {
                 Ok(mut listener) => {
                     backoff = TransientBackoff::new();
-                    let (others, once_more) = (Notify::new(), Notify::new());
+                    let others = Notify::new();
+                    let once_more = Notify::new();
                     let error = tokio::select! {
                         error = self.forward(&mut listener, [&others, &once_more]) => error,
                         never = self.poll_once_more(&once_more) => match never {},
@@ -331,7 +334,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn workers_poll_a_few_times_after_commits_that_do_not_notify() {
-        let (others, times, began) = (Notify::new(), Mutex::new(Vec::new()), Instant::now());
+        let others = Notify::new();
+        let times = Mutex::new(Vec::new());
+        let began = Instant::now();
         others.notify_one();
         let wake = || times.lock().push(began.elapsed().as_millis());
         let _ = timeout(CHECK, follow_up(&others, wake)).await;

@@ -13,8 +13,8 @@ impl PostgresDriver {
         let statement = || {
             let ends = patch.changes.iter().map(|(at, new)| place(at + new.len()));
             let starts = [0].into_iter().chain(ends).take(patch.changes.len());
-            let ((expected_at, expected), (changed_at, changes)) =
-                (split(&patch.expected), split(&patch.changes));
+            let (expected_at, expected) = split(&patch.expected);
+            let (changed_at, changes) = split(&patch.changes);
             sqlx::query(sql!("patch_record"))
                 .bind(patch.key.kind)
                 .bind(&*patch.key.id)

@@ -98,9 +98,12 @@ pub(crate) async fn push_or_find(
         Err(error) => refused(&duplicates, error),
     };
     let mut found = found.into_iter();
-    let outcome = |is_stored| match is_stored {
-        true => Some(PushOutcome::Stored),
-        false => found.next().flatten(),
+    let outcome = |is_stored| {
+        if is_stored {
+            Some(PushOutcome::Stored)
+        } else {
+            found.next().flatten()
+        }
     };
     Ok(is_stored.into_iter().map(outcome).collect())
 }

@@ -46,7 +46,8 @@ impl Location {
 
     /// Returns a warning and its fix if the tables may be those of another program.
     pub(crate) fn warning(&self) -> Option<(String, String)> {
-        let (found, first) = (self.found.as_ref()?, self.first.as_ref()?);
+        let found = self.found.as_ref()?;
+        let first = self.first.as_ref()?;
         (found != first).then(|| {
             let warning = format!(
                 "using the tables in schema `{found}`, although the `search_path` starts with `{first}`"

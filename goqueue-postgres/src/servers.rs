@@ -190,10 +190,13 @@ impl Servers {
             return host.connect().await;
         }
         let connection = match self.session().added_to(host.clone()).connect().await {
-            Ok(mut connection) => match self.session().is_set(&mut connection).await? {
-                true => return Ok(connection),
-                false => connection,
-            },
+            Ok(mut connection) => {
+                if self.session().is_set(&mut connection).await? {
+                    return Ok(connection);
+                } else {
+                    connection
+                }
+            }
             Err(error) if refuses_options(&error) => host.connect().await?,
             Err(error) => return Err(error),
         };

@@ -64,9 +64,10 @@ impl PostgresDriver {
             lease.bind(body.to_vec())
         };
         let rows = self.connections().rows("restart", restart).await?;
-        Ok(match rows.is_empty() {
-            true => LeaseOutcome::Lost,
-            false => LeaseOutcome::Done,
+        Ok(if rows.is_empty() {
+            LeaseOutcome::Lost
+        } else {
+            LeaseOutcome::Done
         })
     }
 
@@ -163,9 +164,10 @@ pub(crate) fn outcomes<'a>(
     let mut valid = rows.iter().map(key).collect::<Result<HashSet<_>>>()?;
     let outcome = |lease| {
         let delivery = Delivery::of(lease);
-        match delivery.is_some_and(|one| valid.remove(&(one.seq, one.token))) {
-            true => LeaseOutcome::Done,
-            false => LeaseOutcome::Lost,
+        if delivery.is_some_and(|one| valid.remove(&(one.seq, one.token))) {
+            LeaseOutcome::Done
+        } else {
+            LeaseOutcome::Lost
         }
     };
     Ok(leases.map(outcome).collect())

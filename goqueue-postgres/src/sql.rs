@@ -137,8 +137,10 @@ const HAS_GROUP: &str =
 ///
 /// The compiler interprets this, and calls are slow there. So most bytes are copied without one.
 const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
-    let (mut text, mut value): (&[u8], &[u8]) = (text.as_bytes(), &[]);
-    let (room, mut length) = (out.len(), 0);
+    let mut text: &[u8] = text.as_bytes();
+    let mut value: &[u8] = &[];
+    let room = out.len();
+    let mut length = 0;
     loop {
         if let ([], [b'{', ..]) = (value, text)
             && let Some(found) = slot_at(text, slots)

@@ -67,9 +67,12 @@ impl StateStore for PostgresDriver {
             .iter()
             .map(key)
             .collect::<Result<HashSet<(&str, &str)>>>()?;
-        let outcome = |key: &RecordKey| match written.contains(&(key.kind, &*key.id)) {
-            true => WriteOutcome::Done,
-            false => WriteOutcome::Conflict,
+        let outcome = |key: &RecordKey| {
+            if written.contains(&(key.kind, &*key.id)) {
+                WriteOutcome::Done
+            } else {
+                WriteOutcome::Conflict
+            }
         };
         Ok(writes.iter().map(|write| outcome(&write.key)).collect())
     }
@@ -136,7 +139,8 @@ impl StateStore for PostgresDriver {
         };
         let rows = self.connections().rows("list records", scan).await?;
         paged(&page, &rows, |row| {
-            let (kind, id): (&str, &str) = (column(row, "kind")?, column(row, "id")?);
+            let kind: &str = column(row, "kind")?;
+            let id: &str = column(row, "id")?;
             let left = |name| column::<Option<f64>>(row, name).map(|secs| secs.map(duration));
             let write = RecordWrite {
                 key: RecordKey::stored(kind, id),

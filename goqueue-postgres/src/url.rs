@@ -69,7 +69,8 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<Hosts, String> {
     for option in &url.options {
         parts.read(option)?;
     }
-    let (hosts, ports) = (parts.hosts.len(), parts.ports.len());
+    let hosts = parts.hosts.len();
+    let ports = parts.ports.len();
     if ports != 1 && ports != hosts {
         return Err(format!(
             "expected one port, or one for each host, got {ports} for {hosts}"
@@ -91,7 +92,8 @@ impl Parts {
     }
 
     fn read(&mut self, option: &UrlOption) -> Result<(), String> {
-        let (name, value) = (&option.name, option.value.as_str());
+        let name = &option.name;
+        let value = option.value.as_str();
         let expected = |what| format!("option `{name}`: expected {what}, got `{value}`");
         let instead = |advice| Err(format!("unsupported option `{name}`: {advice}"));
         match (&*option.key(), value) {

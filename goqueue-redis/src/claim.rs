@@ -42,7 +42,8 @@ impl Inner {
         // Asked first: jobs pushed after the claim are then notified, or polled for soon.
         let is_notified = !request.wait.is_zero() && self.hears(queue);
         let token = new_token();
-        let (mut has_old, mut has_more_old) = (false, false);
+        let mut has_old = false;
+        let mut has_more_old = false;
         let (next_due, has_more, records, newer): (Option<u64>, bool, Vec<Record>, u64) = loop {
             let mut command = CLAIM.command(&self.prefix, queue);
             command
@@ -69,7 +70,8 @@ impl Inner {
         let poll_interval = self.poll_pause(is_notified && !has_old);
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
         let tokens = (token + 2..).step_by(2);
-        let (mut jobs, mut without_place) = (Vec::with_capacity(records.len()), Vec::new());
+        let mut jobs = Vec::with_capacity(records.len());
+        let mut without_place = Vec::new();
         for (record, token) in records.into_iter().zip(tokens) {
             if record.ordering_key.is_empty() && Route::of(&record.body).group.is_some() {
                 without_place.push(reserved(queue, record, token).lease);

@@ -148,7 +148,8 @@ impl Nodes {
             // It may be cut off from the others, and know nothing of a failover.
             sleep(SECOND_OPINION).await;
         }
-        let (mut masters, mut all) = (Vec::new(), Vec::new());
+        let mut masters = Vec::new();
+        let mut all = Vec::new();
         for range in &slots {
             // The first and the last slot, the master, and its replicas.
             for (at, entry) in range.iter().skip(2).enumerate() {

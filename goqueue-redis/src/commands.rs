@@ -40,9 +40,10 @@ impl Inner {
 
     /// Makes the error of a read one that stops a starting worker, which reads its pauses before it claims.
     pub(crate) fn refuse_at_start(&self, error: Error) -> Error {
-        match self.has_commands.load(Ordering::Relaxed) {
-            true => error,
-            false => refusal(error),
+        if self.has_commands.load(Ordering::Relaxed) {
+            error
+        } else {
+            refusal(error)
         }
     }
 

@@ -196,7 +196,8 @@ impl Connection {
     }
 
     async fn send_with_retries(&self, command: &Cmd) -> RedisResult<Value> {
-        let (began, mut may_renew) = (Instant::now(), self.password_changes);
+        let began = Instant::now();
+        let mut may_renew = self.password_changes;
         for pause in RETRY_PAUSES {
             match self.send_once(command).await {
                 Err(error) if is_temporary(&error) && began.elapsed() < self.response_timeout => {

@@ -143,7 +143,8 @@ async fn reachable(connection: &Connection, settings: &Settings) -> Finding {
     if let Err(error) = connection.send::<()>("ping", &cmd("PING")).await {
         return unreachable(settings, &error);
     }
-    let (took, timeout) = (asked.elapsed(), settings.response_timeout);
+    let took = asked.elapsed();
+    let timeout = settings.response_timeout;
     let found = format!("responded in {took:.1?}");
     if took < timeout / 5 {
         return Finding::good("reachable", found);
@@ -240,7 +241,8 @@ async fn permissions(driver: &RedisDriver) -> Finding {
     let Err(error) = run_job(driver).await else {
         return Finding::good(CHECK, "a job can be pushed, claimed and acknowledged");
     };
-    let (text, prefix) = (error.to_string(), &driver.0.prefix);
+    let text = error.to_string();
+    let prefix = &driver.0.prefix;
     let fix = match text.as_str() {
         text if text.contains("read-only replica") => "connect to the master".into(),
         text if text.contains("out of memory") => "free memory, or raise `maxmemory`".into(),
@@ -351,7 +353,8 @@ async fn clock(connection: &Connection) -> Finding {
 /// Checks that a single timeout does not lose a lease: extending starts after a quarter of it.
 fn lease(config: &Config, settings: &Settings) -> Finding {
     const CHECK: &str = "lease against timeout";
-    let (lease, timeout) = (config.worker.lease, settings.response_timeout);
+    let lease = config.worker.lease;
+    let timeout = settings.response_timeout;
     let found = format!("`worker.lease` {lease:?}, `redis.response_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);

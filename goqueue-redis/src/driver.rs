@@ -149,9 +149,10 @@ impl RedisDriver {
     ) -> Self {
         let dispatcher = Arc::new(Dispatcher::new());
         let eviction = Eviction::new(eviction_policy.as_deref());
-        let first_sweep = match eviction.hides_expiries() {
-            true => Duration::ZERO,
-            false => CHECK_INTERVAL,
+        let first_sweep = if eviction.hides_expiries() {
+            Duration::ZERO
+        } else {
+            CHECK_INTERVAL
         };
         Self(Arc::new(Inner {
             connection,

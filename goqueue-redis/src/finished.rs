@@ -35,7 +35,8 @@ impl FinishedStore for RedisDriver {
         let add = |command: &mut Cmd| {
             for run in runs {
                 let head = &run.head;
-                let (time, id) = (hex(head.position.ended_at), head.id.to_string());
+                let time = hex(head.position.ended_at);
+                let id = head.id.to_string();
                 let lines = [&time, &id, &head.name, &head.queue, &head.outcome];
                 let lines = lines.into_iter().chain(&run.tags).map(String::as_str);
                 command

@@ -54,7 +54,8 @@ impl Inner {
         };
         let mut left: Vec<_> = jobs.iter().zip(&mut outcomes).filter(is_left).collect();
         for left in left.chunk_by_mut(same_queue) {
-            let (queue, none) = (&left[0].0.queue, AttemptsById::new());
+            let queue = &left[0].0.queue;
+            let none = AttemptsById::new();
             let jobs = left.iter().map(|(job, _)| *job).collect();
             // After an error they stay refused, and the outcomes of the others still count.
             if let Ok(stored) = self

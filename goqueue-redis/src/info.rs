@@ -198,7 +198,8 @@ fn eviction_policy(info: &Info) -> Option<Finding> {
 fn memory(info: &Info) -> Option<Finding> {
     const CHECK: &str = MEMORY;
     let mib = |name| Some(info.field(name)?.parse::<u64>().ok()? >> 20);
-    let (used, limit) = (mib("used_memory")?, mib("maxmemory")?);
+    let used = mib("used_memory")?;
+    let limit = mib("maxmemory")?;
     if info.field("maxmemory") == Some("0") {
         return Some(Finding::good(CHECK, format!("{used} MiB used, no limit")));
     }

@@ -222,8 +222,10 @@ impl Inner {
         id: JobId,
         action: Action,
     ) -> Result<Option<(JobInfo, Standing)>> {
-        let (mut part, mut cursor) = (1_i8, 0_u64);
-        let (mut has_built, mut job) = (false, None);
+        let mut part = 1_i8;
+        let mut cursor = 0_u64;
+        let mut has_built = false;
+        let mut job = None;
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(action as u8);

@@ -164,9 +164,10 @@ impl Inner {
 
     /// Gives a waiting job the higher priority of its duplicate. An error must not hide that other jobs of the call are stored.
     async fn raise(&self, holder: JobId, duplicate: &NewJob) {
-        let action = match Route::of(&duplicate.body).priority.is_normal() {
-            true => Action::RaiseToNormal,
-            false => Action::RaiseToHigh,
+        let action = if Route::of(&duplicate.body).priority.is_normal() {
+            Action::RaiseToNormal
+        } else {
+            Action::RaiseToHigh
         };
         if let Err(error) = self.locate(&duplicate.queue, holder, action).await {
             tracing::warn!(%error, job = %holder, "failed to raise the priority of a job");

@@ -64,9 +64,10 @@ impl Inner {
         let mut command = RESTART.command(&self.prefix, &lease.queue);
         command.arg(&stored(lease)).arg(body);
         let is_done: bool = self.connection.run("restart", &RESTART, &command).await?;
-        Ok(match is_done {
-            true => LeaseOutcome::Done,
-            false => LeaseOutcome::Lost,
+        Ok(if is_done {
+            LeaseOutcome::Done
+        } else {
+            LeaseOutcome::Lost
         })
     }
 

@@ -83,9 +83,12 @@ impl StateStore for RedisDriver {
                     .await?
             }
         };
-        let outcome = |is_done| match is_done {
-            true => WriteOutcome::Done,
-            false => WriteOutcome::Conflict,
+        let outcome = |is_done| {
+            if is_done {
+                WriteOutcome::Done
+            } else {
+                WriteOutcome::Conflict
+            }
         };
         Ok(are_done.into_iter().flatten().map(outcome).collect())
     }
@@ -224,7 +227,8 @@ impl Inner {
         // The number of a server, and its own cursor.
         let after = after.unwrap_or("0.0");
         let (server, at) = after.split_once('.').unwrap_or((after, ""));
-        let (server, at): (usize, u64) = (cursor(server)?, cursor(at)?);
+        let server: usize = cursor(server)?;
+        let at: u64 = cursor(at)?;
         let start = format!("{}:{{", self.prefix);
         let escaped: String = start.chars().flat_map(|one| ['\\', one]).collect();
         let mut scan = cmd("SCAN");
@@ -419,7 +423,8 @@ impl Stored {
             return None;
         }
         let version = stored.get_u64();
-        let (time, expires) = (stored.get_uint(6), stored.get_u8() == 1);
+        let time = stored.get_uint(6);
+        let expires = stored.get_u8() == 1;
         Some(Self {
             expires,
             has_hidden_expiry: expires && (HIDDEN..NEVER).contains(&time),

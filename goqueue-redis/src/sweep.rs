@@ -78,9 +78,10 @@ impl RedisDriver {
         let fields = text.as_deref().and_then(|text| text.split_once(' '));
         let (hidden_at, cursor) = fields.unwrap_or_default();
         let now = due.now.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (sweep, hidden_at) = match hides {
-            true => (Sweep::Hide, now.as_secs()),
-            false => (Sweep::Reveal, hidden_at.parse().unwrap_or_default()),
+        let (sweep, hidden_at) = if hides {
+            (Sweep::Hide, now.as_secs())
+        } else {
+            (Sweep::Reveal, hidden_at.parse().unwrap_or_default())
         };
         let began = Instant::now();
         let after = (!cursor.is_empty()).then(|| cursor.to_owned());

@@ -63,7 +63,8 @@ pub(crate) async fn read_start(mut body: Body, limit: usize) -> Result<Content, 
         .size_hint()
         .exact()
         .and_then(|size| usize::try_from(size).ok());
-    let (most, mut content) = (limit.saturating_add(1), Content::default());
+    let most = limit.saturating_add(1);
+    let mut content = Content::default();
     let mut is_waiting = false;
     let read = async {
         while content.len() < most
@@ -123,7 +124,9 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem
 }
 
 fn is_too_deep(json: &[u8]) -> bool {
-    let (mut depth, mut is_quoted, mut is_escaped) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     json.iter().any(|byte| {
         match byte {
             _ if is_escaped => is_escaped = false,

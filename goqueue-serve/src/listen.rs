@@ -58,8 +58,10 @@ pub(crate) async fn serve_at_most(
         .max_buf_size(BUFFER);
     // Otherwise axum builds the service of a handler for each request.
     let service = TowerToHyperService::new(routes.with_state::<()>(()));
-    let (stopping, crowded) = (CancellationToken::new(), Arc::new(Notify::new()));
-    let (mut connections, mut stop) = (JoinSet::new(), pin!(stop));
+    let stopping = CancellationToken::new();
+    let crowded = Arc::new(Notify::new());
+    let mut connections = JoinSet::new();
+    let mut stop = pin!(stop);
     let mut next_request = Instant::now();
     loop {
         let is_full = connections.len() >= most;
@@ -80,7 +82,8 @@ pub(crate) async fn serve_at_most(
             closing: None,
         });
         let connection = http.serve_connection(io, service.clone());
-        let (stopping, crowded) = (stopping.child_token(), Arc::clone(&crowded));
+        let stopping = stopping.child_token();
+        let crowded = Arc::clone(&crowded);
         connections.spawn(async move {
             let mut connection = pin!(connection);
             let is_in_the_way = async {

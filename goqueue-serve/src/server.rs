@@ -87,7 +87,8 @@ impl Server {
             .max_streams(settings.max_streams.min(files::streams(most_connections)));
         let dashboard = Dashboard::new(queue, settings.guard.for_dashboard());
         // The metrics name queues and groups.
-        let (guard, unguarded) = (settings.guard, probes.clone());
+        let guard = settings.guard;
+        let unguarded = probes.clone();
         let metrics = move |request: Request| async move {
             let (parts, body) = request.into_parts();
             guard.check(&parts, Right::Metrics)?;
@@ -128,7 +129,8 @@ impl Server {
         let signal = async {
             signal.await;
         };
-        let (probes, ended) = (self.probes, CancellationToken::new());
+        let probes = self.probes;
+        let ended = CancellationToken::new();
         let signal = async {
             signal.await;
             probes.begin_shutdown();

@@ -100,7 +100,8 @@ impl Raw {
             let expected = "expected an IP address and a port, such as `127.0.0.1:8080`";
             ConfigError::new("serve.listen", format!("{expected}, got `{}`", self.listen))
         })?;
-        let (listen, guard): (SocketAddr, _) = (listen.unwrap_or(own), self.tokens.guard()?);
+        let listen: SocketAddr = listen.unwrap_or(own);
+        let guard = self.tokens.guard()?;
         if matches!(guard, Guard::Local) && !listen.ip().is_loopback() {
             let problem = format!(
                 "expected at least one token, since {listen} is open to other machines; or listen on 127.0.0.1"
@@ -176,7 +177,8 @@ fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
     if unexpanded(path).is_some() {
         return refuse("only a shell expands `~` and variables");
     }
-    let (mut file, mut text) = (File::open(path)?.take(LARGEST_FILE + 1), String::new());
+    let mut file = File::open(path)?.take(LARGEST_FILE + 1);
+    let mut text = String::new();
     file.read_to_string(&mut text)?;
     let lines = Vec::from_iter(secret_lines(&text));
     let joined = wrapped(&lines)

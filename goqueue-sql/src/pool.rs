@@ -245,13 +245,15 @@ impl<C: Connector> Pool<C> {
 
     /// Makes sure that the connections belong to the caller's runtime, or to the background one if another runtime uses them too.
     fn choose_home(&self) {
-        let (mut checks, current) = (self.checks.lock(), Handle::current());
+        let mut checks = self.checks.lock();
+        let current = Handle::current();
         let home = &self.inner.manager().home;
         let is_home = |runtime: &Handle| home.lock().as_ref().map(Handle::id) == Some(runtime.id());
         let is_running = checks.as_ref().is_some_and(|task| !task.is_finished());
-        let next = match is_running && !is_home(&current) {
-            true => BACKGROUND.as_ref().unwrap_or(&current),
-            false => &current,
+        let next = if is_running && !is_home(&current) {
+            BACKGROUND.as_ref().unwrap_or(&current)
+        } else {
+            &current
         };
         if !is_running || !is_home(next) {
             *home.lock() = Some(next.clone());

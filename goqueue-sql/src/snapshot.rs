@@ -64,7 +64,8 @@ mod tests {
     #[test]
     fn a_pass_without_removals_returns_each_row_of_a_long_queue_once() {
         let all: Vec<u64> = (0..2 * FIRST_LIMIT as u64 + 7).collect();
-        let (mut snapshot, mut found) = (Snapshot::default(), Vec::new());
+        let mut snapshot = Snapshot::default();
+        let mut found = Vec::new();
         loop {
             if let Some(limit) = snapshot.wanted() {
                 snapshot.fill(limit, all.iter().copied().take(limit).collect());

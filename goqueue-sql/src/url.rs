@@ -153,7 +153,9 @@ impl UrlOption {
     pub fn skip(&self, driver: &str, secure: &str) -> Result<(), String> {
         static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-        let (name, key, value) = (&self.name, self.key(), self.value.to_ascii_lowercase());
+        let name = &self.name;
+        let key = self.key();
+        let value = self.value.to_ascii_lowercase();
         if value.contains('@') {
             return Err(UNENCODED.into());
         }

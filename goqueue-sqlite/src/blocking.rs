@@ -52,7 +52,8 @@ fn group_ids(
     queue: &str,
     most: usize,
 ) -> rusqlite::Result<(Vec<GroupId>, bool)> {
-    let (mut next, mut after) = (connection.prepare(sql!("next_group"))?, String::new());
+    let mut next = connection.prepare(sql!("next_group"))?;
+    let mut after = String::new();
     let mut ids = Vec::new();
     for _ in 0..most {
         let id = next.query_row([queue, after.as_str()], |row| row.get(0));
@@ -73,7 +74,8 @@ fn group_ids(
 #[async_trait]
 impl Blocking for SqliteDriver {
     async fn ready_counts(&self, queue: &QueueName, held: &[GroupId]) -> Result<ReadyCounts> {
-        let (queue, held) = (queue.clone(), held.to_vec());
+        let queue = queue.clone();
+        let held = held.to_vec();
         let count = move |connection: &_| ready_counts(connection, &queue, &held);
         self.read("count jobs", count).await
     }
@@ -100,16 +102,15 @@ impl Blocking for SqliteDriver {
         groups: &[GroupId],
         most: u64,
     ) -> Result<Vec<GroupCounts>> {
-        let (keys, limit) = (
-            keys(queue, groups, ""),
-            i64::try_from(most).unwrap_or(i64::MAX),
-        );
+        let keys = keys(queue, groups, "");
+        let limit = i64::try_from(most).unwrap_or(i64::MAX);
         let count_all = move |connection: &Connection| {
             let mut statement = connection.prepare(sql!("count_group"))?;
             let mut count =
                 |key: String| statement.query_row(params![key, limit], |row| number(row, 0));
             let counts = |key: &String| {
-                let (places, blocked) = (count(format!("{key}+"))?, count(format!("{key}-"))?);
+                let places = count(format!("{key}+"))?;
+                let blocked = count(format!("{key}-"))?;
                 Ok(GroupCounts::new(places, blocked, most))
             };
             keys.iter().map(counts).collect()

@@ -64,7 +64,9 @@ fn claim_from(
 ) -> rusqlite::Result<Option<Claim>> {
     let queue = from.queue.as_str();
     let token = random_token();
-    let (mut jobs, mut seqs, mut without_place) = (Vec::new(), Vec::new(), Vec::new());
+    let mut jobs = Vec::new();
+    let mut seqs = Vec::new();
+    let mut without_place = Vec::new();
     let mut ready = tx.connection.prepare_cached(sql!("ready"))?;
     let limit = i64::try_from(from.share).unwrap_or(i64::MAX);
     let mut rows = ready.query(params![queue, last, limit, first])?;

@@ -30,7 +30,8 @@ pub(crate) async fn push_in(
         }
     }
     check_client(*client, path).await?;
-    let (mut outcomes, now) = (Vec::with_capacity(jobs.len()), time::now());
+    let mut outcomes = Vec::with_capacity(jobs.len());
+    let now = time::now();
     for job in jobs {
         outcomes.push(store(*client, now, job).await?);
     }
@@ -89,7 +90,9 @@ pub(crate) async fn insert_record_in(
     };
     let at = |after| time::now() + time::micros(after);
     let [expires_at, wakes_at] = lifetime.times().map(|after| Number(after.map_or(0, at)));
-    let (kind, id, value) = (Text(key.kind), Text(&key.id), Blob(&record.value));
+    let kind = Text(key.kind);
+    let id = Text(&key.id);
+    let value = Blob(&record.value);
     // The write comes first here too.
     let row = [
         kind,
@@ -129,7 +132,8 @@ pub(crate) fn check_file(file: &str, path: &Path) -> Result<()> {
 
 async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<PushOutcome> {
     let uuid = job.id.as_uuid();
-    let (queue, id) = (Text(job.queue.as_str()), Blob(uuid.as_bytes()));
+    let queue = Text(job.queue.as_str());
+    let id = Blob(uuid.as_bytes());
     let key = Text(job.unique.as_ref().map_or("", |unique| &unique.key));
     if job.unique.is_some() {
         let find = concat!("SELECT hex(id) AS value FROM (", sql!("key_holder"), ")");
@@ -142,7 +146,8 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
     }
     let due = Number(now + time::micros(job.delay));
     let ordering_key = Text(job.ordering_key.as_deref().unwrap_or_default());
-    let (zero, body) = (Number(0), Blob(&job.body));
+    let zero = Number(0);
+    let body = Blob(&job.body);
     let row = [queue, due, zero, zero, id, ordering_key, key, body];
     run(client, sql!("insert"), &row).await?;
     if !Route::of(&job.body).priority.is_normal() {

@@ -144,7 +144,9 @@ fn has_invalid_id(connection: &Connection) -> rusqlite::Result<bool> {
 
 /// Checks a version of SQLite, such as 3051003 for 3.51.3, for the WAL-reset bug.
 pub(crate) fn library(number: i32) -> Finding {
-    let (major, minor, patch) = (number / 1_000_000, number / 1_000 % 1_000, number % 1_000);
+    let major = number / 1_000_000;
+    let minor = number / 1_000 % 1_000;
+    let patch = number % 1_000;
     let version = format!("SQLite {major}.{minor}.{patch}");
     if number >= 3_051_003 {
         return Finding::good("library", version);

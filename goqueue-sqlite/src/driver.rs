@@ -222,7 +222,8 @@ impl Driver for SqliteDriver {
     }
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
-        let (queues, retention) = (queues.to_vec(), self.0.retention);
+        let queues = queues.to_vec();
+        let retention = self.0.retention;
         self.writer()
             .run("maintain", move |tx| {
                 maintain::maintain(tx, &queues, retention)

@@ -13,7 +13,8 @@ use crate::time;
 
 /// Returns `None` if the jobs have to be counted.
 pub(crate) fn estimate(connection: &Connection, queue: &QueueName) -> Result<Option<QuickStats>> {
-    let (queue, now) = (queue.as_str(), time::now());
+    let queue = queue.as_str();
+    let now = time::now();
     let limit = QuickStats::LIMIT.cast_signed();
     let mut limited = connection.prepare_cached(sql!("limited_stats"))?;
     let counted = limited.query_row(params![queue, now, limit], |row| {
@@ -36,7 +37,9 @@ pub(crate) fn estimate(connection: &Connection, queue: &QueueName) -> Result<Opt
     };
     let (weight, rows) = StateSample::rows(low, high);
     let mut sample = connection.prepare_cached(sql!("sample"))?;
-    let (low, rows, weight) = (low.cast_signed(), format!("{rows:?}"), weight.cast_signed());
+    let low = low.cast_signed();
+    let rows = format!("{rows:?}");
+    let weight = weight.cast_signed();
     let sample = sample.query_map(params![queue, now, low, rows, weight], |row| {
         let state = row
             .get::<_, String>("state")?

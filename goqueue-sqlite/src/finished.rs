@@ -37,7 +37,8 @@ impl FinishedStore for SqliteDriver {
     async fn read_runs(&self, jobs: &[JobId], most: usize) -> Result<Vec<StoredRun>> {
         let jobs = jobs.to_vec();
         let read = move |connection: &Connection| {
-            let (mut read, mut runs) = (connection.prepare(sql!("runs_of_job"))?, Vec::new());
+            let mut read = connection.prepare(sql!("runs_of_job"))?;
+            let mut runs = Vec::new();
             for id in jobs {
                 for run in read.query_map(params![id.as_uuid().as_bytes(), most as i64], run)? {
                     runs.push(run?);
@@ -83,9 +84,12 @@ fn list_statement(field: Option<RunField>) -> String {
 }
 
 fn add(tx: &Tx<'_>, run: &StoredRun) -> rusqlite::Result<()> {
-    let (head, (ended_at, _)) = (&run.head, numbers(run.head.position));
-    let (id, tags) = (head.id.as_uuid().into_bytes(), run.tags.join("\n"));
-    let (payload, output) = (run.payload.as_deref(), run.output.as_deref());
+    let head = &run.head;
+    let (ended_at, _) = numbers(run.head.position);
+    let id = head.id.as_uuid().into_bytes();
+    let tags = run.tags.join("\n");
+    let payload = run.payload.as_deref();
+    let output = run.output.as_deref();
     let row = params![
         ended_at,
         id,
@@ -127,7 +131,9 @@ fn position(row: &Row<'_>) -> rusqlite::Result<RunPosition> {
 }
 
 fn head(row: &Row<'_>) -> rusqlite::Result<RunHead> {
-    let (name, queue, outcome) = (row.get("name")?, row.get("queue")?, row.get("outcome")?);
+    let name = row.get("name")?;
+    let queue = row.get("queue")?;
+    let outcome = row.get("outcome")?;
     Ok(RunHead::new(
         position(row)?,
         job_id(row.get("id")?),

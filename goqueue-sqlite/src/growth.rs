@@ -41,10 +41,8 @@ fn finding_and_deleting_an_ordered_job_take_the_same_steps_in_any_backlog() {
         };
         // The first of its key, a blocked one, and one that is gone.
         [1, 10, 0].map(|n| {
-            let (queue, id) = (
-                Value::Text("q".into()),
-                Value::Blob(format!("{n:016}").into()),
-            );
+            let queue = Value::Text("q".into());
+            let id = Value::Blob(format!("{n:016}").into());
             [
                 run(sql!("job"), &[&queue, &Value::Integer(0), &id]),
                 run(sql!("free_key_of_job"), &[&queue, &id]),
@@ -115,7 +113,8 @@ fn quick_pages_have_each_running_job_once() {
     connection
         .execute_batch("UPDATE goqueue_jobs SET token = 1, attempt = seq WHERE seq % 7 = 0")
         .unwrap();
-    let (mut after, mut found) = ((i64::MIN, 0), Vec::new());
+    let mut after = (i64::MIN, 0);
+    let mut found = Vec::new();
     loop {
         let page = peek(&connection, "q", JobState::Running, after, 5, Some(3)).unwrap();
         found.extend(page.items.iter().map(|job| job.attempts));

@@ -160,7 +160,8 @@ impl SqliteDriver {
                 id.as_uuid().into_bytes()
             }
         };
-        let (queue, limit) = (queue.clone(), page.limit);
+        let queue = queue.clone();
+        let limit = page.limit;
         let list = move |connection: &_| dead_letters(connection, list, &queue, &after, limit);
         self.read("list dead letters", list).await
     }
@@ -197,7 +198,8 @@ impl SqliteDriver {
     ) -> Result<u64> {
         let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
-            let (queue, chunk) = (queue.clone(), chunk.to_vec());
+            let queue = queue.clone();
+            let chunk = chunk.to_vec();
             let change_all = move |tx: &mut Tx<'_>| {
                 let mut changed = 0;
                 for id in &chunk {
@@ -226,8 +228,8 @@ fn stats(connection: &Connection, queue: &QueueName) -> rusqlite::Result<QueueSt
     let mut states = connection.prepare(sql!("stats"))?;
     let mut states = states.query(params![queue.as_str(), now])?;
     while let Some(row) = states.next()? {
-        let (state, jobs): (String, u64) =
-            (row.get("state")?, row.get::<_, i64>("jobs")?.unsigned_abs());
+        let state: String = row.get("state")?;
+        let jobs: u64 = row.get::<_, i64>("jobs")?.unsigned_abs();
         match &*state {
             "ready" => {
                 stats.ready = jobs;
@@ -291,7 +293,8 @@ pub(crate) fn remove(
     if job.state == JobState::Running {
         return Ok(Removal::Running);
     }
-    let (name, bytes) = (queue.as_str(), id.as_uuid().into_bytes());
+    let name = queue.as_str();
+    let bytes = id.as_uuid().into_bytes();
     if !keeps_hold {
         tx.execute(sql!("free_key_of_job"), params![name, bytes])?;
     }
@@ -338,7 +341,8 @@ fn dead_ids(connection: &Connection, queue: &QueueName) -> rusqlite::Result<Vec<
 }
 
 fn requeue(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bool> {
-    let (name, bytes) = (queue.as_str(), id.as_uuid().into_bytes());
+    let name = queue.as_str();
+    let bytes = id.as_uuid().into_bytes();
     if tx.execute(sql!("requeue"), params![name, bytes, tx.now])? == 0 {
         return Ok(false);
     }

@@ -32,7 +32,8 @@ impl SqliteDriver {
                 parts.ok_or_else(|| not_a_page(after))?
             }
         };
-        let (queue, limit) = (queue.clone(), page.limit);
+        let queue = queue.clone();
+        let limit = page.limit;
         let peek =
             move |connection: &_| peek(connection, queue.as_str(), state, after, limit, window);
         self.read("list jobs", peek).await
@@ -47,7 +48,8 @@ pub(crate) fn peek(
     limit: usize,
     window: Option<i64>,
 ) -> rusqlite::Result<Page<JobInfo>> {
-    let (now, mut end) = (time::now(), None);
+    let now = time::now();
+    let mut end = None;
     if state == JobState::Running && window.is_some() {
         let params = params![queue, now.max(after.0), BLOCKED - 1, window];
         end = connection
@@ -59,9 +61,11 @@ pub(crate) fn peek(
         JobState::Scheduled => vec![(now, BLOCKED - 1), (BLOCKED + now, i64::MAX)],
         JobState::Running => vec![(now, end.unwrap_or(BLOCKED - 1))],
     };
-    let (mut peek, mut jobs) = (connection.prepare_cached(sql!("peek"))?, Vec::new());
+    let mut peek = connection.prepare_cached(sql!("peek"))?;
+    let mut jobs = Vec::new();
     for (first, last) in ranges {
-        let ((at, seq), missing) = (after.max((first, 0)), (limit - jobs.len()) as i64);
+        let (at, seq) = after.max((first, 0));
+        let missing = (limit - jobs.len()) as i64;
         let mut rows = peek.query(params![
             queue,
             now,
@@ -72,7 +76,8 @@ pub(crate) fn peek(
             last
         ])?;
         while let Some(row) = rows.next()? {
-            let (at, seq): (i64, i64) = (row.get("visible_after")?, row.get("seq")?);
+            let at: i64 = row.get("visible_after")?;
+            let seq: i64 = row.get("seq")?;
             jobs.push((job(row, state, now)?, format!("{at}.{seq}")));
         }
     }

@@ -73,7 +73,8 @@ impl Routing for SqliteDriver {
     }
 
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
-        let (queue, key) = (queue.to_string(), key.to_owned());
+        let queue = queue.to_string();
+        let key = key.to_owned();
 
         // Not through the writer, which would wait for the caller's own transaction.
         let find = move |connection: &Connection| holder_of(connection, &queue, &key);
@@ -81,7 +82,8 @@ impl Routing for SqliteDriver {
     }
 
     async fn search_keys(&self, search: &KeySearch<'_>) -> Result<Vec<JobId>> {
-        let (queue, key) = (search.queue.to_string(), search.ordering_key.to_owned());
+        let queue = search.queue.to_string();
+        let key = search.ordering_key.to_owned();
         let read = move |connection: &Connection| {
             let mut find = connection.prepare_cached(sql!("without_key"))?;
             let mut jobs = Vec::new();
@@ -98,11 +100,9 @@ impl Routing for SqliteDriver {
     }
 
     async fn free_key(&self, queue: &QueueName, key: &str, holder: JobId) -> Result<()> {
-        let (queue, key, id) = (
-            queue.to_string(),
-            key.to_owned(),
-            holder.as_uuid().into_bytes(),
-        );
+        let queue = queue.to_string();
+        let key = key.to_owned();
+        let id = holder.as_uuid().into_bytes();
         let free = self.writer().run("push", move |tx| {
             tx.execute(sql!("drop_key"), params![queue, key, id])?;
             tx.execute(sql!("free_key"), params![queue, key, id])

@@ -65,16 +65,15 @@ impl StateStore for SqliteDriver {
 
     async fn scan(&self, request: PageRequest) -> Result<Page<RecordWrite>> {
         let scan = move |connection: &Connection| {
-            let (after, limit, now) = (
-                request.after.unwrap_or_default(),
-                request.limit,
-                time::now(),
-            );
+            let after = request.after.unwrap_or_default();
+            let limit = request.limit;
+            let now = time::now();
             let (kind, id) = after.split_once('/').unwrap_or_default();
             let left = |at: Option<i64>| at.map(|at| time::until(at, now));
             let mut records = connection.prepare(sql!("scan_records"))?;
             let records = records.query_map(params![kind, id, now, limit as i64], |row| {
-                let (kind, id): (String, String) = (row.get("kind")?, row.get("id")?);
+                let kind: String = row.get("kind")?;
+                let id: String = row.get("id")?;
                 let write = RecordWrite {
                     key: RecordKey::stored(&kind, &id),
                     condition: WriteCondition::Absent,
@@ -95,7 +94,8 @@ impl StateStore for SqliteDriver {
         request: PageRequest,
     ) -> Result<Page<(String, Record)>> {
         let list = move |connection: &Connection| {
-            let (after, limit) = (request.after.unwrap_or_default(), request.limit);
+            let after = request.after.unwrap_or_default();
+            let limit = request.limit;
             let mut records = connection.prepare_cached(sql!("records"))?;
             let records = records.query_map(params![kind, after, limit as i64], |row| {
                 let id: String = row.get("id")?;
@@ -148,7 +148,8 @@ fn write_one(tx: &Tx<'_>, write: &RecordWrite) -> rusqlite::Result<WriteOutcome>
     match &write.record {
         None => tx.execute(sql!("delete_record"), params![kind, id])?,
         Some(Record { version, value }) => {
-            let (expires_at, wakes_at) = (at(write.expires_in), at(write.wakes_in));
+            let expires_at = at(write.expires_in);
+            let wakes_at = at(write.wakes_in);
             let version = version.cast_signed();
             let params = params![kind, id, version, &value[..], expires_at, wakes_at];
             tx.execute(sql!("write_record"), params)?
@@ -159,7 +160,8 @@ fn write_one(tx: &Tx<'_>, write: &RecordWrite) -> rusqlite::Result<WriteOutcome>
 
 fn due(tx: &Tx<'_>, keys: &[RecordKey], hold: Duration) -> rusqlite::Result<DueRecords> {
     let again = tx.now + time::micros(hold);
-    let (mut records, mut next) = (Vec::with_capacity(keys.len()), None);
+    let mut records = Vec::with_capacity(keys.len());
+    let mut next = None;
     let mut take = tx.connection.prepare_cached(sql!("take_record"))?;
     for key in keys {
         let taken = take.query_row(params![key.kind, key.id, tx.now, again], record);

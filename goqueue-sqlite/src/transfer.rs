@@ -41,7 +41,8 @@ impl Transfer for SqliteDriver {
     }
 
     async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
-        let (jobs, attempts) = (jobs.to_vec(), attempts.clone());
+        let jobs = jobs.to_vec();
+        let attempts = attempts.clone();
         let import = move |tx: &mut Tx<'_>| import(tx, &jobs, &attempts);
         self.writer().run("push", import).await
     }
@@ -105,11 +106,15 @@ struct Pass {
 #[async_trait]
 impl Export for Pass {
     async fn next(&mut self) -> Result<Vec<ExportedJob>> {
-        let (queue, next, (last, last_id)) = (self.queue.clone(), self.next, self.last);
+        let queue = self.queue.clone();
+        let next = self.next;
+        let (last, last_id) = self.last;
         let read = move |connection: &Connection| {
             let mut statement = connection.prepare(sql!("export"))?;
             let mut rows = statement.query(params![queue.as_str(), next, last, last_id])?;
-            let (mut page, mut bytes, now) = (Vec::new(), 0, time::now());
+            let mut page = Vec::new();
+            let mut bytes = 0;
+            let now = time::now();
             while page.len() < ExportedJob::PAGE_JOBS
                 && bytes < ExportedJob::PAGE_BYTES
                 && let Some(row) = rows.next()?

@@ -261,7 +261,8 @@ mod tests {
     #[test]
     fn a_message_has_at_most_ten_attributes() {
         for count in [0, 6, 10] {
-            let (id, body) = (JobId::new(), Bytes::from_static(b"\0"));
+            let id = JobId::new();
+            let body = Bytes::from_static(b"\0");
             let own = || [number(BASE, 3), number(DUE, 9)];
             let job = job_message(id, &body, own(), &foreign(count), 10_000).unwrap();
             let attributes = job.message_attributes().unwrap().len();
@@ -276,7 +277,8 @@ mod tests {
 
     #[test]
     fn an_error_is_truncated_so_that_the_dead_letter_fits() {
-        let (id, body) = (JobId::new(), Bytes::from("x".repeat(500)));
+        let id = JobId::new();
+        let body = Bytes::from("x".repeat(500));
         let error = "é\0".repeat(400);
         let message =
             |limit| dead_letter_message(id, &body, &[], [number(ATTEMPTS, 5)], &error, limit);

@@ -128,7 +128,8 @@ impl Inner {
         request: &ClaimRequest,
     ) -> Result<Claim> {
         let lease = request.lease;
-        let (each, mut messages) = (self.max_receive(), Vec::new());
+        let each = self.max_receive();
+        let mut messages = Vec::new();
         loop {
             let before = messages.len();
             let left = max - before;

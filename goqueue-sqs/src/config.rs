@@ -216,10 +216,8 @@ fn set(table: &mut SqsConfig, key: &str, value: String) -> Result<(), ConfigErro
 
 /// Checks that no setting is missing that another one requires.
 fn check_credentials(table: &SqsConfig) -> Result<(), ConfigError> {
-    let (id, role) = (
-        ("access_key_id", &table.access_key_id),
-        ("role_arn", &table.role_arn),
-    );
+    let id = ("access_key_id", &table.access_key_id);
+    let role = ("role_arn", &table.role_arn);
     let secret = ("secret_access_key", &table.secret_access_key);
     for ((key, value), required) in [
         (id, secret),
@@ -253,7 +251,8 @@ fn check_values(table: &SqsConfig) -> Result<(), ConfigError> {
             return Err(ConfigError::new(format!("sqs.{key}"), problem));
         }
     }
-    let (millisecond, second) = (Duration::from_millis(1), Duration::from_secs(1));
+    let millisecond = Duration::from_millis(1);
+    let second = Duration::from_secs(1);
     for (key, value, allowed) in [
         (
             "response_timeout",

@@ -67,7 +67,8 @@ async fn diagnose_service(config: &Config, settings: &Settings) -> Vec<Finding> 
 /// Checks that SQS can hide jobs for as long as they run.
 fn visibility(config: &Config, settings: &Settings) -> Option<Finding> {
     const CHECK: &str = "visibility timeout";
-    let (lease, longest) = (config.worker.lease, settings.table.max_visibility);
+    let lease = config.worker.lease;
+    let longest = settings.table.max_visibility;
     if lease > longest {
         let found = format!(
             "`worker.lease` {lease:?} exceeds `sqs.max_visibility` {longest:?}: no job can be \
@@ -88,7 +89,8 @@ fn visibility(config: &Config, settings: &Settings) -> Option<Finding> {
 /// Checks that a single timeout does not lose a lease: extending starts after a quarter of it.
 fn lease(config: &Config, settings: &Settings) -> Finding {
     const CHECK: &str = "lease against timeout";
-    let (lease, timeout) = (config.worker.lease, settings.table.response_timeout);
+    let lease = config.worker.lease;
+    let timeout = settings.table.response_timeout;
     let found = format!("`worker.lease` {lease:?}, `sqs.response_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);

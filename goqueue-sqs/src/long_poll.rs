@@ -131,7 +131,8 @@ impl Inner {
                 () = sleep_until(ends) => None,
             };
             results.close();
-            let (mut messages, mut failed) = (Vec::new(), None);
+            let mut messages = Vec::new();
+            let mut failed = None;
             for result in first
                 .into_iter()
                 .chain(iter::from_fn(|| results.try_recv().ok()))
@@ -168,7 +169,8 @@ impl Inner {
         ends: Instant,
         reservation: &Reservation,
     ) -> bool {
-        let (lease, in_progress) = (request.lease, self.polls_in_progress());
+        let lease = request.lease;
+        let in_progress = self.polls_in_progress();
         let join = |queue: &SqsQueue| {
             in_progress
                 .iter()
@@ -217,7 +219,8 @@ impl Inner {
 
     /// Returns the polls of the caller's runtime.
     fn polls_in_progress(&self) -> Vec<Arc<Poll>> {
-        let (mut polls, runtime) = (self.polls.lock(), Handle::current().id());
+        let mut polls = self.polls.lock();
+        let runtime = Handle::current().id();
         polls.retain(|poll| poll.strong_count() > 0);
         let all = polls.iter().filter_map(Weak::upgrade);
         all.filter(|poll| poll.runtime == runtime).collect()
@@ -240,9 +243,10 @@ impl Inner {
                 sleep_until(began + SHORTEST).await;
             }
             let is_kept = |job: &Arc<Message>| inner.is_ordered(job) && inner.due_in(job).is_zero();
-            let patience = match result.iter().flatten().any(is_kept) {
-                true => KEPT.min(poll.lease / 8),
-                false => Duration::ZERO,
+            let patience = if result.iter().flatten().any(is_kept) {
+                KEPT.min(poll.lease / 8)
+            } else {
+                Duration::ZERO
             };
             if let Some(Ok(messages)) = poll.deliver(result, patience).await {
                 inner.put_back(messages).await;

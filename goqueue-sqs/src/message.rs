@@ -75,7 +75,8 @@ impl Message {
         clock: &ServerClock,
         longest: Duration,
     ) -> Option<Self> {
-        let (mut own, mut foreign) = (HashMap::new(), Vec::new());
+        let mut own = HashMap::new();
+        let mut foreign = Vec::new();
         for (name, value) in raw.message_attributes.unwrap_or_default() {
             match value.string_value() {
                 Some(text) if OWN.contains(&&*name) => drop(own.insert(name, text.to_owned())),

@@ -104,7 +104,8 @@ mod tests {
             for text in ["mail", "mail.out", "a-b_c", "a._b", "_.", ".-", "deadline"] {
                 let queue = QueueName::new(text).unwrap();
                 let on_sqs = |kind| names.on_sqs(&queue, kind).unwrap();
-                let (jobs, dead) = (on_sqs(Kind::Jobs), on_sqs(Kind::DeadLetters));
+                let jobs = on_sqs(Kind::Jobs);
+                let dead = on_sqs(Kind::DeadLetters);
                 assert_ne!(jobs, dead);
                 assert_eq!(names.queue_of(&jobs), Some(queue.clone()), "{jobs}");
                 assert_eq!(names.queue_of(&dead), Some(queue), "{dead}");

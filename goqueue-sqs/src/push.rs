@@ -43,7 +43,8 @@ impl Inner {
             }
         }
         let mut outcomes: Vec<_> = jobs.iter().map(|_| PushOutcome::Stored).collect();
-        let (mut indexes, mut messages) = (Vec::new(), Vec::new());
+        let mut indexes = Vec::new();
+        let mut messages = Vec::new();
         for (index, job) in jobs.iter().enumerate() {
             let message = match &queues[&job.queue] {
                 Ok(queue) => self

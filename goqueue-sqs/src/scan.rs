@@ -96,7 +96,9 @@ impl Scan {
 
     /// Returns the next messages; none at the end. The caller deletes or [keeps](Self::keep) each of them.
     pub(crate) async fn next(&mut self, until: Until) -> Result<Vec<Arc<Message>>, Fault> {
-        let (mut wait, mut polls, mut repeats) = (Duration::ZERO, 0, 0);
+        let mut wait = Duration::ZERO;
+        let mut polls = 0;
+        let mut repeats = 0;
         let awaits_counts = until == Until::Confirmed && matches!(self.kind, Kind::DeadLetters);
         let began = Instant::now();
 
@@ -169,7 +171,8 @@ impl Scan {
 
     /// Returns the messages that arrive for the first time. Of the others, only the latest receipt is valid.
     async fn unseen(&mut self, received: Vec<Arc<Message>>) -> Vec<Arc<Message>> {
-        let (mut unseen, mut deleted) = (Vec::<Arc<Message>>::new(), Vec::new());
+        let mut unseen = Vec::<Arc<Message>>::new();
+        let mut deleted = Vec::new();
         for message in received {
             let id = &message.message_id;
             let twin = unseen.iter_mut().find(|other| other.message_id == *id);

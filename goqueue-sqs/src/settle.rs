@@ -42,7 +42,9 @@ pub(crate) enum End {
 impl Inner {
     pub(crate) async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         let mut outcomes = vec![LeaseOutcome::Lost; settlements.len()];
-        let (mut indexes, mut ends, mut failed) = (Vec::new(), Vec::new(), None);
+        let mut indexes = Vec::new();
+        let mut ends = Vec::new();
+        let mut failed = None;
         for (index, Settlement { lease, verdict }) in settlements.into_iter().enumerate() {
             let Some(message) = Message::of(&lease) else {
                 continue;
@@ -102,7 +104,8 @@ impl Inner {
                 );
                 (dead.attempts, dead.died_at) = (message.attempt, self.clock.now());
                 let queue = self.queue(queue, Kind::DeadLetters, SETTLE).await?;
-                let (group, once) = (message.group.as_deref(), &message.message_id);
+                let group = message.group.as_deref();
+                let once = &message.message_id;
                 let dead = self.dead_letter(&queue, &dead, &message.foreign, group, once)?;
                 End::Replace(queue, dead)
             }
@@ -121,10 +124,8 @@ impl Inner {
     /// copied now, which costs it its place among the jobs of its ordering key.
     fn next_hop(&self, message: &Message, delay: Duration) -> Option<Duration> {
         let age = Duration::from_millis(self.clock.now().saturating_sub(message.sent));
-        let (retention, most) = (
-            message.queue.retention,
-            message.hideable(self.settings.table.max_visibility),
-        );
+        let retention = message.queue.retention;
+        let most = message.hideable(self.settings.table.max_visibility);
         // With the longest retention, this leaves a day to run the job.
         if age.saturating_add(delay) <= retention / 14 * 13 {
             return Some(delay.min(most));
@@ -226,7 +227,9 @@ impl Inner {
             .map(|(message, _)| Arc::clone(message))
             .collect();
         let mut results = vec![Ok(()); ends.len()];
-        let (mut replaced, mut hidden, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
+        let mut replaced = Vec::new();
+        let mut hidden = Vec::new();
+        let mut deleted = Vec::new();
         for (index, (message, end)) in ends.into_iter().enumerate() {
             match end {
                 End::Hide(by) | End::GiveBack(by) => hidden.push((index, (message, by))),
@@ -277,7 +280,9 @@ impl Inner {
             return Err(Fault::new(Meaning::Permanent, EXTEND, text).into());
         }
         let mut outcomes = vec![LeaseOutcome::Lost; leases.len()];
-        let (mut indexes, mut messages, mut failed) = (Vec::new(), Vec::new(), None);
+        let mut indexes = Vec::new();
+        let mut messages = Vec::new();
+        let mut failed = None;
         for (index, message) in leases.iter().map(Message::of).enumerate() {
             let Some(message) = message else { continue };
             if by > message.hideable(longest) {

@@ -79,7 +79,8 @@ impl Sweep {
         &mut self,
         wanted: Option<JobId>,
     ) -> Result<BTreeMap<JobId, DeadLetterInfo>> {
-        let (mut listed, mut bytes) = (BTreeMap::new(), 0);
+        let mut listed = BTreeMap::new();
+        let mut bytes = 0;
         let is_found = |listed: &BTreeMap<_, _>| wanted.is_some_and(|id| listed.contains_key(&id));
         let mut is_full = false;
         while !is_found(&listed) && !is_full {
@@ -133,7 +134,8 @@ impl Sweep {
         let mut done: HashMap<JobId, u64> = HashMap::new();
         let mut latest = 0;
         // The jobs that have left the queue, and why another one has not.
-        let (mut removed, mut failed) = (HashSet::new(), None);
+        let mut removed = HashSet::new();
+        let mut failed = None;
         let has_all = |removed: &HashSet<JobId>| {
             wanted
                 .as_ref()
@@ -202,7 +204,8 @@ impl Sweep {
         mut ends: Vec<(Arc<Message>, End)>,
         removed: &mut HashSet<JobId>,
     ) -> Result<(), Fault> {
-        let (mut backoff, mut outcome) = (TransientBackoff::new(), Ok(()));
+        let mut backoff = TransientBackoff::new();
+        let mut outcome = Ok(());
         for left in (0..TRIES).rev() {
             let results = self.inner.end(ends.clone(), INSPECT).await;
             for ((message, end), result) in std::mem::take(&mut ends).into_iter().zip(results) {

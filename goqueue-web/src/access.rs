@@ -46,9 +46,12 @@ impl Access {
             };
         }
         warn_if_short("the dashboard's password", &password);
-        Self::by(move |request| match has_password(request, &password) {
-            true => Right::Change,
-            false => Right::Login,
+        Self::by(move |request| {
+            if has_password(request, &password) {
+                Right::Change
+            } else {
+                Right::Login
+            }
         })
     }
 
@@ -56,9 +59,12 @@ impl Access {
     /// requests for another host name are refused (see [`has_known_host`]).
     #[must_use]
     pub fn local() -> Self {
-        Self::by(|request| match has_known_host(request, &[]) {
-            true => Right::Change,
-            false => Right::Denied,
+        Self::by(|request| {
+            if has_known_host(request, &[]) {
+                Right::Change
+            } else {
+                Right::Denied
+            }
         })
     }
 

@@ -42,10 +42,8 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     if selection::is_button(action) {
         return selection::run(cx, form, action, by).await;
     }
-    let (queue, name) = (
-        cx.queue(),
-        QueueName::new(form.get("queue").unwrap_or_default())?,
-    );
+    let queue = cx.queue();
+    let name = QueueName::new(form.get("queue").unwrap_or_default())?;
     match action {
         "pause" => {
             let pause = queue.pause(name.as_str());
@@ -163,7 +161,8 @@ async fn change_dead_letters(
         set_aside.extend(failures.iter().map(|failure| (name.clone(), failure.job)));
         ids.retain(|id| !set_aside.contains(&(name.clone(), *id)));
     }
-    let (inspect, which) = (cx.queue().inspect()?, Selection::Ids(ids));
+    let inspect = cx.queue().inspect()?;
+    let which = Selection::Ids(ids);
     let changed = match action {
         "retry" => inspect.requeue_dead(name, which).await?,
         _ => inspect.delete_dead(name, which).await?,

@@ -57,7 +57,8 @@ pub(crate) fn warnings(params: &Params) -> impl Iterator<Item = String> {
 
 impl<'a> Filter<'a> {
     pub(crate) fn new(cx: &'a RequestContext<'a>) -> Result<Self> {
-        let (params, cause) = (&cx.params, cx.params.cause());
+        let params = &cx.params;
+        let cause = cx.params.cause();
         // Only the first of two values would count, and select more than was meant.
         if let Some((name, ..)) = CONDITIONS
             .iter()
@@ -80,9 +81,10 @@ impl<'a> Filter<'a> {
         };
         let redaction = Redaction {
             error: hide_text,
-            payload: match cx.hides_payloads() {
-                true => |_| None,
-                false => |json| Some(hide_json(json)),
+            payload: if cx.hides_payloads() {
+                |_| None
+            } else {
+                |json| Some(hide_json(json))
             },
         };
         let search = params.typed("search");
@@ -165,17 +167,17 @@ impl<'a> Filter<'a> {
         {
             return value.is_in(payload);
         }
-        let (id, lower) = (job.id().to_string(), text.to_lowercase());
+        let id = job.id().to_string();
+        let lower = text.to_lowercase();
         let mut labels = job.labels().into_iter().chain(job.name());
-        match is_whole {
-            true => {
-                id == lower
-                    || labels.any(|label| label == text)
-                    || [&error, payload].iter().any(|own| has_words(own, text))
-            }
-            false => labels
+        if is_whole {
+            id == lower
+                || labels.any(|label| label == text)
+                || [&error, payload].iter().any(|own| has_words(own, text))
+        } else {
+            labels
                 .chain([&id, &error, payload])
-                .any(|own| own.to_lowercase().contains(&lower)),
+                .any(|own| own.to_lowercase().contains(&lower))
         }
     }
 }

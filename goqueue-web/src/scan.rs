@@ -150,9 +150,12 @@ pub(crate) async fn scan(
         cx.read_deployed().await;
     }
 
-    let (started, can_page) = (Instant::now(), can_page(cx.queue()));
+    let started = Instant::now();
+    let can_page = can_page(cx.queue());
     let filter = Filter::new(cx)?;
-    let (mut found, mut calls, mut bytes) = (Found::default(), 0, 0);
+    let mut found = Found::default();
+    let mut calls = 0;
+    let mut bytes = 0;
     let mut unread = VecDeque::new();
     for list in &mut lists {
         let jobs = cx
@@ -171,10 +174,8 @@ pub(crate) async fn scan(
         && (calls == 0 || started.elapsed() < READ_TIME)
         && let Some((source, mut reader)) = unread.pop_front()
     {
-        let (room, left) = (
-            limits.matches - found.matches(),
-            limits.checked - found.checked,
-        );
+        let room = limits.matches - found.matches();
+        let left = limits.checked - found.checked;
         let limit = match can_page {
             true => reader.page_size(room.min(left)),
             false if !Filter::is_in(&cx.params) => room,

@@ -35,9 +35,10 @@ impl RequestContext<'_> {
 
     /// Returns a payload, an output, or the value of a step or a signal as it may be shown and searched.
     pub(crate) fn shown_json(&self, json: &str) -> String {
-        match self.hides_payloads() {
-            true => format!("\"{HIDDEN}\""),
-            false => hide_json(json),
+        if self.hides_payloads() {
+            format!("\"{HIDDEN}\"")
+        } else {
+            hide_json(json)
         }
     }
 }
@@ -73,9 +74,10 @@ fn hide(cx: &RequestContext<'_>, mut content: Content) -> Content {
         RawValue::from_string(hidden).ok()
     });
     for (name, value) in &mut content.headers {
-        *value = match is_secret(name, value) {
-            true => HIDDEN.into(),
-            false => hide_text(value).into_owned(),
+        *value = if is_secret(name, value) {
+            HIDDEN.into()
+        } else {
+            hide_text(value).into_owned()
         };
     }
     if cx.hides_payloads() && content.body.take().is_some() {

@@ -166,7 +166,8 @@ impl<'a> Run<'a> {
             .get("queue")
             .or(cx.params.get("queue"))
             .or(cx.params.typed("in"));
-        let (filter, queue) = (Filter::new(cx)?, queue.map(QueueName::new).transpose()?);
+        let filter = Filter::new(cx)?;
+        let queue = queue.map(QueueName::new).transpose()?;
         let is_of_dead = matches!(action, Action::Retry | Action::Delete);
         let is_narrowed = queue.is_some() || form.has("error") || form.has("member_of");
         if is_all
@@ -293,7 +294,8 @@ impl<'a> Run<'a> {
         let batches = self.form.get("member_of");
         // A cancellation reads each list twice.
         let counts = !self.change.reads_page_again();
-        let (filter, left_out) = (&self.filter, &mut self.left_out);
+        let filter = &self.filter;
+        let left_out = &mut self.left_out;
         let mut is_meant = |job: &SelectedJob| {
             let is_meant = cause.as_ref().is_none_or(|cause| has_cause(job, cause))
                 && batches.is_none_or(|ids| is_member(job.body(), ids))
@@ -307,7 +309,8 @@ impl<'a> Run<'a> {
 
     /// The fields of the form of the next step.
     fn fields(&self, is_confirmed: bool) -> Markup {
-        let (change, counts) = (&self.change, self.change.changed());
+        let change = &self.change;
+        let counts = self.change.changed();
         let mut summary = change.details.summary.clone();
         summary.keep(if is_confirmed { 0 } else { 200 });
         let numbers = [

@@ -20,7 +20,8 @@ pub(crate) async fn start(
     let mut flow = queue.workflow(&tag).key(&tag).tag(&tag);
     let mut counted = Vec::new();
     for (page, text) in text.split('\x0c').enumerate() {
-        let (tenant, text) = (tenant.into(), text.into());
+        let tenant = tenant.into();
+        let text = text.into();
         let count = CountWords { tenant, text };
         counted.push(flow.add(format!("page {page}"), count).id());
     }

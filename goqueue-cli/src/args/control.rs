@@ -75,15 +75,16 @@ pub(crate) struct RunNow {
 impl RunNow {
     /// Checks that the command line selects jobs: there is no default selection.
     pub(crate) fn check(&self) -> Result {
-        match self.ids.is_empty()
+        if self.ids.is_empty()
             && !self.retries
             && !self.all
             && self.conditions.selector().is_empty()
         {
-            true => Err(Failure::usage(
+            Err(Failure::usage(
                 "no jobs selected: pass their IDs, `--retries`, `--all`, or a condition such as `--tag`",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }
@@ -114,11 +115,12 @@ pub(crate) struct StopRun {
 impl StopRun {
     /// Checks that the command line selects jobs: there is no default selection.
     pub(crate) fn check(&self) -> Result {
-        match self.ids.is_empty() && self.conditions.selector().is_empty() {
-            true => Err(Failure::usage(
+        if self.ids.is_empty() && self.conditions.selector().is_empty() {
+            Err(Failure::usage(
                 "no jobs selected: pass their IDs, or a condition such as `--running-for` or `--name`",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }
@@ -156,11 +158,12 @@ pub(crate) struct Cancel {
 impl Cancel {
     /// Checks that the command line selects jobs: there is no default selection.
     pub(crate) fn check(&self) -> Result {
-        match self.ids.is_empty() && self.state.is_none() && self.conditions.selector().is_empty() {
-            true => Err(Failure::usage(
+        if self.ids.is_empty() && self.state.is_none() && self.conditions.selector().is_empty() {
+            Err(Failure::usage(
                 "no jobs selected: pass their IDs, or a condition such as `--name`, `--tag` or `--state`",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }

@@ -82,7 +82,8 @@ pub(crate) struct Conditions {
 
 impl Conditions {
     pub(crate) fn selector(&self) -> Selector {
-        let (own, mut all) = (self.clone(), Selector::default());
+        let own = self.clone();
+        let mut all = Selector::default();
         (all.name, all.tag, all.group) = (own.name, own.tag, own.group);
         (all.error, all.payload) = (own.error, own.payload);
         (all.older_than, all.newer_than) = (own.older_than, own.newer_than);

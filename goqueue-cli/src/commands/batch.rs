@@ -94,8 +94,11 @@ struct Workflows<'a> {
 async fn list(queue: &Queue, what: &str, args: &List) -> Result {
     let labels = [args.tag.clone(), args.name.clone()];
     let filter = filter(args.state, labels, [args.older_than, args.newer_than]);
-    let (limit, mut all, mut after) = (args.limit as usize, Vec::new(), None);
-    let (mut progress, mut checked) = (Progress::new("searching"), 0);
+    let limit = args.limit as usize;
+    let mut all = Vec::new();
+    let mut after = None;
+    let mut progress = Progress::new("searching");
+    let mut checked = 0;
     // One more shows whether the list is complete.
     while all.len() <= limit {
         let request = PageRequest {
@@ -202,10 +205,8 @@ fn facts(status: &BatchStatus) -> Result {
 
 async fn show_batch(queue: &Queue, args: &One) -> Result {
     let batch = queue.batch_by_id(args.id);
-    let (status, jobs) = (
-        batch.status().await?,
-        undone::of_batch(queue, &batch).await?,
-    );
+    let status = batch.status().await?;
+    let jobs = undone::of_batch(queue, &batch).await?;
     if args.output.json {
         return output::json(&batch_json(&status, &jobs));
     }
@@ -239,7 +240,8 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
 
 async fn show_workflow(queue: &Queue, args: &One) -> Result {
     let flow = queue.workflow_by_id(args.id);
-    let (status, jobs) = (flow.status().await?, flow.jobs().await?);
+    let status = flow.status().await?;
+    let jobs = flow.jobs().await?;
     let whys = undone::of_workflow(queue, &jobs).await?;
     if args.output.json {
         return output::json(&workflow_json(&status, &jobs, &whys));

@@ -55,7 +55,8 @@ pub(super) async fn resume(backend: &Backend, args: &Resume) -> Result {
 }
 
 pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
-    let (selector, mut others) = (args.conditions.selector(), args.conditions.selector());
+    let selector = args.conditions.selector();
+    let mut others = args.conditions.selector();
     let is_plain = args.state.is_none() && !args.dry_run && !args.output.json;
     let name = others.name.take().filter(|_| others.is_empty() && is_plain);
     match (&args.queues.queue, name) {

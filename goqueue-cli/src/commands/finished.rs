@@ -98,10 +98,8 @@ async fn list(backend: &Backend, args: List) -> Result {
 }
 
 async fn show(backend: &Backend, args: &Show) -> Result {
-    let (all, tag) = (
-        backend.queue().finished(),
-        args.tag.as_deref().unwrap_or_default(),
-    );
+    let all = backend.queue().finished();
+    let tag = args.tag.as_deref().unwrap_or_default();
     let (query, which) = match args.id {
         Some(id) => (all.id(id), format!("the id `{id}`")),
         None => (all.tag(tag), format!("the tag `{tag}`")),
@@ -114,9 +112,10 @@ async fn show(backend: &Backend, args: &Show) -> Result {
     if page.next.is_some() {
         say!("note: this is the latest job with the tag; `goqueue finished list --tag` lists all");
     }
-    match args.output.json {
-        true => output::json(&job),
-        false => output::text(&text(&job.without_logged_secrets())),
+    if args.output.json {
+        output::json(&job)
+    } else {
+        output::text(&text(&job.without_logged_secrets()))
     }
 }
 

@@ -32,8 +32,10 @@ async fn check(queue: &Queue) -> goqueue::Result<Option<Finding>> {
 
 /// A fifth of the connections should be left to other programs.
 fn compare(driver: &str, processes: u64, limits: ConnectionLimits) -> Finding {
-    let (each, server) = (limits.process, limits.server);
-    let (all, room) = (processes * each, server * 4 / 5);
+    let each = limits.process;
+    let server = limits.server;
+    let all = processes * each;
+    let room = server * 4 / 5;
     let found = format!(
         "under load, workers open up to {all} of the server's {server} connections ({processes} × {each})"
     );

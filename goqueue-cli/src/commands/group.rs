@@ -95,10 +95,12 @@ async fn show(backend: &Backend, which: &Which, output: Output) -> Result {
 }
 
 async fn hold(backend: &Backend, which: &Which, duration: Option<Duration>) -> Result {
-    let (queue, key) = (which.queue.as_str(), &which.key);
+    let queue = which.queue.as_str();
+    let key = &which.key;
     let before = read(backend, which).await?;
     backend.queue().hold_group(queue, key, duration).await?;
-    let (hold, key) = (backend.queue().group(queue, key).await?.hold, plain(key));
+    let hold = backend.queue().group(queue, key).await?.hold;
+    let key = plain(key);
     if hold.is_some() && hold == before.group.hold {
         say!("note: a hold is never shortened; `goqueue group resume` ends it");
         let state = before.state();
@@ -115,8 +117,9 @@ async fn hold(backend: &Backend, which: &Which, duration: Option<Duration>) -> R
 async fn resume(backend: &Backend, Which { queue, key }: &Which) -> Result {
     let was_held = backend.queue().resume_group(queue.as_str(), key).await?;
     let key = plain(key);
-    output::text(&match was_held {
-        true => format!("resumed group `{key}` of `{queue}`\n"),
-        false => format!("group `{key}` of `{queue}` is not held\n"),
+    output::text(&if was_held {
+        format!("resumed group `{key}` of `{queue}`\n")
+    } else {
+        format!("group `{key}` of `{queue}` is not held\n")
     })
 }

@@ -16,7 +16,8 @@ const TIME: Duration = Duration::from_secs(30);
 
 /// Returns nothing without `[encryption]`, since it reads all jobs.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
-    let (mut names, mut write) = (Vec::new(), String::new());
+    let mut names = Vec::new();
+    let mut write = String::new();
     for setting in queue.config().settings() {
         if let Some(name) = setting.key.strip_prefix("encryption.keys.") {
             names.push(name.to_owned());

@@ -81,7 +81,8 @@ async fn list(queue: &Queue, output: Output) -> Result {
     let mut table = Table::new(&["NAME", ">PERMITS", ">STARTS", "FROM", "STATE", "QUEUES"]);
     let mut holders = Table::new(&["NAME", ">PERMITS", "UNTIL", ">PROCESS", "HOST"]);
     for limit in &all.limits {
-        let (permits, starts) = (limit.permits, limit.starts);
+        let permits = limit.permits;
+        let starts = limit.starts;
         table.plain_row(&[
             &limit.name,
             &limit
@@ -100,7 +101,8 @@ async fn list(queue: &Queue, output: Output) -> Result {
             &limit.queues.join(", "),
         ]);
         for holder in &limit.holders {
-            let (permits, process) = (holder.permits.to_string(), holder.process.to_string());
+            let permits = holder.permits.to_string();
+            let process = holder.process.to_string();
             holders.plain_row(&[
                 &limit.name,
                 &permits,

@@ -149,14 +149,16 @@ async fn recount(backend: &Backend, before: &[Left]) -> Result<Vec<Left>> {
 
 /// Asks for confirmation. Returns the number of jobs and dead letters, if the move has an end.
 async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Option<u64>> {
-    let (inspect, mut queues) = (backend.inspect()?, args.queues.clone());
+    let inspect = backend.inspect()?;
+    let mut queues = args.queues.clone();
     for queue in &queues {
         backend.note_unknown(queue, Guess::Nearest).await;
     }
     if queues.is_empty() {
         queues = inspect.queues().await?;
     }
-    let (mut jobs, mut dead) = (0, 0);
+    let mut jobs = 0;
+    let mut dead = 0;
     for queue in &queues {
         let stats = inspect.stats(queue).await?;
         jobs += stats.ready + stats.scheduled;
@@ -173,7 +175,8 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
     } else {
         counted(dead, "dead letter")
     };
-    let (waiting, url) = (counted(jobs, "job"), &target.config().driver);
+    let waiting = counted(jobs, "job");
+    let url = &target.config().driver;
     confirm(
         &format!("this moves {waiting} and {more} to `{url}`"),
         args.confirm.yes,

@@ -19,7 +19,8 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
-    let (queue, state) = (args.queues.queue.as_ref(), args.state.as_str());
+    let queue = args.queues.queue.as_ref();
+    let state = args.state.as_str();
     let selector = args.conditions.selector();
     let found = select::list(
         backend,

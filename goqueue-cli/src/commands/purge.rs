@@ -8,7 +8,8 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, args: &Purge) -> Result {
-    let (queue, inspect) = (&args.queue, backend.inspect()?);
+    let queue = &args.queue;
+    let inspect = backend.inspect()?;
     let before = inspect.stats(queue).await?;
     let waiting = before.ready + before.scheduled;
     if waiting == 0 {

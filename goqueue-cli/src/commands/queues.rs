@@ -37,9 +37,10 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     // The last column, so that the others are where `goqueue stats` has them.
     let mut table = Table::new(&[&COLUMNS[..], &[">RETRYING"]].concat());
     for row in &overview.queues {
-        let retrying = match row.has_more_retrying {
-            true => at_least(row.retrying),
-            false => count(row.retrying),
+        let retrying = if row.has_more_retrying {
+            at_least(row.retrying)
+        } else {
+            count(row.retrying)
         };
         add_row(
             &mut table,

@@ -35,7 +35,10 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
         }
         return Ok(());
     };
-    let (queue, matched, mut done, mut missing) = (queue.as_str(), args.ids.len(), 0, 0);
+    let queue = queue.as_str();
+    let matched = args.ids.len();
+    let mut done = 0;
+    let mut missing = 0;
     for id in &args.ids {
         let job = backend.queue().job(queue, *id);
         let steps = waits::steps(backend, *id).await?;

@@ -45,7 +45,8 @@ pub(super) async fn run(backend: &Backend, command: Schedule) -> Result {
 }
 
 async fn set(backend: &Backend, args: Set) -> Result {
-    let (queue, name) = (backend.queue(), &args.name);
+    let queue = backend.queue();
+    let name = &args.name;
     reserved::check_job(&args.job, None, None)?;
     let mut rule = match args.cron {
         Some(cron) => goqueue::Schedule::cron(cron),
@@ -93,9 +94,11 @@ async fn set(backend: &Backend, args: Set) -> Result {
 async fn list(backend: &Backend, args: List) -> Result {
     let prefix = args.prefix.as_deref().unwrap_or_default();
     let most = args.limit.map_or(usize::MAX, |limit| limit as usize);
-    let (mut schedules, mut next) = (Vec::new(), args.after.clone());
+    let mut schedules = Vec::new();
+    let mut next = args.after.clone();
     loop {
-        let (limit, after) = (most - schedules.len(), next);
+        let limit = most - schedules.len();
+        let after = next;
         let request = PageRequest { limit, after };
         let page = backend.queue().schedules_page(prefix, request).await?;
         schedules.extend(page.items);

@@ -86,8 +86,10 @@ pub(super) struct Run<'a> {
 impl Run<'_> {
     /// Returns the forms of the verb: "would …", the past, "this …", and the label of the progress.
     pub(super) fn words(&self, jobs: u64) -> [String; 4] {
-        let (jobs, of) = (counted(jobs, noun(&self.action)), self.queues.label());
-        let (of_queue, from_queue) = (format!("{jobs} of {of}"), format!("{jobs} from {of}"));
+        let jobs = counted(jobs, noun(&self.action));
+        let of = self.queues.label();
+        let of_queue = format!("{jobs} of {of}");
+        let from_queue = format!("{jobs} from {of}");
         let (verbs, what, doing) = match &self.action {
             Action::RunNow => {
                 return [
@@ -209,7 +211,8 @@ impl Run<'_> {
     }
 
     pub(super) fn report(&self, change: &Change, is_interrupted: bool) -> Result {
-        let (matched, counts) = (change.details.summary.matched, change.changed());
+        let matched = change.details.summary.matched;
+        let counts = change.changed();
         if self.output.json {
             let queue = self.queues.queue.as_ref();
             output::json(&Outcome::new(&change.details, queue, is_interrupted))?;

@@ -21,7 +21,8 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
-    let (queue, id) = (&args.queue, args.id);
+    let queue = &args.queue;
+    let id = args.id;
     let reference = backend.queue().job(queue.as_str(), id);
     let status = reference.status().await?;
     if status == JobStatus::Gone {
@@ -42,9 +43,10 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     let info = reference.info().await.ok().flatten();
     let details = reference.details().await?;
     // Those of a cancelled job stay for a while.
-    let steps = match status.has_ended() && !matches!(status, JobStatus::Dead { .. }) {
-        true => Vec::new(),
-        false => waits::steps(backend, id).await?,
+    let steps = if status.has_ended() && !matches!(status, JobStatus::Dead { .. }) {
+        Vec::new()
+    } else {
+        waits::steps(backend, id).await?
     };
     let deployed = Deployed::read(backend.queue()).await;
     let shown = json::Shown {
@@ -79,7 +81,9 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         text += &format!("group         {}\n", plain(group));
     }
     if let JobStatus::Running(Some(progress)) = &status {
-        let (done, total, what) = (progress.done, progress.total, plain(&progress.text));
+        let done = progress.done;
+        let total = progress.total;
+        let what = plain(&progress.text);
         text += &format!("progress      {done} of {total}  {what}\n");
     }
     if let Some(info) = info {
@@ -128,9 +132,10 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         .as_ref()
         .and_then(|job| job.content.enqueued_at);
     (story.steps, story.attempts, story.errors) = (&steps, &attempts, &details.errors);
-    let finished = match status.has_ended() && steps.is_empty() && !attempts.is_empty() {
-        true => backend.queue().finished_job(id).await?,
-        false => None,
+    let finished = if status.has_ended() && steps.is_empty() && !attempts.is_empty() {
+        backend.queue().finished_job(id).await?
+    } else {
+        None
     };
     let finished = finished.map(|job| Finished::from(job).without_logged_secrets());
     text += &timeline::section(&finished.as_ref().map_or(story, Timeline::of_finished));

@@ -22,7 +22,8 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
 }
 
 async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
-    let (mut findings, mut running) = (Vec::new(), 0);
+    let mut findings = Vec::new();
+    let mut running = 0;
     if queue.capabilities().inspect != InspectCapability::Full {
         return Ok(findings);
     }
@@ -45,18 +46,23 @@ async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
 
 /// Adds a warning for each stalled one of a kind, and returns the number that are running.
 async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> goqueue::Result<u64> {
-    let (is_batch, mut running, mut after) = (kind == "batch", 0, None);
+    let is_batch = kind == "batch";
+    let mut running = 0;
+    let mut after = None;
     loop {
         let request = PageRequest { limit: 100, after };
-        let page = match is_batch {
-            true => queue.batches(request).await?,
-            false => queue.workflows(request).await?,
+        let page = if is_batch {
+            queue.batches(request).await?
+        } else {
+            queue.workflows(request).await?
         };
         for status in page.items.iter().filter(|status| !status.has_ended()) {
-            let (id, name) = (status.id, &status.name);
-            let is_stalled = match is_batch {
-                true => queue.batch_by_id(id).is_stalled().await,
-                false => queue.workflow_by_id(id).is_stalled().await,
+            let id = status.id;
+            let name = &status.name;
+            let is_stalled = if is_batch {
+                queue.batch_by_id(id).is_stalled().await
+            } else {
+                queue.workflow_by_id(id).is_stalled().await
             };
             running += 1;
             if !matches!(is_stalled, Err(Error::UnknownBatch { .. })) && is_stalled? {

@@ -29,9 +29,10 @@ pub(super) async fn run(backend: &Backend, args: &StopRun) -> Result {
 async fn by_ids(backend: &Backend, queue: &str, ids: &[JobId]) -> Result {
     let mut stopping = 0;
     for id in ids {
-        match backend.queue().job(queue, *id).stop_run().await? {
-            true => stopping += 1,
-            false => say!("note: job `{id}` is not running"),
+        if backend.queue().job(queue, *id).stop_run().await? {
+            stopping += 1;
+        } else {
+            say!("note: job `{id}` is not running")
         }
     }
     report(stopping)?;

@@ -14,7 +14,8 @@ const LONGEST: usize = 200;
 
 /// Each error and each entry of a log is one line, so that none can pose as another.
 pub(super) fn section(story: &Timeline<'_>) -> String {
-    let (events, mut text) = (story.events(), String::new());
+    let events = story.events();
+    let mut text = String::new();
     if events
         .iter()
         .all(|(_, event)| matches!(event, Event::Enqueued))
@@ -25,7 +26,8 @@ pub(super) fn section(story: &Timeline<'_>) -> String {
         let (title, details) = match event {
             Event::Enqueued => ("enqueued".into(), Vec::new()),
             Event::Step(step) => {
-                let ((what, name), state) = (step.title(), step.label(story.is_over()));
+                let (what, name) = step.title();
+                let state = step.label(story.is_over());
                 let title = format!("{} `{name}`: {state}{}", what.to_lowercase(), step.took());
                 let child = step.child.iter();
                 let child =
@@ -67,7 +69,8 @@ pub(super) fn cut(mut text: String) -> String {
 }
 
 fn attempt(attempt: &Attempt) -> (String, Vec<String>) {
-    let (number, took) = (attempt.attempt, age(Duration::from_millis(attempt.took())));
+    let number = attempt.attempt;
+    let took = age(Duration::from_millis(attempt.took()));
     let title = format!(
         "attempt {number}: {} after {took} on {}",
         attempt.label(),

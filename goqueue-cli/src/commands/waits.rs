@@ -43,11 +43,13 @@ struct Signalled<'a> {
 }
 
 pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
-    let (queue, key) = (backend.queue(), &args.key);
+    let queue = backend.queue();
+    let key = &args.key;
     reserved::check_signal(key)?;
-    let waiters = match args.delete {
-        true => Vec::new(),
-        false => queue.waiting_for(key, false, usize::MAX).await?,
+    let waiters = if args.delete {
+        Vec::new()
+    } else {
+        queue.waiting_for(key, false, usize::MAX).await?
     };
     let value = parse("signal", key, args.value.as_deref())?;
     let keep = args.keep.unwrap_or(DEFAULT_KEEP);
@@ -56,7 +58,8 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
         (_, true) => queue.delete_signal(key).await?,
         _ => queue.signal(key, value).keep(keep).await?,
     };
-    let (all, jobs) = (waiters.len(), &waiters[..waiters.len().min(LISTED)]);
+    let all = waiters.len();
+    let jobs = &waiters[..waiters.len().min(LISTED)];
     let whom = format!("signal `{key}` to {}", counted(all as u64, "waiting job"));
     if args.output.json {
         output::json(&json!(Signalled {
@@ -115,12 +118,13 @@ pub(super) async fn send(backend: &Backend, args: &Send) -> Result {
             duplicate: !is_new
         }));
     }
-    output::text(&match is_new {
-        true => format!("sent a message to `{}`\n", plain(key)),
-        false => format!(
+    output::text(&if is_new {
+        format!("sent a message to `{}`\n", plain(key))
+    } else {
+        format!(
             "sent nothing: `{}` has had a message with this id\n",
             plain(key)
-        ),
+        )
     })
 }
 
@@ -163,10 +167,8 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         }
         repeated => repeated?,
     };
-    let (repeated, dry_run) = (
-        Vec::from_iter(repeated.into_iter().map(Step::from)),
-        args.which.dry_run,
-    );
+    let repeated = Vec::from_iter(repeated.into_iter().map(Step::from));
+    let dry_run = args.which.dry_run;
     if !args.output.json {
         output::text(&format!(
             "these run again, and each call gets a new child:\n{}",
@@ -197,7 +199,8 @@ pub(super) async fn steps(backend: &Backend, job: JobId) -> Result<Vec<Step>> {
 
 fn lines(steps: &[Step]) -> String {
     let width = steps.iter().map(|step| step.name.chars().count()).max();
-    let (width, mut text) = (width.unwrap_or_default(), String::new());
+    let width = width.unwrap_or_default();
+    let mut text = String::new();
     for step in steps {
         let detail = cut(step.detail());
         text += &format!(

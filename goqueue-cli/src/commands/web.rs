@@ -26,7 +26,8 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
         }
     })?;
     let address = listener.local_addr()?;
-    let (warning, hides_payloads) = (args.warning(), args.hide_payloads);
+    let warning = args.warning();
+    let hides_payloads = args.hide_payloads;
     let mut access = access(args);
     if let Some(warning) = warning {
         say!("warning: {warning}");
@@ -50,9 +51,10 @@ fn access(args: Web) -> Access {
     if let Some(password) = &password {
         warn_if_short("the dashboard's password", password);
     }
-    let right = match args.read_only {
-        true => Right::Read,
-        false => Right::Change,
+    let right = if args.read_only {
+        Right::Read
+    } else {
+        Right::Change
     };
     Access::by(move |request| match &password {
         _ if !has_known_host(request, &args.hosts) => Right::Denied,

@@ -36,7 +36,8 @@ pub(crate) async fn pages_skip_no_job_when_earlier_ones_leave(h: &dyn Harness) {
         let running = client
             .take(if state == JobState::Running { 12 } else { 0 })
             .await;
-        let (mut request, mut found) = (PageRequest::first(3), Vec::new());
+        let mut request = PageRequest::first(3);
+        let mut found = Vec::new();
         for _ in 0..20 {
             let page = inspect.peek(&client.queue, state, request.clone()).await;
             let page = page.unwrap_or_else(|error| panic!("listing jobs failed: {error}"));

@@ -20,7 +20,8 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
     };
     let running = vec![client.store(ordered()).await];
     client.take_one().await;
-    let (mut ready, mut scheduled) = (Vec::new(), Vec::new());
+    let mut ready = Vec::new();
+    let mut scheduled = Vec::new();
     for n in 0..6 {
         let job = || {
             if n % 2 == 0 {
@@ -44,7 +45,8 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
         (JobState::Scheduled, scheduled),
         (JobState::Running, running),
     ] {
-        let (mut request, mut found) = (PageRequest::first(2), Vec::new());
+        let mut request = PageRequest::first(2);
+        let mut found = Vec::new();
         for _ in 0..20 {
             let page = inspect
                 .quick_peek(&client.queue, state, request.clone())

@@ -10,7 +10,8 @@ use crate::{
 
 pub(crate) async fn quick_counts_of_a_short_queue_are_exact(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, can) = (b.client(), b.can().inspect);
+    let client = b.client();
+    let can = b.can().inspect;
     let (Some(inspect), InspectCapability::Full) = (client.inspect(), can) else {
         return not_applicable("the backend cannot tell all states apart");
     };

@@ -76,7 +76,8 @@ pub(crate) async fn one_queue_serves_runtimes_that_come_and_go(h: &dyn Harness) 
 pub(crate) async fn a_runtime_that_stands_still_holds_up_no_other(h: &dyn Harness) {
     let b = &Bench::new(h).await;
     block_in_place(|| {
-        let (first, second) = (Test::new(), Test::new());
+        let first = Test::new();
+        let second = Test::new();
         let queue = &first.connect(b);
         first.use_queue(b, queue, "a");
         second.use_queue(b, queue, "b");

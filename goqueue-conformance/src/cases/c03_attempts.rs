@@ -29,7 +29,8 @@ pub(crate) async fn attempts_count_deliveries(h: &dyn Harness) {
 
 pub(crate) async fn attempts_survive_lost_leases(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (one, other) = (b.client(), b.another().await);
+    let one = b.client();
+    let other = b.another().await;
     one.put("job").await;
     for attempt in 1..=4 {
         let client = if attempt % 2 == 0 { &other } else { &one };

@@ -192,7 +192,8 @@ pub(crate) async fn max_attempts_counts_every_run(h: &dyn Harness) {
 
 pub(crate) async fn the_retry_policy_of_a_job_overrides_the_workers(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (own, general) = (Duration::from_secs(1), Duration::from_secs(2));
+    let own = Duration::from_secs(1);
+    let general = Duration::from_secs(2);
     let fails_once = |tag: &str| Probe::new(tag, [Act::Fail("once".into()), Act::Succeed]);
     let with_own = b
         .queue()

@@ -131,7 +131,8 @@ pub(crate) async fn a_time_in_the_past_is_due_now(h: &dyn Harness) {
 
 pub(crate) async fn a_waiting_reservation_gets_a_new_job_at_once(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (producer, consumer) = (b.client(), b.another().await);
+    let producer = b.client();
+    let consumer = b.another().await;
     let _upkeep = KeepUp::of(&consumer);
     // A single job may be passed to the reservation directly, a batch is not.
     for count in [1, 2] {
@@ -189,7 +190,8 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_whose_lease_ends(h: &dyn Ha
     let _upkeep = KeepUp::of(&client);
     let since = Instant::now();
     let jobs = client.reserve_for(5, b.patience() * 2).await;
-    let (waited, latest) = (since.elapsed(), b.lease() + b.timing.late());
+    let waited = since.elapsed();
+    let latest = b.lease() + b.timing.late();
     promise!(
         jobs.len() == 1 && waited <= latest,
         "the waiting reserve returns the job whose lease expires, within {latest:?}";
@@ -204,7 +206,8 @@ pub(crate) async fn a_wait_ends_on_time(h: &dyn Harness) {
     let wait = b.lease();
     let since = Instant::now();
     let jobs = client.reserve_for(5, wait).await;
-    let (waited, latest) = (since.elapsed(), wait + b.timing.late());
+    let waited = since.elapsed();
+    let latest = wait + b.timing.late();
     promise!(
         jobs.is_empty() && waited + RESOLUTION >= wait && waited <= latest,
         "with no ready job, reserve waits for {wait:?} and returns no jobs within {latest:?}";
@@ -327,7 +330,8 @@ struct KeepUp(CancellationToken);
 impl KeepUp {
     fn of(client: &Client) -> Self {
         let token = CancellationToken::new();
-        let (client, stop) = (client.clone(), token.clone());
+        let client = client.clone();
+        let stop = token.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             loop {
                 let done = client

@@ -37,7 +37,8 @@ pub(crate) async fn run_now_changes_only_the_due_time(h: &dyn Harness) {
     if !is_supported(&b).await {
         return;
     }
-    let (client, other) = (b.client(), b.client().on("other"));
+    let client = b.client();
+    let other = b.client().on("other");
     let failed = client.put("failed").await;
     client.retry(&client.take_one().await.lease, FAR).await;
     client.put("running").await;
@@ -78,7 +79,8 @@ pub(crate) async fn run_now_keeps_the_order_of_a_key(h: &dyn Harness) {
     if !is_supported(&b).await {
         return;
     }
-    let (client, mut ids) = (b.client(), Vec::new());
+    let client = b.client();
+    let mut ids = Vec::new();
     for body in ["first", "second", "third"] {
         ids.push(later(&client, client.keyed(body, "k")).await);
     }

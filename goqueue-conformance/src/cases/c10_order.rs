@@ -149,7 +149,8 @@ macro_rules! ordered {
 pub(crate) async fn jobs_of_a_key_run_one_at_a_time_in_order(h: &dyn Harness) {
     let b = Bench::new(h).await;
     ordered!(b);
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     for n in 0..5 {
         client.store(client.keyed(format!("{n}"), "key")).await;
     }
@@ -243,7 +244,8 @@ pub(crate) async fn a_released_job_keeps_its_position_in_its_key(h: &dyn Harness
 pub(crate) async fn a_job_with_a_lost_lease_keeps_its_position_in_its_key(h: &dyn Harness) {
     let b = Bench::new(h).await;
     ordered!(b);
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     client.store(client.keyed("first", "key")).await;
     client.store(client.keyed("second", "key")).await;
     client.take_briefly().await;

@@ -21,7 +21,8 @@ const KEYS: [&str; 3] = ["a", "key", "z"];
 async fn expect(b: &Bench<'_>, what: &str, expected: &[JobId]) {
     let jobs = b.queue().jobs().unique_keys(KEYS).states(State::LIVE);
     for limit in [1, 2, 100] {
-        let (mut found, mut after) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut after = None;
         loop {
             let page = jobs.page(PageRequest { limit, after }).await.expect("list");
             promise!(page.items.len() <= limit, "a page has at most {limit} jobs"; "{}", page.items.len());
@@ -85,7 +86,8 @@ pub(crate) async fn a_running_job_that_was_replaced_is_found_by_its_key(h: &dyn 
     let Some(b) = Bench::with(h, Feature::Replace).await else {
         return;
     };
-    let (queue, client) = (b.queue(), b.client());
+    let queue = b.queue();
+    let client = b.client();
     for ordering_key in [None, Some("account")] {
         let enqueue = |tag| {
             let job = queue.enqueue(Probe::succeeding(tag)).replace();

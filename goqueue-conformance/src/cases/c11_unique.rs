@@ -91,7 +91,8 @@ async fn is_free(client: &Client, key: &str, when: &str) -> JobId {
 pub(crate) async fn a_key_is_taken_in_every_state(h: &dyn Harness) {
     let b = Bench::new(h).await;
     exact!(b);
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let scheduled = NewJob {
         delay: b.lease(),
         ..client.unique("key", NO_HOLD)
@@ -253,7 +254,8 @@ pub(crate) async fn one_of_many_concurrent_duplicates_is_stored(h: &dyn Harness)
     const PRODUCERS: usize = 16;
     let b = Bench::new(h).await;
     exact!(b);
-    let (first, second) = (b.client(), b.another().await);
+    let first = b.client();
+    let second = b.another().await;
     for round in 0..5 {
         let mut tasks = JoinSet::new();
         for n in 0..PRODUCERS {
@@ -312,7 +314,8 @@ pub(crate) async fn batches_share_keys_without_errors(h: &dyn Harness) {
             stored
         });
     }
-    let (mut stored, mut run) = (0, 0);
+    let mut stored = 0;
+    let mut run = 0;
     loop {
         while let Some(done) = producers.try_join_next() {
             stored += done.unwrap_or_else(|error| panic!("a producer failed: {error}"));

@@ -52,7 +52,8 @@ pub(crate) async fn one_job_waits_behind_the_one_that_has_started(h: &dyn Harnes
         let _ = started.send((cx.id(), answer));
         answered.await.unwrap_or(Ok(()))
     };
-    let (worker, client) = (b.worker(|worker| worker.handle(run)), b.client());
+    let worker = b.worker(|worker| worker.handle(run));
+    let client = b.client();
     for answer in [
         Ok(()),
         Err(JobError::permanent("broken")),

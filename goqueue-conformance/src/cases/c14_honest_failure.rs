@@ -138,7 +138,8 @@ pub(crate) async fn a_worker_backs_off_from_an_unreachable_backend(h: &dyn Harne
         spy.0.calls().len() > before
     })
     .await;
-    let (calls, time) = (spy.0.calls().len() - before, since.elapsed());
+    let calls = spy.0.calls().len() - before;
+    let time = since.elapsed();
     promise!(
         calls as u64 <= 2 * time.as_secs(),
         "a worker without a connection retries with backoff: at most two calls a second";

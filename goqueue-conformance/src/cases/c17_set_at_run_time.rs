@@ -58,7 +58,8 @@ pub(crate) async fn setting_a_schedule_in_a_loop_misses_and_doubles_no_time(h: &
     set(&b.queue(), "tick", every(1), "tick").await;
     let workers = [b.worker(|w| w), b.worker(|w| w)];
     let caller = async |number: usize| {
-        let (queue, tag) = (b.queue(), format!("tick {}", number.saturating_sub(16)));
+        let queue = b.queue();
+        let tag = format!("tick {}", number.saturating_sub(16));
         let enough = async || {
             set(&queue, "tick", every(1), &tag).await;
             b.elapse(Duration::from_millis(100)).await;
@@ -67,7 +68,8 @@ pub(crate) async fn setting_a_schedule_in_a_loop_misses_and_doubles_no_time(h: &
         b.until("the schedule goes on", enough).await;
     };
     join_all((0..20).map(caller)).await;
-    let (first, last) = (times(b, "tick")[0], times(b, "tick")[3]);
+    let first = times(b, "tick")[0];
+    let last = times(b, "tick")[3];
     b.until("no time is left out", async || {
         let times = times(b, "tick");
         (first..=last).all(|time| times.contains(&time))
@@ -99,7 +101,8 @@ pub(crate) async fn a_new_rule_or_job_applies_from_the_next_time(h: &dyn Harness
     // A time of the former rule may have been due.
     b.records.started("new", 3, b.patience()).await;
     worker.stop(b.patience()).await;
-    let (old, new) = (times(&b, "old"), times(&b, "new"));
+    let old = times(&b, "old");
+    let new = times(&b, "new");
     promise!(
         times(&b, "never").is_empty()
             && old.last() < new.first()
@@ -116,7 +119,8 @@ pub(crate) async fn set_schedules_are_listed_in_pages_and_leave_no_record(h: &dy
     let queue = b.queue();
     let names = ["a", "b:", "b:1", "b:10", "b:2", "b:Z", "b:a", "c"];
     join_all(names.map(|name| set(&queue, name, yearly(), name))).await;
-    let (mut pages, mut after) = (Vec::new(), None);
+    let mut pages = Vec::new();
+    let mut after = None;
     while pages.is_empty() || after.is_some() {
         let page = queue.schedules_page("b:", PageRequest { limit: 3, after });
         let page = page.await.expect("the backend is reachable");

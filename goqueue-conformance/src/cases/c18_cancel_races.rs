@@ -97,7 +97,8 @@ pub(crate) async fn a_requeued_dead_letter_is_no_longer_cancelled(h: &dyn Harnes
     let Some(queue) = cancelling(&b).await else {
         return;
     };
-    let (client, mut jobs) = (b.client(), Vec::new());
+    let client = b.client();
+    let mut jobs = Vec::new();
     for tag in ["selected", "other", "live"] {
         let id = b.enqueue(Probe::new(tag, [Act::UntilCancelled])).await;
         jobs.push(take(&b).await.lease);

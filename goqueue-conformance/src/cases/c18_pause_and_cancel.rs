@@ -311,7 +311,8 @@ pub(crate) async fn a_running_job_is_cancelled(h: &dyn Harness) {
     let cancelled = queue.job("work", id).cancel().await;
     promise!(matches!(cancelled, Ok(Cancelled::Stopping)), "the job is being stopped"; "{cancelled:?}");
     let metrics = worker.reported(1, b.patience()).await;
-    let (outcome, took) = (metrics[0].outcome, since.elapsed());
+    let outcome = metrics[0].outcome;
+    let took = since.elapsed();
     promise!(outcome == JobOutcome::Cancelled, "the outcome is `Cancelled`"; "{outcome:?}");
     promise!(
         took <= IN_EFFECT + Duration::from_millis(500) + b.timing.late(),

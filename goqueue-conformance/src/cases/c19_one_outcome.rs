@@ -266,7 +266,8 @@ pub(crate) async fn a_requeued_dead_letter_has_not_ended_and_can_be_cancelled(h:
         return not_applicable("the backend cannot requeue dead letters");
     }
     let probe = Probe::new("job", [Act::Permanent("bad".into()), Act::Succeed]);
-    let (job, client) = (enqueue(&b, probe).await, b.client());
+    let job = enqueue(&b, probe).await;
+    let client = b.client();
     let worker = b.worker(|w| w);
     worker.reported(1, b.patience()).await;
     client.expect_dead_letters(1).await;

@@ -96,7 +96,9 @@ pub(crate) async fn a_redelivered_member_counts_and_runs_once(h: &dyn Harness) {
 
 pub(crate) async fn a_batch_waits_for_the_members_that_members_add(h: &dyn Harness) {
     let p = Parts::new(h).await;
-    let (roots, depth, total) = (p.size(100, 1), p.size(3, 2), p.size(4_000, 13));
+    let roots = p.size(100, 1);
+    let depth = p.size(3, 2);
+    let total = p.size(4_000, 13);
     let batch = batch(
         &p,
         "end",
@@ -117,10 +119,8 @@ pub(crate) async fn a_batch_waits_for_the_members_that_members_add(h: &dyn Harne
 
 pub(crate) async fn every_end_of_the_last_member_ends_its_batch(h: &dyn Harness) {
     let p = Parts::new(h).await;
-    let (job, _worker) = (
-        |part: Part| p.queue.enqueue(part).max_attempts(1),
-        p.worker(),
-    );
+    let job = |part: Part| p.queue.enqueue(part).max_attempts(1);
+    let _worker = p.worker();
     for (name, last, counts) in [
         ("cancelled", job(Part::Hang), [1, 0, 1, 0]),
         ("dead", job(Part::Broken), [1, 1, 0, 0]),

@@ -49,7 +49,8 @@ pub(crate) async fn a_repeated_batch_runs_the_rows_of_a_cancelled_one(h: &dyn Ha
     }
     let first = first.expect("the batch is stored");
     first.cancel().await.expect("the batch can be cancelled");
-    let (second, _worker) = (create().await.expect("the batch is stored"), p.worker());
+    let second = create().await.expect("the batch is stored");
+    let _worker = p.worker();
     let status = second.wait(p.b.patience()).await;
     ends_as(&status, BatchState::Succeeded, [5, 0, 0, 0]);
 }
@@ -104,7 +105,8 @@ pub(crate) async fn a_delay_does_not_count_towards_the_deadline(h: &dyn Harness)
             .await
             .expect("the batch is stored")
     };
-    let (delayed, stuck) = (create(600 * SECOND).await, create(Duration::ZERO).await);
+    let delayed = create(600 * SECOND).await;
+    let stuck = create(Duration::ZERO).await;
     let _worker = p.worker();
     let later = stuck.wait(p.b.patience()).await.map(|status| status.state);
     let earlier = delayed.status().await.map(|status| status.state);

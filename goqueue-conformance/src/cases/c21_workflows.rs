@@ -24,7 +24,9 @@ fn note(tag: &str) -> Part {
 
 pub(crate) async fn a_job_runs_once_with_the_outputs_that_it_waited_for(h: &dyn Harness) {
     let p = Parts::new(h).await;
-    let ([left, right], mut flows, mut jobs) = (OTHER_QUEUES, Vec::new(), 0);
+    let [left, right] = OTHER_QUEUES;
+    let mut flows = Vec::new();
+    let mut jobs = 0;
     let mut sum = |own, of: &[&str]| {
         jobs += 1;
         Part::Sum {
@@ -61,10 +63,8 @@ pub(crate) async fn a_retried_dead_letter_continues_its_workflow(h: &dyn Harness
     let c = flow.add("c", Part::Broken).id();
     let d = flow.add("d", note("d")).after(b).after(c).id();
     flow.add("notify", note("notify")).after_end(d);
-    let (flow, _worker) = (
-        flow.enqueue().await.expect("the workflow is stored"),
-        p.worker(),
-    );
+    let flow = flow.enqueue().await.expect("the workflow is stored");
+    let _worker = p.worker();
     ends_as(
         &flow.wait(p.b.patience()).await,
         BatchState::Failed,
@@ -94,7 +94,8 @@ pub(crate) async fn a_retried_dead_letter_continues_its_workflow(h: &dyn Harness
 
 pub(crate) async fn a_waiting_job_is_in_no_queue(h: &dyn Harness) {
     let p = Parts::new(h).await;
-    let (count, mut last) = (p.size(200, 3), None);
+    let count = p.size(200, 3);
+    let mut last = None;
     for _ in 0..count {
         let mut flow = p.queue.workflow("waiting");
         let first = flow.add("first", note("first")).queue(OTHER_QUEUES[0]).id();

@@ -34,7 +34,8 @@ impl<'h> Limited<'h> {
     async fn new(b: Bench<'h>, limit: Limit, jobs: Vec<Probe>) -> Self {
         let mut config = b.queue().config().clone();
         config.limits.insert("api".into(), limit);
-        let (queue, mut store) = (b.queue().with_config(config), Arc::clone(&b.driver));
+        let queue = b.queue().with_config(config);
+        let mut store = Arc::clone(&b.driver);
         if store.state().is_none() {
             let refused = Worker::builder(&queue)
                 .only_registered()
@@ -102,7 +103,8 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
     let b = &l.b;
     // On the real clock, a worker that stalls beyond its lease may overlap with another. So there only the first one has
     // a short lease, and the others start after its end.
-    let (short, is_virtual) = (b.timing.renewable(), b.timing.is_virtual);
+    let short = b.timing.renewable();
+    let is_virtual = b.timing.is_virtual;
     let lease = if is_virtual { short } else { FAR };
     let start = |lease| {
         let line = l.line();
@@ -150,9 +152,10 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
 
 pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
-    let (count, window, phase, off) = match b.timing.is_virtual {
-        true => (20, SECOND * 2, 100, SECOND * 10),
-        false => (4, SECOND, 8, Duration::ZERO),
+    let (count, window, phase, off) = if b.timing.is_virtual {
+        (20, SECOND * 2, 100, SECOND * 10)
+    } else {
+        (4, SECOND, 8, Duration::ZERO)
     };
     let rate = Rate::new(count as u32, window).expect("the rate is valid");
     // Each job starts twice.
@@ -165,9 +168,10 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
     .await;
     let b = &l.b;
     // A worker that stops while the server stalls leaves its jobs until their leases expire.
-    let lease = match b.timing.is_virtual {
-        true => FAR,
-        false => b.timing.renewable(),
+    let lease = if b.timing.is_virtual {
+        FAR
+    } else {
+        b.timing.renewable()
     };
     for starts in [phase, phase * 2] {
         let workers = [(); 3].map(|()| l.worker(Arc::clone(&b.driver), l.line(), lease));
@@ -184,10 +188,8 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
         promise!(took >= window, "at most {rate} jobs start"; "{} started within {took:?}", count + 1);
     }
     for part in starts.chunks(phase).filter(|_| b.timing.is_virtual) {
-        let (took, least) = (
-            part[phase - 1] - part[0],
-            window * (phase / count - 1) as u32,
-        );
+        let took = part[phase - 1] - part[0];
+        let least = window * (phase / count - 1) as u32;
         promise!(took * 9 <= least * 10, "90 % of the rate is used"; "{phase} starts took {took:?}");
     }
 }

@@ -51,7 +51,8 @@ pub(crate) async fn a_backlog_delays_another_group_by_its_concurrency(h: &dyn Ha
         group(&b, key, 30, 4).await.expect("enqueue");
     }
     group(&b, "d", 1, 4).await.expect("enqueue");
-    let (client, mut order) = (b.client(), String::new());
+    let client = b.client();
+    let mut order = String::new();
     client.holds("blocked jobs as ready", [91, 0, 0, 0]).await;
     b.elapse(RESOLUTION).await;
     for _ in 0..13 {
@@ -190,7 +191,8 @@ pub(crate) async fn moved_jobs_keep_their_group_and_priority(h: &dyn Harness) {
         .priority(Priority::High)
         .await
         .expect("enqueue");
-    let (own, other) = (b.queue(), Queue::new(MemoryDriver::new()));
+    let own = b.queue();
+    let other = Queue::new(MemoryDriver::new());
     for (from, to) in [(&own, &other), (&other, &own)] {
         let report = Mover::new(from, to)
             .queues([QUEUE])
@@ -272,7 +274,8 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
         .group_rate("2/200ms")
         .await
         .expect("enqueue");
-    let (other, began) = (b.another().await, Instant::now());
+    let other = b.another().await;
+    let began = Instant::now();
     let workers = [
         b.worker(|worker| worker),
         b.worker_on(other.driver, |worker| worker),
@@ -285,7 +288,8 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
         )
         .await;
     for (n, run) in (0..).zip(b.records.of("fast")) {
-        let (after, earliest) = (run.started - began, Duration::from_millis(n / 2 * 200));
+        let after = run.started - began;
+        let earliest = Duration::from_millis(n / 2 * 200);
         promise!(
             after + RESOLUTION >= earliest && run.attempt == 1,
             "start {n} is a first attempt, after {earliest:?} or later";

@@ -50,7 +50,9 @@ async fn counts(b: &Bench<'_>, expected: [u64; 5]) {
     let what = format!("the counts {expected:?}");
     b.until(&what, async || {
         let all = b.queue().backlog(QUEUE).await.expect("count");
-        let (key, group, pause) = (all.waiting.key, all.waiting.group, all.waiting.pause);
+        let key = all.waiting.key;
+        let group = all.waiting.group;
+        let pause = all.waiting.pause;
         !all.is_estimate && [all.startable, all.running, key, group, pause] == expected
     })
     .await;
@@ -83,7 +85,8 @@ pub(crate) async fn ready_jobs_are_counted_by_what_blocks_them(h: &dyn Harness) 
 
 pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
     let Some(b) = bench(h).await else { return };
-    let (queue, client) = (b.queue(), b.client());
+    let queue = b.queue();
+    let client = b.client();
     let why = async |id| {
         let mut reasons = queue.why_waiting(QUEUE, id).await.expect("look up")?;
         reasons.retain(|one| *one != Reason::NoWorker);
@@ -97,9 +100,10 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
         promise!(found == Some(Vec::new()), "a first job only lacks a worker"; "{found:?}");
     }
     for job in client.take(2).await {
-        match job.lease.id == grouped[0].id() {
-            true => client.release(&job.lease.with_place(), FAR).await,
-            false => client.retry(&job.lease, FAR).await,
+        if job.lease.id == grouped[0].id() {
+            client.release(&job.lease.with_place(), FAR).await
+        } else {
+            client.retry(&job.lease, FAR).await
         }
     }
     let mut found = Vec::new();
@@ -137,7 +141,8 @@ pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
 
     let found = queue.groups(QUEUE, 3).await.expect("list");
     let lines = Vec::from_iter(found.groups.iter().map(|one| {
-        let (key, rate) = (one.key.as_str(), one.rate.as_deref());
+        let key = one.key.as_str();
+        let rate = one.rate.as_deref();
         (
             key,
             one.places,
@@ -164,7 +169,8 @@ pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harnes
     const LARGE: u64 = QuickStats::LIMIT + 100;
     const SMALL: u64 = 520;
     let Some(b) = bench(h).await else { return };
-    let (queue, client) = (b.queue(), b.client());
+    let queue = b.queue();
+    let client = b.client();
     group(&b, "large", LARGE as usize, 2)
         .await
         .expect("enqueue");
@@ -174,7 +180,8 @@ pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harnes
         client.push_all(jobs.to_vec()).await;
     }
     let backlog = queue.backlog(QUEUE).await.expect("count");
-    let (blocked, exact) = (backlog.waiting.group, LARGE - 2);
+    let blocked = backlog.waiting.group;
+    let exact = LARGE - 2;
     promise!(
         (backlog.startable, backlog.waiting.key) == (SMALL + 2, 0)
             && (blocked == exact || (backlog.is_estimate && blocked >= QuickStats::LIMIT)),

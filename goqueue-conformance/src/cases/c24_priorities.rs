@@ -233,7 +233,8 @@ pub(crate) async fn each_priority_is_listed_in_the_order_of_its_runs(h: &dyn Har
     for priority in [Low, Normal, High].repeat(4) {
         b.job("job").priority(priority).await.expect("enqueue");
     }
-    let (mut listed, mut after) = (Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut after = None;
     loop {
         let page = b.queue().jobs().page(PageRequest { limit: 5, after }).await;
         let page = page.expect("list");

@@ -203,7 +203,8 @@ async fn child_of(p: &Parts<'_>, parent: JobId) -> JobId {
 
 pub(crate) async fn sleeping_jobs_hold_no_slot_and_spend_no_attempt(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
-    let (count, began) = (p.size(1_000, 10) as usize, Instant::now());
+    let count = p.size(1_000, 10) as usize;
+    let began = Instant::now();
     let time = Duration::from_secs(if p.b.timing.is_virtual { 3600 } else { 2 });
     // This one outlasts the case.
     enqueue(&p, Waiter::Sleeps(time + FAR)).await;
@@ -241,7 +242,8 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
         is_first
     };
     let received = async |key: &str, jobs| {
-        let (since, note) = (Instant::now(), format!("{key}: Some(1)"));
+        let since = Instant::now();
+        let note = format!("{key}: Some(1)");
         p.b.until(&format!("`{key}` is received"), async || {
             p.notes.count(&note) == jobs
         })
@@ -270,14 +272,16 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
 
 pub(crate) async fn a_signal_survives_a_crash_of_its_sender(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
-    let (worker, mut owed) = (worker(&p), Vec::new());
+    let worker = worker(&p);
+    let mut owed = Vec::new();
     for calls in 1.. {
         let key = format!("after {calls} calls");
         let id = enqueue(&p, Waiter::Listens(key.clone())).await;
         until_suspended(&p, &worker, id).await;
         // With `state.url`, only the calls of that backend matter.
         let line = FaultyDriver::new(p.store());
-        let (faults, sender) = (line.faults(), p.queue.with_state(Arc::new(line)));
+        let faults = line.faults();
+        let sender = p.queue.with_state(Arc::new(line));
         faults.cut_after(calls);
         let _ = sender.signal(&key, 1).await;
         // A signal is stored even if the reply to that call is lost.
@@ -302,13 +306,17 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
     let names = Vec::from_iter((1..=9).map(|calls| (calls, format!("crash-{calls}"))));
     let crash = async |(calls, name): &(usize, String)| {
         let line = Arc::new(OnceLock::<FaultControl>::new());
-        let (faults, sender, calls, key) =
-            (Arc::clone(&line), p.queue.clone(), *calls, name.clone());
+        let faults = Arc::clone(&line);
+        let sender = p.queue.clone();
+        let calls = *calls;
+        let key = name.clone();
         let notes = p.notes.clone();
         // The worst time for a signal: the job has found none, and is not back in its queue yet.
         let layer = from_fn(move |request, next: Next| {
-            let (faults, signal) = (Arc::clone(&faults), sender.signal(&key, 1));
-            let (notes, sent) = (notes.clone(), format!("sent {key}"));
+            let faults = Arc::clone(&faults);
+            let signal = sender.signal(&key, 1);
+            let notes = notes.clone();
+            let sent = format!("sent {key}");
             async move {
                 faults.get().inspect(|faults| faults.cut_after(calls));
                 let answer = next.run(request).await;
@@ -338,7 +346,8 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
 
 pub(crate) async fn every_end_of_a_child_reaches_its_parent(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
-    let ([cancelled, purged], worker) = (OTHER_QUEUES, worker(&p));
+    let [cancelled, purged] = OTHER_QUEUES;
+    let worker = worker(&p);
     for (child, end) in [
         (sum(7), "Ok(7)"),
         (Part::Broken, "dead: broken"),
@@ -458,7 +467,8 @@ pub(crate) async fn retrying_a_parent_takes_up_its_dead_child(h: &dyn Harness) {
     if p.b.can().inspect == InspectCapability::None {
         return not_applicable("the backend cannot retry dead letters");
     }
-    let (parent, worker) = (enqueue(&p, Waiter::Fails).await, worker(&p));
+    let parent = enqueue(&p, Waiter::Fails).await;
+    let worker = worker(&p);
     p.b.until("the parent and its child are dead", async || {
         let runs = worker.metrics().into_iter();
         runs.filter(|run| matches!(run.outcome, JobOutcome::Dead(_)))

@@ -50,7 +50,8 @@ impl<'h> Kept<'h> {
 
     /// Runs a worker until it has settled this many runs.
     async fn work(&self, runs: usize) {
-        let (worker, within) = (self.worker(), self.p.b.patience());
+        let worker = self.worker();
+        let within = self.p.b.patience();
         worker.reported(runs, within).await;
         worker.stop(within).await;
     }
@@ -80,7 +81,8 @@ impl<'h> Kept<'h> {
 
 /// Returns the ids of all pages.
 async fn ids(query: FinishedQuery) -> Vec<JobId> {
-    let (mut all, mut next) = (Vec::new(), Some(query.clone()));
+    let mut all = Vec::new();
+    let mut next = Some(query.clone());
     while let Some(this) = next {
         let page = this.await.expect("finished jobs can be listed");
         all.extend(page.items.iter().map(|job| job.id));
@@ -98,7 +100,8 @@ fn outcomes(job: &FinishedJob) -> Vec<&str> {
 
 pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &dyn Harness) {
     let k = Kept::new(harness, None).await;
-    let (queue, within) = (&k.queue, k.p.b.patience());
+    let queue = &k.queue;
+    let within = k.p.b.patience();
     let plain = k.enqueue("plain", [Act::Succeed]).await;
     let retried = k
         .enqueue("retried", [Act::Fail("once\0".into()), Act::Report(1)])
@@ -176,7 +179,8 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
     }
     let all = ids(queue.finished().tag("all").limit(2)).await;
     promise!(all.len() == ends.len(), "the pages have each job once"; "{all:?}");
-    let (retried, dead) = (k.job(retried).await, k.job(dead).await);
+    let retried = k.job(retried).await;
+    let dead = k.job(dead).await;
     promise!(
         retried.attempts[0].error.as_deref() == Some("once\u{fffd}") && retried.output.as_ref().is_some_and(|json| json.get() == "1"),
         "the error of an earlier attempt and the output are kept"; "{retried:?}"
@@ -204,10 +208,8 @@ pub(crate) async fn a_job_that_has_ended_twice_is_listed_once(harness: &dyn Harn
         .enqueue("twice", [Act::Permanent("broken".into()), Act::Succeed])
         .await;
     k.work(1).await;
-    let (inspect, name) = (
-        k.queue.inspect().expect("the backend has inspection"),
-        queue_name(QUEUE),
-    );
+    let inspect = k.queue.inspect().expect("the backend has inspection");
+    let name = queue_name(QUEUE);
     inspect
         .requeue_dead(&name, Selection::All)
         .await
@@ -215,10 +217,8 @@ pub(crate) async fn a_job_that_has_ended_twice_is_listed_once(harness: &dyn Harn
     k.work(1).await;
     let job = k.job(id).await;
     promise!(job.outcome == Succeeded && outcomes(&job) == ["dead", "succeeded"], "the later end counts"; "{job:?}");
-    let (all, dead) = (
-        ids(k.queue.finished().limit(1)).await,
-        ids(k.queue.finished().outcome(Dead)).await,
-    );
+    let all = ids(k.queue.finished().limit(1)).await;
+    let dead = ids(k.queue.finished().outcome(Dead)).await;
     promise!(all == [id] && dead.is_empty(), "the job is listed once, and not as dead"; "{all:?} and {dead:?}");
 }
 
@@ -229,7 +229,8 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
     if k.queue.inspect().is_err() {
         return not_applicable("the backend cannot list dead letters");
     }
-    let (queue, mut made) = (&k.queue, Vec::new());
+    let queue = &k.queue;
+    let mut made = Vec::new();
     for tag in ["customer:7", "customer:77"] {
         let tracked = queue
             .enqueue(Probe::new(tag, [Act::Report(1)]))
@@ -288,10 +289,8 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
             "whether the result, the batch and the workflow are kept is {is_kept}"; "{status:?}, {batches:?}"
         );
     }
-    let (all, other) = (
-        ids(queue.finished()).await,
-        ids(queue.finished().tag("customer:77")).await,
-    );
+    let all = ids(queue.finished()).await;
+    let other = ids(queue.finished().tag("customer:77")).await;
     promise!(all.len() == 8 && all == other, "only the jobs with the other tag are left"; "{all:?} and {other:?}");
     let other = queue.erase("customer:77").await;
     promise!(matches!(&other, Ok(e) if e.dead_letters == 2 && !e.has_live()), "their dead letters were left as well"; "{other:?}");
@@ -303,7 +302,8 @@ pub(crate) async fn workers_delete_the_finished_jobs_beyond_their_number(harness
         .queue
         .enqueue_all((0..20).map(|n| Probe::succeeding(n.to_string())));
     jobs.tag("many").await.expect("jobs can be enqueued");
-    let (worker, within) = (k.worker(), k.p.b.patience());
+    let worker = k.worker();
+    let within = k.p.b.patience();
     worker.reported(20, within).await;
     let are_left = async || ids(k.queue.finished().tag("many")).await.len() == 5;
     k.p.b

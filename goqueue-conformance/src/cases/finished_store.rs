@@ -71,7 +71,8 @@ async fn list(
 pub(crate) async fn runs_are_read_as_added(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
     let keeper = keeper(&b).await;
-    let (store, [full, bare, often]) = (store(&keeper), [(); 3].map(|()| JobId::new()));
+    let store = store(&keeper);
+    let [full, bare, often] = [(); 3].map(|()| JobId::new());
     let mut runs = vec![run(
         full,
         TIME,
@@ -111,11 +112,9 @@ pub(crate) async fn runs_are_listed_by_each_field_in_pages(harness: &dyn Harness
     let keeper = keeper(&b).await;
     let store = store(&keeper);
     // Values that begin with each other, or that a collation would take for the same.
-    let (names, outcomes, tags) = (
-        ["a", "A", "ab"],
-        ["dead", "succeeded", "discarded", "retried"],
-        ["t", "T", "t ", "tt", "ť"],
-    );
+    let names = ["a", "A", "ab"];
+    let outcomes = ["dead", "succeeded", "discarded", "retried"];
+    let tags = ["t", "T", "t ", "tt", "ť"];
     let nth = |n: usize| {
         let fields = [names[n % 3], names[n % 2], outcomes[n % 4], tags[n % 5]];
         run(JobId::new(), TIME + (n as u64 * 5) % 7, fields)

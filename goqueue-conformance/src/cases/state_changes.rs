@@ -40,13 +40,12 @@ async fn read(store: &dyn StateStore) -> Option<Record> {
 
 /// Applies a patch, which must lead to this value. Without one it must change nothing.
 async fn check(store: &dyn StateStore, what: &str, patch: RecordPatch, value: Option<&[u8]>) {
-    let (before, expected) = (
-        read(store).await,
-        value.map(|value| patch.result(value.to_vec())),
-    );
+    let before = read(store).await;
+    let expected = value.map(|value| patch.result(value.to_vec()));
     let returned = store.patch(patch).await.expect("patch");
     promise!(returned == expected, "{what} returns {expected:?}"; "{returned:?}");
-    let (stored, expected) = (read(store).await, expected.or(before));
+    let stored = read(store).await;
+    let expected = expected.or(before);
     promise!(stored == expected, "{what} leaves {expected:?}"; "{stored:?}");
 }
 
@@ -134,7 +133,8 @@ pub(crate) async fn concurrent_patches_are_not_lost(h: &dyn Harness) {
 
 pub(crate) async fn an_announcement_reaches_all_subscribers(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let (Some(store), Some(other)) = (client.driver.state(), other.driver.state()) else {
         return not_applicable(NO_STORE);
     };

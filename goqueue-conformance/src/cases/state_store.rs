@@ -55,7 +55,8 @@ async fn value(store: &dyn StateStore, id: &str) -> Option<String> {
 
 pub(crate) async fn records_are_read_as_written(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let (store, other) = (store!(client), store!(other));
     let long = "x".repeat(200);
     let ids = ["a", "A", "a ", "á", "a/b:{c}%_*?", long.as_str()];
@@ -149,7 +150,8 @@ pub(crate) async fn concurrent_changes_are_not_lost(h: &dyn Harness) {
     const WRITERS: usize = 8;
     const CHANGES: usize = 10;
     let b = Bench::new(h).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     store!(client);
     let mut writers = JoinSet::new();
     for n in 0..WRITERS {
@@ -217,7 +219,8 @@ pub(crate) async fn a_record_expires(h: &dyn Harness) {
 
 pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let (store, other) = (store!(client), store!(other));
     let hold = FAR;
     let wakes = |id, after| RecordWrite {
@@ -260,7 +263,8 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
 pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
     const RECORDS: usize = 20;
     let b = Bench::new(h).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let store = store!(client);
     let ids: Vec<_> = (0..RECORDS).map(|n| n.to_string()).collect();
     for id in &ids {
@@ -310,7 +314,8 @@ pub(crate) async fn records_are_listed_in_pages(h: &dyn Harness) {
         RecordWrite::new(key("d"), WriteCondition::Always, None),
     )
     .await;
-    let (mut ids, mut page) = (Vec::new(), PageRequest::first(2));
+    let mut ids = Vec::new();
+    let mut page = PageRequest::first(2);
     loop {
         let found = store.list("test", page).await;
         let found = found.unwrap_or_else(|error| panic!("list failed: {error}"));

@@ -18,7 +18,8 @@ impl Job for Ship {
 
 pub async fn the_printed_statements_create_the_current_tables<D: Database>() {
     let database = D::create().await;
-    let (config, mut connection) = (database.config(), database.connection().await);
+    let config = database.config();
+    let mut connection = database.connection().await;
     D::execute(
         &mut connection,
         driver::migration_sql(&config, 0).unwrap().leak(),

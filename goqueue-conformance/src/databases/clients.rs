@@ -13,7 +13,8 @@ async fn queue_in<D: Database>(database: &D) -> Queue {
 
 pub async fn a_large_job_arrives_whole<D: Database>() {
     let database = D::create().await;
-    let (queue, mut connection) = (queue_in(&database).await, database.connection().await);
+    let queue = queue_in(&database).await;
+    let mut connection = database.connection().await;
     let text = format!("{:?}", "é".repeat(150_000));
     D::execute(&mut connection, "BEGIN").await;
     let job = queue.enqueue_raw("note", &*text).queue("q");

@@ -72,7 +72,8 @@ fn start<S: Session>(
     reader: S,
     stall: Option<Arc<Notify>>,
 ) -> Runtime {
-    let (seen, reader) = (Arc::clone(seen), Arc::new(sync::Mutex::new(reader)));
+    let seen = Arc::clone(seen);
+    let reader = Arc::new(sync::Mutex::new(reader));
     let slots = if stall.is_some() { 1 } else { 4 };
     let copy = move |CopyRow(row), cx: JobContext| async move {
         if !seen.lock().running.insert(row) {
@@ -156,7 +157,8 @@ pub async fn check<S: Session>(
         .unwrap();
 
     // The first run of row 0 lasts until all writers are done. So none of them can have waited for it.
-    let (seen, stall) = (Arc::<Mutex<Seen>>::default(), Arc::new(Notify::new()));
+    let seen = Arc::<Mutex<Seen>>::default();
+    let stall = Arc::new(Notify::new());
     request(source, 0).await.unwrap();
     let stalled = start(
         &target().await,
@@ -171,13 +173,12 @@ pub async fn check<S: Session>(
 
     let done = AtomicUsize::new(0);
     let write = async |seed| {
-        let (mut session, mut rng, mut commits) = (
-            connect().await,
-            fastrand::Rng::with_seed(seed as u64),
-            Vec::new(),
-        );
+        let mut session = connect().await;
+        let mut rng = fastrand::Rng::with_seed(seed as u64);
+        let mut commits = Vec::new();
         for _ in (seed..changes).step_by(WRITERS) {
-            let (row, is_kept) = (rng.u32(..ROWS), rng.u8(..10) > 0);
+            let row = rng.u32(..ROWS);
+            let is_kept = rng.u8(..10) > 0;
             let attempts = async {
                 loop {
                     match change(&mut session, begin, request(source, row), row, is_kept).await {
@@ -211,7 +212,8 @@ pub async fn check<S: Session>(
     let (commits, ()) = tokio::join!(join_all((0..WRITERS).map(write)), kills);
     stall.notify_one();
 
-    let (commits, mut current) = (commits.concat(), BTreeMap::from([(0, 0)]));
+    let commits = commits.concat();
+    let mut current = BTreeMap::from([(0, 0)]);
     for (row, (version, _)) in &commits {
         let latest = current.entry(*row).or_default();
         *latest = (*version).max(*latest);

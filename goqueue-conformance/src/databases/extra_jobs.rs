@@ -25,7 +25,8 @@ pub async fn a_selection_by_key_cancels_extra_jobs<D: Database>() {
             let job = keyed(queue, key, true);
             ordering_key.into_iter().fold(job, Enqueue::ordering_key)
         };
-        let (mut first, mut second) = (app.begin().await, app.begin().await);
+        let mut first = app.begin().await;
+        let mut second = app.begin().await;
         for key in ["key", "other"] {
             first.store(job(key)).await;
             second.store(job(key)).await;
@@ -54,7 +55,8 @@ pub async fn an_urgent_job_raises_the_extra_jobs_before_it<D: Database>() {
         let job = keyed(queue, &key.to_string(), true);
         job.queue("q").priority(priority)
     };
-    let (mut first, mut second) = (app.begin().await, app.begin().await);
+    let mut first = app.begin().await;
+    let mut second = app.begin().await;
     let mut extras = Vec::new();
     for key in 0..40 {
         first.store(job(key, Priority::Low)).await;
@@ -85,7 +87,8 @@ pub async fn extra_jobs_for_one_time_are_merged<D: Database>() {
     let queue = &app.queue;
     let time = SystemTime::now() + LEASE;
     let job = || keyed(queue, "key", true);
-    let (mut first, mut second) = (app.begin().await, app.begin().await);
+    let mut first = app.begin().await;
+    let mut second = app.begin().await;
     let mut ids = vec![first.store(job().at(time)).await.id()];
     for _ in 0..40 {
         ids.push(second.store(job().at(time)).await.id());

@@ -218,8 +218,10 @@ pub async fn an_old_snapshot_drops_no_job_for_one_that_has_started<D: Database>(
 
 pub async fn an_outbox_keeps_a_job_until_the_transaction_that_relies_on_it_ends<D: Database>() {
     let database = D::create().await;
-    let (outbox, target) = (queue_in(&database).await, Queue::new(MemoryDriver::new()));
-    let (mut runs, mut tx) = (Runs::start(&target), begin(&database, LEVELS[0]).await);
+    let outbox = queue_in(&database).await;
+    let target = Queue::new(MemoryDriver::new());
+    let mut runs = Runs::start(&target);
+    let mut tx = begin(&database, LEVELS[0]).await;
     let mut holders = Vec::new();
     for (key, until_started) in [("plain", false), ("sync", true)] {
         holders.push(keyed(&outbox, key, until_started).await.unwrap().id());
@@ -242,9 +244,8 @@ pub async fn an_outbox_keeps_a_job_until_the_transaction_that_relies_on_it_ends<
 
 async fn copies_are_current<D: Database>(level: &str) {
     let database = D::create().await;
-    let (source, target) = (queue_in(&database).await, async || {
-        queue_in(&database).await
-    });
+    let source = queue_in(&database).await;
+    let target = async || queue_in(&database).await;
     copies::check(
         &source,
         target,
@@ -269,7 +270,8 @@ pub async fn copies_of_rows_are_current_at_serializable<D: Database>() {
 
 pub async fn copies_of_rows_are_current_through_an_outbox<D: Database>() {
     let database = D::create().await;
-    let (outbox, target) = (queue_in(&database).await, Queue::new(MemoryDriver::new()));
+    let outbox = queue_in(&database).await;
+    let target = Queue::new(MemoryDriver::new());
     let mover = Mover::new(&outbox, &target).poll_interval(Duration::from_millis(10));
     let mover = tokio::spawn(mover.forward_until(std::future::pending()));
     let begin = D::begin_at(LEVELS[0]);

@@ -20,7 +20,8 @@ pub fn from_template(templates: &Path, mut server: Command, data: &Path, create:
         let copied = Command::new("cp").arg("-Rp").args([from, to]).status();
         assert!(copied.unwrap().success());
     };
-    let (template, partial) = (dir.join("data"), dir.join("partial"));
+    let template = dir.join("data");
+    let partial = dir.join("partial");
     let lock = fs::File::create(dir.join("lock")).unwrap();
     lock.lock().unwrap();
     if template.exists() {

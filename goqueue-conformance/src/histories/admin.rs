@@ -9,7 +9,8 @@ use crate::tools::is_counted_as;
 /// The administrative operations, and the comparison of stats and dead letters.
 impl Replay<'_> {
     pub(super) async fn requeue(&mut self, queue: usize, job: Option<usize>) -> Result<(), Broken> {
-        let (client, which) = (self.at(queue), self.selection(job));
+        let client = self.at(queue);
+        let which = self.selection(job);
         let Some(inspect) = client.inspect() else {
             return Ok(());
         };
@@ -23,7 +24,8 @@ impl Replay<'_> {
     }
 
     pub(super) async fn delete(&mut self, queue: usize, job: Option<usize>) -> Result<(), Broken> {
-        let (client, which) = (self.at(queue), self.selection(job));
+        let client = self.at(queue);
+        let which = self.selection(job);
         let Some(inspect) = client.inspect() else {
             return Ok(());
         };

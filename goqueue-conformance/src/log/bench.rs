@@ -373,7 +373,8 @@ impl Hand {
     }
 
     pub(super) async fn release(&self) {
-        let (Self { backend, at, .. }, partitions) = (self, [self.at.partition.clone()]);
+        let Self { backend, at, .. } = self;
+        let partitions = [self.at.partition.clone()];
         let leases = backend.leases();
         let released = leases
             .release(&at.topic, &at.group, &self.subscriber, &partitions)

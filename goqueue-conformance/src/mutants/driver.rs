@@ -182,7 +182,9 @@ impl Around for Mutated {
     }
 
     async fn push_leased(&self, job: NewJob, lease: Duration) -> Result<Option<Reserved>> {
-        let (id, queue, mut limit) = (job.id, job.queue.clone(), 1);
+        let id = job.id;
+        let queue = job.queue.clone();
+        let mut limit = 1;
         self.apply(Step::PushLeased(&mut limit));
         self.inner.push(vec![job]).await?;
         let request = ClaimRequest::new(vec![QueueShare::new(queue, limit)], lease);

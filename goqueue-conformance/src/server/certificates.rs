@@ -19,7 +19,8 @@ impl Certificates {
     #[must_use]
     pub fn for_localhost() -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let (pid, count) = (std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let pid = std::process::id();
+        let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let made = Self(std::env::temp_dir().join(format!("gq-tls-{pid}-{count}")));
         fs::create_dir_all(&made.0).expect("the directory can be created");
         made.write().expect("the certificates can be created");

@@ -51,7 +51,8 @@ impl PrivateServer {
     #[must_use]
     pub fn new(name: &str) -> Self {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
-        let (pid, count) = (std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let pid = std::process::id();
+        let count = COUNT.fetch_add(1, Ordering::Relaxed);
         // A short name, because the path of a Unix socket is limited to about 100 bytes.
         let dir = std::env::temp_dir().join(format!("gq-{name}-{pid}-{count}"));
         let _ = fs::remove_dir_all(&dir);

@@ -212,7 +212,8 @@ async fn ask(
     cut: &watch::Receiver<()>,
 ) {
     // Keep the end of the forwarded bytes, because a call may arrive in two pieces.
-    let (mut buffer, mut kept) = (vec![0; BUFFER], 0);
+    let mut buffer = vec![0; BUFFER];
+    let mut kept = 0;
     while let Ok(read @ 1..) = client.read(&mut buffer[kept..]).await {
         // After the read, since another thread may cut and send while this loop runs.
         if cut.has_changed().unwrap_or(true) {

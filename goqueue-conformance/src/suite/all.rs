@@ -51,7 +51,8 @@ fn at_a_time<'c, H: Harness>(
     cases: &[&'c Case],
     threads: usize,
 ) -> Vec<(&'c Case, String)> {
-    let (next, failed) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
+    let next = AtomicUsize::new(0);
+    let failed = Mutex::new(Vec::new());
     let work = || {
         while let Some(case) = cases.get(next.fetch_add(1, Ordering::Relaxed)) {
             if let Err(broken) = verdict(&make(), case) {

@@ -45,7 +45,9 @@ fn attempt(harness: &dyn Harness, case: &Case) -> Result<(), String> {
     };
     let outcome = run_to_the_end(runtime, (case.run)(harness), harness.clean_up());
     outcome.map_err(|panic| {
-        let (clause, name, harness) = (case.clause, case.name, harness.name());
+        let clause = case.clause;
+        let name = case.name;
+        let harness = harness.name();
         format!("{harness} violates {clause}, case `{name}`\n{panic}")
     })
 }

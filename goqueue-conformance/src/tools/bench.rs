@@ -123,7 +123,8 @@ impl<'h> Bench<'h> {
 
     /// Waits until a condition holds.
     pub(crate) async fn until(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) {
-        let (since, within) = (Instant::now(), self.patience());
+        let since = Instant::now();
+        let within = self.patience();
         while !holds().await {
             promise!(since.elapsed() <= within, "within {within:?}, {what}"; "it did not happen");
             self.elapse(self.timing.tolerance / 20).await;
@@ -139,10 +140,8 @@ impl<'h> Bench<'h> {
         holds: impl AsyncFnMut() -> bool,
     ) {
         self.until(what, holds).await;
-        let (waited, latest) = (
-            since.elapsed(),
-            delay + self.can().delay.granularity + self.timing.late(),
-        );
+        let waited = since.elapsed();
+        let latest = delay + self.can().delay.granularity + self.timing.late();
         promise!(
             waited + RESOLUTION >= delay && waited <= latest,
             "{what} after {delay:?}, not earlier, and within {latest:?}";

@@ -155,7 +155,8 @@ impl Records {
                     if end.was_cancelled { ", cancelled" } else { "" }
                 ),
             };
-            let (tag, attempt) = (&run.tag, run.attempt);
+            let tag = &run.tag;
+            let attempt = run.attempt;
             format!(
                 "\n  `{tag}` attempt {attempt}, started at {:?}, {end}",
                 at(run.started)

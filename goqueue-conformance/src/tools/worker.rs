@@ -50,7 +50,8 @@ impl TestWorker {
         let worker = set(builder)
             .build()
             .expect("the settings of a case are valid");
-        let (handle, signal) = (worker.handle(), CancellationToken::new());
+        let handle = worker.handle();
+        let signal = CancellationToken::new();
         let task = tokio::spawn(worker.run_until(signal.clone().cancelled_owned()));
         Self {
             handle,

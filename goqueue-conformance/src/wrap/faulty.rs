@@ -196,9 +196,10 @@ impl StateStore for FaultyDriver {
     }
 
     async fn announce_changes(&self, text: String) -> Result<()> {
-        match self.control.is_cut() {
-            true => Err(self.failure(Op::StateWrite, "no connection")),
-            false => self.records()?.announce_changes(text).await,
+        if self.control.is_cut() {
+            Err(self.failure(Op::StateWrite, "no connection"))
+        } else {
+            self.records()?.announce_changes(text).await
         }
     }
 

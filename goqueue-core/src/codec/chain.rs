@@ -124,9 +124,10 @@ impl Codecs {
             .into_bytes();
         let mut encode = || -> Result<_, EncodeError> {
             let labels = self.encode(&job.name, &mut data)?;
-            let json = match labels.is_empty() {
-                true => String::from_utf8(std::mem::take(&mut data))?,
-                false => join(&labels, &data, "\""),
+            let json = if labels.is_empty() {
+                String::from_utf8(std::mem::take(&mut data))?
+            } else {
+                join(&labels, &data, "\"")
             };
             Ok((RawValue::from_string(json)?, !labels.is_empty()))
         };

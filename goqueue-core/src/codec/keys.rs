@@ -62,7 +62,8 @@ impl Keys {
     /// Adds a key that only decrypts: a former one, or the next one.
     #[must_use]
     pub fn also(mut self, name: impl AsRef<str>, key: [u8; 32]) -> Self {
-        let (name, cipher) = (name.as_ref(), XChaCha20Poly1305::new(&key.into()));
+        let name = name.as_ref();
+        let cipher = XChaCha20Poly1305::new(&key.into());
         self.has_invalid_name |= !is_key_name(name);
         // So a worker that has other bytes under this name leaves jobs alone, and does not take them for damaged.
         let check = derive(&cipher, b"goqueue key test", 0) >> 32;

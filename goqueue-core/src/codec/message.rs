@@ -48,9 +48,10 @@ pub(crate) fn without_values(error: &Error, was_encoded: bool) -> String {
     };
     let message = text.strip_suffix(&place).unwrap_or(&text);
     let Some(start) = QUOTING.iter().find(|start| message.starts_with(**start)) else {
-        return match was_encoded {
-            true => format!("invalid value{place}"),
-            false => text,
+        return if was_encoded {
+            format!("invalid value{place}")
+        } else {
+            text
         };
     };
     // The kind of the value, such as `: string`.

@@ -51,7 +51,8 @@ impl RawEncryption {
         /// The value of `write` that stores new values as they are.
         const NONE: &str = "none";
 
-        let (mut keys, mut settings) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut settings = Vec::new();
         for (name, path) in &self.keys {
             if !is_key_name(name) || name == NONE {
                 let problem = format!("expected {KEY_NAME}, other than `{NONE}`");

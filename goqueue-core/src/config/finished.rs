@@ -53,7 +53,8 @@ impl RawFinished {
             }
             _ => {}
         }
-        let (key, url) = ("finished.password_file", self.url.map(DriverUrl::new));
+        let key = "finished.password_file";
+        let url = self.url.map(DriverUrl::new);
         match (&url, &self.password_file) {
             (_, None) => {}
             (Some(url), Some(file)) => passwords.add(url.clone(), Password::file(key, file)?),

@@ -62,7 +62,8 @@ pub(super) fn from_environment(
     variables: impl Iterator<Item = (OsString, OsString)>,
     file: Option<&Path>,
 ) -> Result<Config> {
-    let (mut named, mut settings) = (None, BTreeMap::new());
+    let mut named = None;
+    let mut settings = BTreeMap::new();
     for (name, value) in variables {
         let Some(name) = name.to_str().filter(|name| name.starts_with(PREFIX)) else {
             continue;
@@ -379,7 +380,8 @@ fn at<'a>(value: &'a mut Value, path: &serde_path_to_error::Path) -> Option<&'a 
 
 /// Returns another reading of a variable that its setting has refused.
 fn reread(text: &str, error: &serde_json::Error) -> Option<Value> {
-    let (error, lower) = (error.to_string(), text.to_ascii_lowercase());
+    let error = error.to_string();
+    let lower = text.to_ascii_lowercase();
     if bare(text) != text {
         Some(bare(text).into())
     } else if error.ends_with("expected a boolean") {

@@ -98,7 +98,8 @@ impl Password {
     /// # Errors
     /// If `path` is not a usable path.
     pub fn file(key: impl Into<String>, path: &Path) -> Result<Self, ConfigError> {
-        let (key, path) = (key.into(), path.to_owned());
+        let key = key.into();
+        let path = path.to_owned();
         if path.as_os_str().is_empty() {
             let problem = "expected a file path, got an empty value";
             return Err(ConfigError::new(key, problem));

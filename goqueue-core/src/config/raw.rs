@@ -52,7 +52,8 @@ struct RawState {
 
 impl RawState {
     fn passwords(&self) -> Result<Passwords, ConfigError> {
-        let (key, mut passwords) = ("state.password_file", Passwords::default());
+        let key = "state.password_file";
+        let mut passwords = Passwords::default();
         match (&self.url, &self.password_file) {
             (_, None) => {}
             (Some(url), Some(file)) => {

@@ -128,7 +128,8 @@ impl Node {
 
 impl Attachments {
     pub(crate) fn add(&self, value: Box<dyn Attachment>) {
-        let (mut list, mut node) = (self, Node::new(value));
+        let mut list = self;
+        let mut node = Node::new(value);
         while let Err(refused) = list.0.set(node) {
             (list, node) = (&list.0.wait().rest, refused);
         }

@@ -82,7 +82,10 @@ impl DeadLetter {
         error: impl Into<String>,
         body: Bytes,
     ) -> Self {
-        let (name, error, attempts, died_at) = (None, error.into(), 1, 0);
+        let name = None;
+        let error = error.into();
+        let attempts = 1;
+        let died_at = 0;
         Self {
             id,
             name,

@@ -44,7 +44,10 @@ impl Notice {
         let mut fields = line.split(' ');
         let queue = QueueName::new(fields.next()?).ok()?;
         let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
-        let (sender, mark, has_taken, millis) = (number()?, number()?, number()?, number()?);
+        let sender = number()?;
+        let mark = number()?;
+        let has_taken = number()?;
+        let millis = number()?;
         Some(Self {
             queue,
             sender,
@@ -57,7 +60,9 @@ impl Notice {
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (queue, sender, mark) = (&self.queue, self.sender, self.mark);
+        let queue = &self.queue;
+        let sender = self.sender;
+        let mark = self.mark;
         let millis = self.due_in.map_or(0, |time| time.as_millis() + 1);
         let has_taken = u8::from(self.has_taken);
         write!(f, "{queue} {sender:x} {mark:x} {has_taken} {millis:x}")
@@ -175,7 +180,8 @@ impl Peers {
     }
 
     fn is_ahead(&self) -> impl Fn(u64) -> bool + use<> {
-        let (first, own) = (self.first, self.own);
+        let first = self.first;
+        let own = self.own;
         move |id| own.is_some_and(|own| first.wrapping_sub(id) < first.wrapping_sub(own))
     }
 }

@@ -137,7 +137,8 @@ impl Queues {
 
     /// Begins a poll of all empty queues, if one of them needs it.
     pub(super) fn begin_poll(&mut self, shares: &[QueueShare]) -> (Vec<QueueName>, Vec<Question>) {
-        let (now, step) = (Instant::now(), self.step());
+        let now = Instant::now();
+        let step = self.step();
         // A process that claims anyway leaves no queue to others, since that would break the order of its queues.
         let is_busy = self.of(shares).any(|entry| entry.needs_claim(now, step));
         let patience = if is_busy { Duration::ZERO } else { step };
@@ -168,7 +169,8 @@ impl Queues {
 
     /// Returns the queues to claim from now.
     pub(super) fn to_claim(&self, shares: &[QueueShare]) -> Vec<QueueShare> {
-        let (now, step) = (Instant::now(), self.step());
+        let now = Instant::now();
+        let step = self.step();
         if !self.of(shares).any(|entry| entry.needs_claim(now, step)) {
             return Vec::new();
         }
@@ -180,7 +182,8 @@ impl Queues {
     }
 
     pub(super) fn begin_claim(&mut self, queue: &QueueName) -> Option<Question> {
-        let (step, entry) = (self.step(), self.entries.get_mut(queue)?);
+        let step = self.step();
+        let entry = self.entries.get_mut(queue)?;
         entry.poll_at = None;
         Some(entry.ask(Instant::now(), step))
     }
@@ -219,7 +222,8 @@ impl Queues {
 
     /// Returns the time until one of the queues needs a claim or a poll.
     pub(super) fn next(&self, shares: &[QueueShare]) -> Option<Duration> {
-        let (now, step) = (Instant::now(), self.step());
+        let now = Instant::now();
+        let step = self.step();
         let next = |entry: &Entry| {
             let since = entry.notified_at.into_iter().chain(entry.due_at).min();
             let poll_at = entry.polls_at(step).unwrap_or(now);
@@ -277,11 +281,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_poll_waits_for_the_turn_of_another_process_and_repeats_no_notice() {
-        let (name, interval) = (QueueName::new("q").unwrap(), Duration::from_secs(1));
-        let (shares, mut queues) = ([QueueShare::new(name.clone(), 1)], Queues::default());
+        let name = QueueName::new("q").unwrap();
+        let interval = Duration::from_secs(1);
+        let shares = [QueueShare::new(name.clone(), 1)];
+        let mut queues = Queues::default();
         let poll = |queues: &mut Queues| {
             let question = queues.begin_poll(&shares).1.pop()?;
-            let (next, notified_for) = (interval, Some(interval));
+            let next = interval;
+            let notified_for = Some(interval);
             Some(queues.found_empty(&name, question, Empty { next, notified_for }))
         };
         let notice_of_other = |queues: &Queues| {

@@ -250,7 +250,8 @@ impl dyn Driver {
     /// Releases a job that no worker waits for anymore.
     pub(super) async fn release(&self, lease: Lease) -> Result<()> {
         let delay = Duration::ZERO;
-        let (lease, verdict) = (lease.without_place(), Verdict::Release { delay });
+        let lease = lease.without_place();
+        let verdict = Verdict::Release { delay };
         let settled = self.settle(vec![Settlement { lease, verdict }]).await;
         settled.map(drop)
     }

@@ -305,7 +305,8 @@ mod tests {
     fn a_job_that_was_passed_directly_is_not_overtaken() {
         let waiters = Waiters::default();
         let waiting = waiters.wait(&request(&["a"]));
-        let (first, second) = (job("a"), job("a"));
+        let first = job("a");
+        let second = job("a");
         waiting.open();
         let recipient = waiters.recipient(&first).unwrap();
         assert!(waiting.dispatched().is_none());

@@ -108,7 +108,8 @@ impl BatchLimits {
     /// Returns a test for the jobs of one push, in order: given the size of the next body, it says whether that job still
     /// fits. The first one always does, and none after one that did not.
     pub(crate) fn fitting(self) -> impl FnMut(usize) -> bool {
-        let (mut jobs, mut bytes) = (0, 0);
+        let mut jobs = 0;
+        let mut bytes = 0;
         move |size| {
             (jobs, bytes) = (jobs + 1, bytes + size);
             jobs == 1 || (jobs <= self.jobs && bytes <= self.bytes)

@@ -54,7 +54,8 @@ impl RecordPatch {
     /// Returns the write that applies the patch to the stored record. `None` if that is not as expected.
     #[must_use]
     pub fn to_write(&self, stored: Option<&Record>) -> Option<RecordWrite> {
-        let (mut record, mut condition) = (self.record.clone(), WriteCondition::Absent);
+        let mut record = self.record.clone();
+        let mut condition = WriteCondition::Absent;
         if let Some(stored) = stored {
             let has = |(at, part): &(usize, Bytes)| {
                 stored.value.get(*at..at + part.len()) == Some(&part[..])

@@ -13,7 +13,8 @@ use crate::{
 const CHUNK: usize = 500;
 
 pub(crate) async fn delete_dead(queue: &Queue, name: &QueueName, which: Selection) -> Result<u64> {
-    let (inspect, mut deleted) = (queue.driver_inspect()?, 0);
+    let inspect = queue.driver_inspect()?;
+    let mut deleted = 0;
     match which {
         _ if !queue.can_look_up() || queue.optional_store().is_none() => {
             return inspect.delete_dead(name, which).await;

@@ -59,7 +59,9 @@ impl Intention {
         let Some(store) = queue.optional_store() else {
             return Ok(Self::unstored(queue, ends));
         };
-        let (mut parts, mut room, mut is_needed) = (Vec::<Ends>::new(), 0, false);
+        let mut parts = Vec::<Ends>::new();
+        let mut room = 0;
+        let mut is_needed = false;
         for job in &ends.jobs {
             let mut is_wanted = ends.cause == Cause::Replaced;
             for listener in queue.end_listeners().filter(|one| one.wants(queue, job)) {
@@ -123,7 +125,8 @@ impl Intention {
         if removed == positions.len() {
             return Ok(removed);
         }
-        let (queue, mut each) = (&self.queue, positions.iter());
+        let queue = &self.queue;
+        let mut each = positions.iter();
         let stays = |_: &mut Ties| !each.next().is_some_and(|at| export.has_removed(*at));
         self.unconfirmed = Vec::from_iter(self.ends.jobs.extract_if(.., stays));
         if self.ends.jobs.len() == removed {
@@ -142,7 +145,8 @@ impl Intention {
             (self.ends.jobs, self.ends.is_certain) = (mem::take(&mut self.unconfirmed), false);
         }
         if !self.ends.is_certain && self.queue.can_look_up() {
-            let (queue, name) = (&self.queue, &self.ends.queue);
+            let queue = &self.queue;
+            let name = &self.ends.queue;
             let if_gone = async |job: Ties| {
                 let exists = queue.within_deadline("look up a job", queue.has_job(name, job.id));
                 Result::<_>::Ok((!exists.await?).then_some(job))

@@ -21,7 +21,8 @@ pub(super) fn choose(
     page: &[ExportedJob],
     mut is_meant: impl FnMut(&Ties, bool) -> bool,
 ) -> (Vec<usize>, Vec<Ties>) {
-    let (mut positions, mut jobs) = (Vec::new(), Vec::new());
+    let mut positions = Vec::new();
+    let mut jobs = Vec::new();
     for (at, one) in page.iter().enumerate().filter(|(_, one)| !one.must_stay) {
         let job = &one.job;
         let ties = Ties::of_stored(job.id, &job.body, one.has_attempts, job.delay);

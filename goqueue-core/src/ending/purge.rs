@@ -47,9 +47,10 @@ pub(crate) async fn purge(
     let before = inspect.stats(name).await?;
     let purged = remove_all(queue, name, has_batches).await?;
     let after = inspect.stats(name).await?;
-    let blocked = match queue.capabilities().ordering && before.running > 0 {
-        true => after.ready.min(before.ready.saturating_sub(purged)),
-        false => 0,
+    let blocked = if queue.capabilities().ordering && before.running > 0 {
+        after.ready.min(before.ready.saturating_sub(purged))
+    } else {
+        0
     };
     let reason = match (after.scheduled, blocked) {
         (0, 0) => return Ok(purged),
@@ -78,7 +79,8 @@ async fn remove_all(
     if queue.optional_store().is_none() {
         return inspect.purge(name).await;
     }
-    let (started, stats) = (queue.now_millis(), inspect.quick_stats(name).await?.stats);
+    let started = queue.now_millis();
+    let stats = inspect.quick_stats(name).await?.stats;
     let is_large = stats.ready + stats.scheduled > FEW;
     let mut purge = Purge {
         queue,
@@ -177,7 +179,8 @@ impl Purge<'_> {
 
     /// Removes the waiting jobs that a listing finds, with a call for each. Returns whether it has removed any.
     async fn one_by_one(&mut self) -> Result<bool> {
-        let (before, inspect) = (self.purged, self.queue.driver_inspect()?);
+        let before = self.purged;
+        let inspect = self.queue.driver_inspect()?;
         for state in [JobState::Scheduled, JobState::Ready] {
             let mut pages = Pages::of(CHUNK);
             while let Some(listed) = pages
@@ -214,7 +217,9 @@ impl Purge<'_> {
 
     /// For a backend that shows jobs only to the caller that reserves them.
     async fn by_reserving(&mut self, ready: u64) -> Result<()> {
-        let (mut with_members, mut kept, mut is_done) = (Vec::new(), Vec::new(), false);
+        let mut with_members = Vec::new();
+        let mut kept = Vec::new();
+        let mut is_done = false;
         while !is_done {
             let share = QueueShare::new(self.name.clone(), CHUNK);
             let mut request = ReserveRequest::new(vec![share], CHUNK, Duration::from_secs(60));
@@ -224,7 +229,8 @@ impl Purge<'_> {
             if reserved.is_empty() {
                 break;
             }
-            let (mut jobs, mut acks) = (Vec::new(), Vec::new());
+            let mut jobs = Vec::new();
+            let mut acks = Vec::new();
             for Reserved { lease, body, .. } in reserved {
                 let job = Ties::of_stored(lease.id, &body, false, Duration::ZERO);
                 if self.is_released(&job) {

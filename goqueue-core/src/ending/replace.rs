@@ -108,7 +108,8 @@ impl Intention {
 
     /// Continues for a caller that has failed, or has found the job running. Returns whether the record is still needed.
     pub(super) async fn resume_replacing(&mut self) -> Result<bool> {
-        let (queue, name) = (&self.queue, &self.ends.queue);
+        let queue = &self.queue;
+        let name = &self.ends.queue;
         let Some(id) = self.ends.jobs.first().map(|job| job.id) else {
             return Ok(false);
         };

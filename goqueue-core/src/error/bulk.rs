@@ -45,7 +45,8 @@ impl BulkError {
 
 impl fmt::Display for BulkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (failed, all) = (self.failed().count(), self.outcomes.len());
+        let failed = self.failed().count();
+        let all = self.outcomes.len();
         write!(f, "{failed} of {all} jobs were not stored")?;
         match self.first_error() {
             Some(error) => write!(f, "; first error: {error}"),

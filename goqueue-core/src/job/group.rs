@@ -47,7 +47,8 @@ impl Group {
                 allowed,
             })
         };
-        let (concurrency, rate) = (options.group_concurrency, options.group_rate.take());
+        let concurrency = options.group_concurrency;
+        let rate = options.group_rate.take();
         let Some(key) = options.group.take() else {
             return match (concurrency, rate) {
                 (Some(_), _) => invalid("group_concurrency", "none", "a `group` as well"),

@@ -18,7 +18,8 @@ impl JoinedName {
     /// If the name is too long, which in a constant is a compile error.
     #[must_use]
     pub const fn of(mut parts: &[&str]) -> Self {
-        let (mut bytes, mut length) = ([0; MAX_JOB_NAME], 0);
+        let mut bytes = [0; MAX_JOB_NAME];
+        let mut length = 0;
         while let [part, rest @ ..] = parts {
             assert!(
                 length + part.len() <= MAX_JOB_NAME,
@@ -54,7 +55,8 @@ pub(crate) fn note_instance<J: Job>() {
     if !J::IS_GENERIC {
         return;
     }
-    let (id, second) = (TypeId::of::<J>(), std::any::type_name::<J>());
+    let id = TypeId::of::<J>();
+    let second = std::any::type_name::<J>();
     let other = (FIRST.lock().entry(J::NAME).or_insert(Some((id, second))))
         .take_if(|(first, _)| *first != id);
     if let Some((_, first)) = other {

@@ -205,7 +205,8 @@ fn cut(
     left_over: &mut Option<Ready>,
     mut next: impl FnMut() -> Option<Ready>,
 ) -> Option<Chunk> {
-    let (mut chunk, mut fits) = (Chunk::default(), limits.fitting());
+    let mut chunk = Chunk::default();
+    let mut fits = limits.fitting();
     while let Some((place, job)) = left_over.take().or_else(&mut next) {
         if !fits(job.body.len()) {
             *left_over = Some((place, job));
@@ -237,7 +238,8 @@ mod tests {
     }
 
     fn pieces(sizes: &[usize], limits: BatchLimits) -> Vec<Vec<usize>> {
-        let (mut left_over, mut jobs) = (None, jobs(sizes).into_iter());
+        let mut left_over = None;
+        let mut jobs = jobs(sizes).into_iter();
         let chunks = std::iter::from_fn(|| cut(limits, &mut left_over, || jobs.next()));
         chunks
             .map(|chunk| chunk.places.iter().map(|(place, _)| *place).collect())

@@ -121,7 +121,8 @@ impl Queue {
             // Allows direct dispatch.
             return Ok(vec![push(self.clone(), Ok(jobs.remove(0))).await?]);
         }
-        let (limits, mut results) = (self.capabilities().batch, Vec::with_capacity(jobs.len()));
+        let limits = self.capabilities().batch;
+        let mut results = Vec::with_capacity(jobs.len());
         while !jobs.is_empty() {
             let mut fits = limits.fitting();
             let count = jobs

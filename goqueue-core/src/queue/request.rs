@@ -30,7 +30,9 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
-        let (name, payload, options) = (job.name_of_variant(), to_json(&job), job.options());
+        let name = job.name_of_variant();
+        let payload = to_json(&job);
+        let options = job.options();
         drop(job);
         note_instance::<J>();
         if J::DERIVES_UNIQUE_KEY {

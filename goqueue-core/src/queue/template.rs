@@ -35,7 +35,8 @@ impl Queue {
         let template = template.clone();
         // With the key, hooks see the payload, and the job gets the current key. Without it, the payload stays as it is.
         let plain = self.payload_of(&template);
-        let (is_encoded, until_started) = (plain.is_err(), template.is_unique_until_started());
+        let is_encoded = plain.is_err();
+        let until_started = template.is_unique_until_started();
         let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
         job.over.is_encoded = is_encoded;
         job.draft.options = of_type;

@@ -112,7 +112,8 @@ struct SharedPoll<T> {
 }
 
 async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
-    let (feed, mut pauses) = (&publisher.0, watched.handle().polling(&watched.announced()));
+    let feed = &publisher.0;
+    let mut pauses = watched.handle().polling(&watched.announced());
     loop {
         match watched.current().await {
             Ok(status) => {
@@ -136,10 +137,8 @@ async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
 /// Returns the running poll, or starts one.
 fn join<W: Watched>(watched: &W) -> Result<Arc<SharedPoll<W::Status>>> {
     let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
-    let (identity, mut all) = (
-        watched.identity(),
-        watched.handle().0.combiners.polls.lock(),
-    );
+    let identity = watched.identity();
+    let mut all = watched.handle().0.combiners.polls.lock();
     let known: Option<Arc<SharedPoll<W::Status>>> = all
         .get(&identity)
         .and_then(|poll| poll.upgrade()?.downcast().ok());

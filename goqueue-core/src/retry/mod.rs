@@ -180,7 +180,8 @@ impl RetryPolicy {
     }
 
     fn planned(&self, attempt: u32) -> f64 {
-        let (initial, longest) = (millis_of(self.initial), millis_of(self.max_delay));
+        let initial = millis_of(self.initial);
+        let longest = millis_of(self.max_delay);
         if initial <= 0.0 {
             return 0.0;
         }

@@ -68,7 +68,8 @@ fn has_ended(task: Option<&JoinHandle<()>>) -> bool {
 impl Changes {
     /// Tells the callers that wait for a record that it was written. Does not wait for the backend.
     pub(crate) fn announce(&self, driver: &Arc<dyn Driver>, key: &RecordKey) {
-        let (hash, mut state) = (hash_of(key), self.0.lock());
+        let hash = hash_of(key);
+        let mut state = self.0.lock();
         state.wake(hash);
         if state.unsent.len() < MAX_TEXT {
             state.unsent += &format!("{hash:0DIGITS$x}");
@@ -86,7 +87,8 @@ impl Changes {
         driver: &'a Arc<dyn Driver>,
         key: &RecordKey,
     ) -> Pauses<'a> {
-        let (changed, mut state) = (Arc::<Notify>::default(), self.0.lock());
+        let changed = Arc::<Notify>::default();
+        let mut state = self.0.lock();
         state.callers += 1;
         let place = (hash_of(key), state.callers);
         state.waiting.insert(place, Arc::clone(&changed));
@@ -181,7 +183,8 @@ async fn forward(state: &Mutex<State>, driver: Arc<dyn Driver>) -> Result<bool> 
         return Ok(false);
     };
     drop(driver);
-    let (mut used_at, mut callers) = (Instant::now(), 0);
+    let mut used_at = Instant::now();
+    let mut callers = 0;
     while let Ok(text) = timeout(IDLE.saturating_sub(used_at.elapsed()), texts.next()).await {
         let Some(text) = text else { return Ok(false) };
         let state = state.lock();

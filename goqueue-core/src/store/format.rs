@@ -108,7 +108,8 @@ pub(super) fn has_unknown_fields<T: Serialize + DeserializeOwned>(stored: &Recor
 /// Leaves a record alone that has no room for them.
 pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
     let add = || {
-        let (mut fields, tags) = (fields(record)?, to_raw_value(tags)?);
+        let mut fields = fields(record)?;
+        let tags = to_raw_value(tags)?;
         fields.insert(TAGS.into(), &tags);
         serde_json::to_vec(&fields)
     };
@@ -132,7 +133,8 @@ fn merge<T: Serialize + DeserializeOwned>(
     new: &Record,
 ) -> serde_json::Result<Record> {
     let known = encode(&serde_json::from_slice::<T>(&stored.value)?);
-    let (known, mut merged) = (fields(&known)?, fields(new)?);
+    let known = fields(&known)?;
+    let mut merged = fields(new)?;
     for (name, as_stored) in fields(stored)? {
         let [before, after] = [&known, &merged].map(|all| all.get(&name).map(|json| json.get()));
         if before == after {

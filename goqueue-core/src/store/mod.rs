@@ -117,9 +117,10 @@ impl<'a> Store<'a> {
 
     /// Reads records as they are stored, in the order of their keys.
     pub(crate) async fn read(self, keys: &[RecordKey]) -> Result<Vec<Option<Record>>> {
-        match shared::is_sharing() {
-            true => Box::pin(self.read_all_shared(keys.to_vec())).await,
-            false => self.read_alone(keys).await,
+        if shared::is_sharing() {
+            Box::pin(self.read_all_shared(keys.to_vec())).await
+        } else {
+            self.read_alone(keys).await
         }
     }
 
@@ -163,9 +164,10 @@ impl<'a> Store<'a> {
 
     /// Writes records, and returns for each whether its condition was met.
     pub(crate) async fn write<W: Into<RecordWrite>>(self, writes: Vec<W>) -> Result<Vec<bool>> {
-        match shared::is_sharing() {
-            true => Box::pin(self.write_shared(writes)).await,
-            false => self.write_alone(writes).await,
+        if shared::is_sharing() {
+            Box::pin(self.write_shared(writes)).await
+        } else {
+            self.write_alone(writes).await
         }
     }
 
@@ -219,7 +221,8 @@ impl<'a> Store<'a> {
         self,
         steps: impl IntoIterator<Item = Vec<Write>>,
     ) -> Result<Vec<bool>> {
-        let (mut call, mut done) = (Vec::new(), Vec::new());
+        let mut call = Vec::new();
+        let mut done = Vec::new();
         for step in steps {
             if call.len() + step.len() > self.backend.ordered_writes() {
                 done.extend(self.write_alone(mem::take(&mut call)).await?);
@@ -237,9 +240,10 @@ impl<'a> Store<'a> {
 
     /// Deletes records whose keys are never written again.
     pub(crate) async fn forget(self, keys: &[RecordKey]) -> Result<()> {
-        match shared::is_sharing() {
-            true => Box::pin(self.forget_shared(keys.to_vec())).await,
-            false => self.forget_alone(keys).await,
+        if shared::is_sharing() {
+            Box::pin(self.forget_shared(keys.to_vec())).await
+        } else {
+            self.forget_alone(keys).await
         }
     }
 
@@ -270,7 +274,8 @@ impl<'a> Store<'a> {
         self,
         kind: RecordKind,
     ) -> Result<Vec<(String, Versioned<T>)>> {
-        let (mut all, mut pages) = (Vec::new(), Pages::of(100));
+        let mut all = Vec::new();
+        let mut pages = Pages::of(100);
         while let Some(records) = pages.next(|page| self.list(kind, page)).await? {
             for (key, record) in records {
                 all.extend(Versioned::decode_or_warn(&key, &record).map(|found| (key.id, found)));

@@ -206,7 +206,8 @@ fn serve_writes(
         rest.order_by_key(|(_, write)| &write.key);
         // A second write of a key waits for another call.
         while !rest.is_empty() {
-            let (mut places, mut call) = (Vec::new(), Vec::<RecordWrite>::new());
+            let mut places = Vec::new();
+            let mut call = Vec::<RecordWrite>::new();
             for (place, write) in mem::take(&mut rest) {
                 if call.last().is_some_and(|last| last.key == write.key) {
                     rest.push((place, write));

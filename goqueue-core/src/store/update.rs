@@ -28,7 +28,8 @@ pub(crate) async fn until_written<R, S, F: Future<Output = Result<Attempt<R, S>>
     mut state: S,
     attempt: impl Fn(S) -> F,
 ) -> Result<R> {
-    let (began, mut conflicts) = (Instant::now(), 0_u32);
+    let began = Instant::now();
+    let mut conflicts = 0_u32;
     loop {
         state = match attempt(state).await? {
             Attempt::Done(result) => return Ok(result),
@@ -125,7 +126,8 @@ impl Store<'_> {
         T: DeserializeOwned + Default,
         F: Future<Output = Result<(Option<Write>, R)>>,
     {
-        let (key, change) = (&key, &change);
+        let key = &key;
+        let change = &change;
         until_written(known, |known| async move {
             let is_read = known.is_none();
             let (write, result) = change(self.entry_from(key.clone(), known).await?).await?;
@@ -133,9 +135,10 @@ impl Store<'_> {
                 Some(write) => self.write_one(write).await?,
                 None => is_read,
             };
-            Ok(match is_done {
-                true => Attempt::Done(result),
-                false => Attempt::Conflict(None),
+            Ok(if is_done {
+                Attempt::Done(result)
+            } else {
+                Attempt::Conflict(None)
             })
         })
         .await
@@ -168,10 +171,12 @@ impl Store<'_> {
         key: impl Fn(&I) -> RecordKey,
         change: impl Fn(&I, Option<&Record>) -> Result<Option<W>>,
     ) -> Result<()> {
-        let (key, change) = (&key, &change);
+        let key = &key;
+        let change = &change;
         until_written(items, |items| async move {
             let keys: Vec<_> = items.iter().map(key).collect();
-            let (mut writes, mut is_written) = (Vec::new(), Vec::new());
+            let mut writes = Vec::new();
+            let mut is_written = Vec::new();
             let records = self.read(&keys).await?;
             for (item, stored) in iter::zip(&*items, records) {
                 let write = change(item, stored.as_ref())?;
@@ -181,9 +186,10 @@ impl Store<'_> {
             let mut done = self.write(writes).await?.into_iter();
             let mut is_written = is_written.into_iter();
             items.retain(|_| is_written.next() == Some(true) && done.next() == Some(false));
-            Ok(match items.is_empty() {
-                true => Attempt::Done(()),
-                false => Attempt::Conflict(items),
+            Ok(if items.is_empty() {
+                Attempt::Done(())
+            } else {
+                Attempt::Conflict(items)
             })
         })
         .await

@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn only_a_listed_record_is_stored_without_an_expiry() {
-        let (key, hour) = (crate::store::TURN.key("a"), Duration::from_secs(3600));
+        let key = crate::store::TURN.key("a");
+        let hour = Duration::from_secs(3600);
         let write = Write::raw(key.clone(), WriteCondition::Always, Some(Record::new("{}")));
         let expiry = |write: Write| RecordWrite::from(write).expires_in;
         assert_eq!(expiry(write.clone().listed()), None);

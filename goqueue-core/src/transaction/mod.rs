@@ -146,7 +146,8 @@ pub(crate) async fn store(
     mut connection: Connection<'_>,
     mut jobs: &[NewJob],
 ) -> Result<Vec<Enqueued>> {
-    let (driver, limits) = (queue.driver(), queue.capabilities().batch);
+    let driver = queue.driver();
+    let limits = queue.capabilities().batch;
     if driver.routing_for(Feature::Pins).is_none()
         && driver.capabilities().transactional_enqueue
         && jobs.iter().any(NewJob::is_unique_until_started)

@@ -85,7 +85,8 @@ impl Shared {
 impl Alarm<'_> {
     /// Waits until a timer can be due. `next` is the time until the first known one is.
     pub(crate) async fn wait(&mut self, next: Option<Duration>) {
-        let (asked_at, heard) = (self.asked_at, &self.shared.poll.alarm);
+        let asked_at = self.asked_at;
+        let heard = &self.shared.poll.alarm;
         let is_set = async {
             heard.missed_by(asked_at).await;
             sleep_until(asked_at + TIMER_INTERVAL).await;

@@ -263,7 +263,8 @@ impl Worker {
             part(&shared, &others, poll::run(own())),
         ];
         for hook in &shared.hooks.background {
-            let (hook, worker) = (Arc::clone(hook), own());
+            let hook = Arc::clone(hook);
+            let worker = own();
             let task = async move {
                 hook.run(&worker, mode).await;
                 // Ending earlier would stop the worker.

@@ -99,7 +99,8 @@ impl Shared {
         if let Some(store) = self.patient.optional_store() {
             let watches = &self.hooks.watches;
             let keys = Vec::from_iter(watches.iter().map(|watch| watch.keys(self)));
-            let (asked, all) = (Instant::now(), [keys.concat(), vec![alarm_key()]].concat());
+            let asked = Instant::now();
+            let all = [keys.concat(), vec![alarm_key()]].concat();
             let records = store.read(&all).await;
             self.outage.note(asked, records.is_ok());
             let mut records = records?.into_iter();

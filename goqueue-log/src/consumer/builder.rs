@@ -105,9 +105,10 @@ impl ConsumerBuilder {
     /// Sets whether the later messages of a key wait while one waits for its retry. Default: true. With false
     /// they overtake it, but still run one at a time.
     pub fn hold_key_on_failure(mut self, holds: bool) -> Self {
-        self.order = match holds {
-            true => Order::AfterEnding,
-            false => Order::AfterSettling,
+        self.order = if holds {
+            Order::AfterEnding
+        } else {
+            Order::AfterSettling
         };
         self
     }

@@ -193,7 +193,8 @@ impl Consumer {
     }
 
     async fn settle_error(&self, delivery: Delivery, error: &JobError) -> Result<(), Error> {
-        let (message, attempt) = (delivery.message(), delivery.attempt());
+        let message = delivery.message();
+        let attempt = delivery.attempt();
         let text = shortened(error.message().into());
         let delay = match error.kind() {
             JobErrorKind::Snooze(delay) => {

@@ -67,7 +67,8 @@ impl State {
         counting: Counting,
         budget: &mut Budget,
     ) -> Option<Prefetched> {
-        let (now, at) = (self.now, &request.at);
+        let now = self.now;
+        let at = &request.at;
         let mut fetched = Prefetched::default();
         if !self.is_leased_to(at, &request.subscriber) {
             fetched.is_lease_lost = true;
@@ -119,7 +120,8 @@ impl State {
     }
 
     pub(super) fn ready(&mut self, request: &ReadyRequest) -> Vec<PartitionKey> {
-        let (now, leases) = (self.now, &self.leases);
+        let now = self.now;
+        let leases = &self.leases;
         let Some(topic) = self.topics.get_mut(&request.topic) else {
             return Vec::new();
         };

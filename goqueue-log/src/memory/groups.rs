@@ -63,9 +63,10 @@ impl State {
         let lag = partition.head - cursor + open().count() as u64;
         let first = open().next().unwrap_or(cursor + 1);
         let since = partition.messages.range(first..).next().map(|(_, stored)| {
-            match stored.visible <= self.now {
-                true => stored.visible,
-                false => stored.published,
+            if stored.visible <= self.now {
+                stored.visible
+            } else {
+                stored.published
             }
         });
         Some(GroupLag {

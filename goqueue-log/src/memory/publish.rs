@@ -22,7 +22,8 @@ impl State {
     }
 
     pub(super) fn append(&mut self, to: &TopicName, message: Outgoing, times: Times) -> Published {
-        let (topic, key) = (self.topic(to), message.partition.clone());
+        let topic = self.topic(to);
+        let key = message.partition.clone();
         let partition = topic.partitions.entry(key.clone()).or_default();
         let published = partition.append(message, times);
         if !published.is_duplicate() {

@@ -257,10 +257,7 @@ pub struct FetchRequest {
 impl FetchRequest {
     /// Returns `max`, or 1 for a serial fetch.
     pub(super) fn most(&self) -> usize {
-        match self.is_serial {
-            true => 1,
-            false => self.max,
-        }
+        if self.is_serial { 1 } else { self.max }
     }
 }
 

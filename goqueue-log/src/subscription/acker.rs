@@ -263,7 +263,8 @@ impl Acker {
             dead_letters,
             ..
         } = &*self.checked;
-        let (partition, offset) = (&settlement.partition, settlement.offset);
+        let partition = &settlement.partition;
+        let offset = settlement.offset;
         let GivenUp {
             id,
             attempts,
@@ -288,7 +289,8 @@ impl Acker {
     }
 
     fn lost(&self, settlement: &Settlement) -> Error {
-        let (topic, partition) = (&self.checked.topic, &settlement.partition);
+        let topic = &self.checked.topic;
+        let partition = &settlement.partition;
         Error::LeaseLost {
             message: format!("{topic}/{partition}@{}", settlement.offset),
         }

@@ -74,7 +74,8 @@ async fn on_each<F: Future<Output = Result<()>>>(
 }
 
 async fn confirm(shared: &Shared, open: &[OpenMessage]) -> Result<Vec<Settled>> {
-    let (backend, checked) = (&shared.backend, &shared.checked);
+    let backend = &shared.backend;
+    let checked = &shared.checked;
     let call = backend
         .inner
         .transactions()

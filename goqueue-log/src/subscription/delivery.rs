@@ -247,7 +247,8 @@ impl Delivery {
     }
 
     fn place(&self) -> String {
-        let (topic, partition) = (&self.shared.checked.topic, &self.open.partition);
+        let topic = &self.shared.checked.topic;
+        let partition = &self.open.partition;
         format!("{topic}/{partition}@{}", self.open.offset)
     }
 }

@@ -58,7 +58,8 @@ fn accept(
     good_until: Instant,
 ) {
     let receipt = request.receipt;
-    let (mut fetched, mut lost) = (Vec::new(), Vec::new());
+    let mut fetched = Vec::new();
+    let mut lost = Vec::new();
     for (wanted, result) in request.partitions.iter().zip(results) {
         if result.is_lease_lost {
             lost.push(wanted.partition.clone());

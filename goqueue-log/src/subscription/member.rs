@@ -16,8 +16,10 @@ use crate::{
 impl Shared {
     /// Returns the live subscribers and removes the dead ones.
     pub(super) async fn roster(&self) -> Result<Vec<SubscriberId>> {
-        let (backend, checked) = (&self.backend, &self.checked);
-        let (topic, group) = (&checked.topic, &checked.group);
+        let backend = &self.backend;
+        let checked = &self.checked;
+        let topic = &checked.topic;
+        let group = &checked.group;
         let store = backend.inner.heartbeats();
         let call = store.list(topic, group);
         let listed = backend
@@ -48,8 +50,10 @@ impl Shared {
     /// Releases leases that dead subscribers left on partitions without a new reader: drained
     /// partitions do not get one.
     async fn release_leases_of_the_dead(&self, listed: &[Heartbeat]) -> Result<()> {
-        let (backend, checked) = (&self.backend, &self.checked);
-        let (topic, group) = (&checked.topic, &checked.group);
+        let backend = &self.backend;
+        let checked = &self.checked;
+        let topic = &checked.topic;
+        let group = &checked.group;
         let store = backend.inner.leases();
         let call = store.list(Some(topic), Some(group));
         let leases = backend
@@ -67,7 +71,8 @@ impl Shared {
     }
 
     pub(super) async fn beat(&self) -> Result<()> {
-        let (backend, checked) = (&self.backend, &self.checked);
+        let backend = &self.backend;
+        let checked = &self.checked;
         let config = &checked.config;
         let valid_for = config
             .lease_duration
@@ -90,8 +95,10 @@ impl Shared {
     /// Finds partitions that wait for a reader: one more than the subscriber can lease. Also returns
     /// whether the backend leaves out those whose messages are all invisible.
     pub(super) async fn discover(&self) -> Result<(Discovered, bool)> {
-        let (topic, group) = (&self.checked.topic, &self.checked.group);
-        let (backend, limit) = (&self.backend, self.checked.config.max_partitions + 1);
+        let topic = &self.checked.topic;
+        let group = &self.checked.group;
+        let backend = &self.backend;
+        let limit = self.checked.config.max_partitions + 1;
         let call = async {
             match backend
                 .inner
@@ -125,11 +132,9 @@ impl Shared {
 
     /// Does the same on a backend that can only list partitions and leases.
     async fn scan(&self, limit: usize) -> Result<Discovered> {
-        let (backend, topic, group) = (
-            &self.backend.inner,
-            &self.checked.topic,
-            &self.checked.group,
-        );
+        let backend = &self.backend.inner;
+        let topic = &self.checked.topic;
+        let group = &self.checked.group;
         let mut partitions = match backend.transactions().active(topic, group).await {
             Err(Error::Unsupported { .. }) => backend.offsets().partitions(topic, group).await?,
             active => active?,
@@ -169,7 +174,9 @@ impl Shared {
         holder: &SubscriberId,
         partitions: &[PartitionKey],
     ) -> Result<()> {
-        let (backend, topic, group) = (&self.backend, &self.checked.topic, &self.checked.group);
+        let backend = &self.backend;
+        let topic = &self.checked.topic;
+        let group = &self.checked.group;
         for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
             let call = backend
                 .inner

@@ -87,7 +87,8 @@ impl Subscriber {
             name: checked.subscriber.clone(),
             instance: random(),
         };
-        let (wakers, counts) = (Arc::default(), Arc::default());
+        let wakers = Arc::default();
+        let counts = Arc::default();
         let (answers, to_settle) = Answers::channel();
         let buffer = Buffer::new(Arc::clone(&checked), Arc::clone(&wakers), answers.weak());
         let buffer = Arc::new(Mutex::new(buffer));
@@ -222,7 +223,8 @@ impl Stream for Subscription {
             self.shared.counts.add(EventKind::Delivered, 1);
             let checked = &self.shared.checked;
             let partition = &delivery.message().partition;
-            let (topic, group) = (&checked.topic, Some(&checked.group));
+            let topic = &checked.topic;
+            let group = Some(&checked.group);
             let backend = &self.shared.backend;
             backend.happened(topic, group, partition, EventKind::Delivered, 1);
             Some(delivery)

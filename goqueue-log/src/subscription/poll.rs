@@ -58,7 +58,8 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
 /// Gives the buffered messages back when the group's revision changes. After a reset or a purge, some of them must
 /// not be delivered any more.
 pub(super) async fn watch_revision(shared: Arc<Shared>) {
-    let (backend, checked) = (&shared.backend, &shared.checked);
+    let backend = &shared.backend;
+    let checked = &shared.checked;
     let mut known = None;
     loop {
         let mut pause = checked.config.poll_interval;
@@ -98,7 +99,8 @@ pub(super) async fn keep_waiting(shared: Arc<Shared>) {
 }
 
 async fn extend(shared: &Shared, by: Duration) -> Result<()> {
-    let (topic, group) = (&shared.checked.topic, &shared.checked.group);
+    let topic = &shared.checked.topic;
+    let group = &shared.checked.group;
     let backend = &shared.backend;
     let waiting = shared.buffer.lock().waiting();
     for waiting in waiting.chunks(EXTENDED_AT_ONCE) {

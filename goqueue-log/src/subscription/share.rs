@@ -201,9 +201,12 @@ fn keep<'v>(
     let surplus = kept.drain(..used_once.saturating_sub(MOST_USED_ONCE));
     plan.leave.extend(surplus.map(|leased| leased.key.clone()));
     let is_idle_for = |leased: &Leased, time| leased.idle_since.is_some_and(|at| at + time <= now);
-    let is_drained = |leased: &Leased| match leased.is_recurring {
-        true => is_idle_for(leased, config.partition_discovery_interval),
-        false => leased.idle_since.is_some(),
+    let is_drained = |leased: &Leased| {
+        if leased.is_recurring {
+            is_idle_for(leased, config.partition_discovery_interval)
+        } else {
+            leased.idle_since.is_some()
+        }
     };
     // Drained partitions count towards a share. They are given up if the other subscribers have, on average, more busy
     // partitions than this one would have with one more.

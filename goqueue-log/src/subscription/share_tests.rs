@@ -117,7 +117,8 @@ fn the_caps_sum_to_the_partitions() {
                 .map(|r| cap(partitions, subscribers, r))
                 .collect();
             assert_eq!(caps.iter().sum::<usize>(), partitions);
-            let (most, least) = (caps.iter().max().unwrap(), caps.iter().min().unwrap());
+            let most = caps.iter().max().unwrap();
+            let least = caps.iter().min().unwrap();
             assert!(most - least <= 1, "{caps:?}");
         }
     }

@@ -93,7 +93,8 @@ impl Supervisor {
 
     /// Starts a task that is dropped when the subscription is closed.
     fn spawn<F: Future<Output = ()> + Send + 'static>(&self, task: impl FnOnce(Arc<Shared>) -> F) {
-        let (stopping, task) = (self.shared.stopping.clone(), task(Arc::clone(&self.shared)));
+        let stopping = self.shared.stopping.clone();
+        let task = task(Arc::clone(&self.shared));
         self.tracker.spawn(stopping.run_until_cancelled_owned(task));
     }
 
@@ -184,7 +185,8 @@ impl Supervisor {
 
     /// Acquires leases and starts to read their partitions. Returns whether it got all.
     async fn claim(&mut self, partitions: &[PartitionKey]) -> Result<bool> {
-        let (backend, mut has_all) = (&self.shared.backend, true);
+        let backend = &self.shared.backend;
+        let mut has_all = true;
         for claim in partitions.chunks(PARTITIONS_AT_ONCE) {
             let request = self.shared.lease_request(claim);
             let call = backend.inner.leases().acquire(&request);

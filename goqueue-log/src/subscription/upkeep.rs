@@ -64,7 +64,8 @@ pub(super) async fn collect_regularly(shared: Arc<Shared>) {
 
 /// Removes the offsets of keys that have been finished for `key_retention`.
 async fn forget_keys(shared: &Shared) {
-    let (backend, checked) = (&shared.backend, &shared.checked);
+    let backend = &shared.backend;
+    let checked = &shared.checked;
     let Some(idle_for) = checked.config.key_retention else {
         return;
     };
@@ -192,7 +193,8 @@ impl Reporter<'_> {
         let Shared {
             backend, checked, ..
         } = self.shared;
-        let (topic, group) = (&checked.topic, &checked.group);
+        let topic = &checked.topic;
+        let group = &checked.group;
         let partitions = self.shared.buffer.lock().partitions();
         self.switch_to(partitions, self.shared.is_first.load(Ordering::Relaxed));
         for keys in self.partitions.chunks(PARTITIONS_AT_ONCE) {
@@ -241,7 +243,8 @@ impl Reporter<'_> {
     }
 
     fn tell_group(&self, lag: &GroupLag) {
-        let (topic, group) = (&self.shared.checked.topic, &self.shared.checked.group);
+        let topic = &self.shared.checked.topic;
+        let group = &self.shared.checked.group;
         self.shared
             .backend
             .observers

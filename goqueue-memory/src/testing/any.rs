@@ -129,7 +129,8 @@ fn inspect(queue: &Queue) -> Result<&dyn Inspect> {
 async fn all<T, F: Future<Output = Result<Page<T>>>>(
     list: impl Fn(PageRequest) -> F,
 ) -> Result<Vec<T>> {
-    let (mut all, mut after) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut after = None;
     loop {
         let page = list(PageRequest {
             limit: 1_000,
@@ -145,7 +146,8 @@ async fn all<T, F: Future<Output = Result<Page<T>>>>(
 }
 
 pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
-    let (inspect, mut stored) = (inspect(of)?, Vec::new());
+    let inspect = inspect(of)?;
+    let mut stored = Vec::new();
     let open = |job: Envelope| Some((job.name.clone(), of.payload_of(&job).ok()?.get().into()));
     for queue in inspect.queues().await? {
         for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
@@ -165,7 +167,8 @@ pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
 }
 
 pub(super) async fn dead_letters(of: &Queue) -> Result<Vec<DeadLetterInfo>> {
-    let (inspect, mut letters) = (inspect(of)?, Vec::new());
+    let inspect = inspect(of)?;
+    let mut letters = Vec::new();
     for queue in inspect.queues().await? {
         letters.extend(all(|page| inspect.dead_letters(&queue, page)).await?);
     }

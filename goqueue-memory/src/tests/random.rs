@@ -22,7 +22,9 @@ impl Random {
     }
 
     fn job(&mut self) -> NewJob {
-        let (ordering, key, hold) = (self.below(6), self.below(8), self.delay());
+        let ordering = self.below(6);
+        let key = self.below(8);
+        let hold = self.delay();
         let unique = UniqueKey {
             key: key.to_string(),
             hold,
@@ -73,7 +75,8 @@ fn check(queue: &Queue) {
 #[test]
 fn the_maps_of_a_queue_agree_after_random_calls() {
     for seed in 0..50 {
-        let (mut random, mut store) = (Random(seed), Store::default());
+        let mut random = Random(seed);
+        let mut store = Store::default();
         let mut jobs = Vec::new();
         store.put([job("first")]);
         for _ in 0..500 {

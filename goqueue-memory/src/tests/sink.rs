@@ -26,7 +26,8 @@ impl Handler for Hopeless {
 }
 
 fn letter(body: &'static str) -> DeadLetter {
-    let (reason, body) = (DeadReason::Exhausted, Bytes::from_static(body.as_bytes()));
+    let reason = DeadReason::Exhausted;
+    let body = Bytes::from_static(body.as_bytes());
     let mut letter = DeadLetter::new(JobId::new(), name("q"), reason, "it failed", body);
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     letter.died_at = now.unwrap().as_millis() as u64;

@@ -248,7 +248,8 @@ async fn schedules_can_be_turned_off() {
         (TestQueue::new(), 7),
         (TestQueue::new().without_schedules(), 1),
     ] {
-        let (queue, daily) = (test.queue(), || goqueue_core::Schedule::every(day));
+        let queue = test.queue();
+        let daily = || goqueue_core::Schedule::every(day);
         queue
             .set_schedule("set", daily(), mail("set"))
             .await

@@ -63,7 +63,8 @@ async fn a_reservation_is_woken_when_a_job_becomes_ready() {
 #[tokio::test(start_paused = true)]
 async fn close_ends_waits_and_refuses_calls_of_every_clone() {
     let driver = MemoryDriver::new();
-    let (start, other) = (Instant::now(), driver.clone());
+    let start = Instant::now();
+    let other = driver.clone();
     let closing = async {
         sleep(SECOND).await;
         driver.close().await.unwrap();

@@ -41,7 +41,8 @@ impl CatchPanicLayer {
     where
         F: Future<Output = JobResult> + Send + 'static,
     {
-        let (id, name) = (request.id(), request.name().to_owned());
+        let id = request.id();
+        let name = request.name().to_owned();
         let started = catch(AssertUnwindSafe(|| run(request)));
         answer(async move {
             match started {

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_success_in_between_keeps_it_closed() {
-        let (mut circuit, now) = (Circuit::Closed { failures: 0 }, Instant::now());
+        let mut circuit = Circuit::Closed { failures: 0 };
+        let now = Instant::now();
         for sign in [Sign::Bad, Sign::Good, Sign::Bad, Sign::None] {
             assert_eq!(circuit.saw(sign, now, &RULE), Change::None);
             assert_eq!(circuit.admit(now, &RULE), Admission::Run);

@@ -137,9 +137,10 @@ impl Sampler {
             }
         };
         let count = async |name| {
-            let counts = match self.is_exact {
-                true => QuickStats::exact(inspect.stats(name).await?),
-                false => inspect.quick_stats(name).await?,
+            let counts = if self.is_exact {
+                QuickStats::exact(inspect.stats(name).await?)
+            } else {
+                inspect.quick_stats(name).await?
             };
             Self::set_counts(name, &counts);
             let most = if self.is_exact {

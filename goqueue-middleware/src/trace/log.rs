@@ -45,7 +45,8 @@ where
     }
 
     fn call(&mut self, request: MessageContext) -> Answer {
-        let (message, topic) = (request.message(), request.topic().as_str());
+        let message = request.message();
+        let topic = request.topic().as_str();
         let span = tracing::info_span!(
             target: target::SUBSCRIBER,
             span::PROCESS,

@@ -101,11 +101,9 @@ pub(super) fn failed(span: &Span, message: &str) {
 }
 
 fn written(context: &SpanContext) -> String {
-    let (trace, span, flags) = (
-        context.trace_id(),
-        context.span_id(),
-        context.trace_flags() & TraceFlags::SAMPLED,
-    );
+    let trace = context.trace_id();
+    let span = context.span_id();
+    let flags = context.trace_flags() & TraceFlags::SAMPLED;
     format!("00-{trace}-{span}-{:02x}", flags.to_u8())
 }
 
@@ -113,7 +111,10 @@ fn written(context: &SpanContext) -> String {
 fn read(parent: &str, state: &str) -> Option<SpanContext> {
     let mut parts = parent.split('-');
     let mut next = |digits: usize| parts.next().filter(|part| is_hex(part, digits));
-    let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+    let version = next(2)?;
+    let trace = next(32)?;
+    let span = next(16)?;
+    let flags = next(2)?;
     let has_more = parts.next().is_some();
     if version == "ff" || (version == "00" && has_more) {
         return None;

@@ -125,7 +125,8 @@ fn forbidden(fault: Fault, settings: &MysqlConfig) -> Finding {
 
 fn version(state: &State, settings: &MysqlConfig) -> Finding {
     const CHECK: &str = "schema version";
-    let (prefix, version) = (&settings.prefix, state.version);
+    let prefix = &settings.prefix;
+    let version = state.version;
     if state.understood_from > OURS {
         return Finding::problem(
             CHECK,
@@ -159,7 +160,8 @@ pub(super) async fn engine(
     settings: &MysqlConfig,
     tables: &Tables,
 ) -> Result<Finding, Fault> {
-    let (prefix, check) = (&settings.prefix, tables.engine);
+    let prefix = &settings.prefix;
+    let check = tables.engine;
     let found = kept(connection, settings, tables).await?;
     let has = |table: &&&str| {
         found
@@ -328,7 +330,8 @@ impl Plan {
                 fix,
             ));
         };
-        let (key, extra) = (column(row, "key"), column(row, "Extra"));
+        let key = column(row, "key");
+        let extra = column(row, "Extra");
         if key == self.index && !extra.contains("filesort") && !extra.contains("temporary") {
             return Ok(Finding::good(self.check, self.good));
         }

@@ -43,7 +43,8 @@ impl Shared {
         let answers = self.ask(|| Message::of(&count)).await?;
         let [free, held, blocked, by_group] = ["free", "held", "blocked", "by_group"]
             .map(|name| row::get::<u64>(&answers[0].rows[0], name));
-        let (blocked, by_group) = (blocked?, by_group?);
+        let blocked = blocked?;
+        let by_group = by_group?;
         let counts = [free?, held?, blocked - by_group, by_group];
         Ok(ReadyCounts::limited(counts))
     }
@@ -85,7 +86,8 @@ impl Shared {
                 limit = SCANNED,
                 most = most
             );
-            let (answers, mut jobs) = (self.ask(|| Message::of(&find)).await?, 0);
+            let answers = self.ask(|| Message::of(&find)).await?;
+            let mut jobs = 0;
             for row in &answers[0].rows {
                 let id: &[u8] = row::get(row, "group_id")?;
                 ids.extend(GroupId::parse(&hex::encode(id)));
@@ -115,7 +117,8 @@ impl Shared {
                 most = most
             ));
         }
-        let (answers, mut counts) = (self.ask(|| message.clone()).await?, Vec::new());
+        let answers = self.ask(|| message.clone()).await?;
+        let mut counts = Vec::new();
         for [places, blocked] in answers.as_chunks().0 {
             let [places, blocked] = [places, blocked].map(|one| row::get(&one.rows[0], "jobs"));
             counts.push(GroupCounts::new(places?, blocked?, most));
@@ -128,7 +131,8 @@ impl Shared {
         queue: &QueueName,
         groups: &[GroupId],
     ) -> Result<Vec<Option<Bytes>>, Fault> {
-        let (prefix, mut message) = (&self.settings.prefix, Message::new());
+        let prefix = &self.settings.prefix;
+        let mut message = Message::new();
         for id in groups {
             message.add(sql!("group_job", prefix, queue = Name(queue), id = id));
         }

@@ -20,7 +20,8 @@ use crate::{
 impl Shared {
     /// Returns `None` if the jobs have to be counted.
     pub(super) async fn estimate(&self, queue: &QueueName) -> Result<Option<QuickStats>, Fault> {
-        let (prefix, queue) = (&self.settings.prefix, Name(queue));
+        let prefix = &self.settings.prefix;
+        let queue = Name(queue);
         let count = sql!(
             "limited_stats",
             prefix,

@@ -225,7 +225,8 @@ impl Shared {
         let prefix = &self.settings.prefix;
         let last = self.seq(&sql!("last_job", prefix)).await?.unwrap_or(0);
         let left = sql!("purge_left", prefix, queue = Name(queue), last = last);
-        let (mut purged, mut first_pass_ended) = (0, None);
+        let mut purged = 0;
+        let mut first_pass_ended = None;
         loop {
             let mut after = None;
             loop {
@@ -317,7 +318,9 @@ impl Shared {
         rows: impl IntoIterator<Item = &MySqlRow>,
         keeps_holds: bool,
     ) -> Result<(Deleted, Message), Fault> {
-        let (mut seqs, mut keys, mut ordered) = (Vec::new(), Vec::new(), Vec::new());
+        let mut seqs = Vec::new();
+        let mut keys = Vec::new();
+        let mut ordered = Vec::new();
         for row in rows {
             let seq: u64 = row::get(row, "seq")?;
             let key: Option<Vec<u8>> = row::get(row, "unique_key")?;
@@ -365,9 +368,10 @@ impl Shared {
         if !keys.is_empty() {
             let prefix = &self.settings.prefix;
             let keys = unique::rows_of(&keys);
-            message.add(match keeps_holds {
-                true => sql!("free_keys", prefix, keys = keys),
-                false => sql!("drop_keys", prefix, keys = keys),
+            message.add(if keeps_holds {
+                sql!("free_keys", prefix, keys = keys)
+            } else {
+                sql!("drop_keys", prefix, keys = keys)
             });
         }
         if !seqs.is_empty() {

@@ -104,7 +104,8 @@ impl Export for Pass {
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         self.snapshot.note_removal();
         let delete = async {
-            let (began, mut removed) = (Instant::now(), BTreeSet::new());
+            let began = Instant::now();
+            let mut removed = BTreeSet::new();
             loop {
                 let (seqs, has_pinned) = self.shared.transact(|| self.delete(positions)).await?;
                 removed.extend(seqs);
@@ -146,11 +147,13 @@ impl Pass {
 
     /// Returns those jobs of the next page that still exist, and its last row.
     async fn read(&self) -> Result<(Vec<ExportedJob>, Option<u64>), Fault> {
-        let (prefix, unread) = (&self.shared.settings.prefix, self.snapshot.unread());
+        let prefix = &self.shared.settings.prefix;
+        let unread = self.snapshot.unread();
         let sizes = sql!("export_sizes", prefix, seqs = list(unread.iter().copied()));
         let answers = self.shared.ask(|| Message::of(&sizes)).await?;
         let sizes = by_seq(&answers[0].rows, |row| row::get::<u64>(row, "size"))?;
-        let (mut seqs, mut bytes) = (Vec::new(), 0);
+        let mut seqs = Vec::new();
+        let mut bytes = 0;
         for seq in unread {
             seqs.push(*seq);
             bytes += sizes.get(seq).unwrap_or(&0);

@@ -36,7 +36,8 @@ impl Inner {
         partition: &PartitionKey,
         offset: u64,
     ) -> Result<bool, Fault> {
-        let (mut text, groups) = (Text::new(), self.groups(topic).await?);
+        let mut text = Text::new();
+        let groups = self.groups(topic).await?;
         text.add(BEGIN);
         let removed = self.put_removal(&mut text, topic, &groups, partition, &[offset]);
         text.add(COMMIT);
@@ -100,7 +101,8 @@ impl Inner {
         let stored = Stored::page(&self.ask(Text::of(&query)).await?[0])?;
         let mut left: Ends<'_> = stored.iter().map(|s| (&s.partition, s.head)).collect();
         let groups = self.groups(topic).await?;
-        let (mut purged, since) = (0, Instant::now());
+        let mut purged = 0;
+        let since = Instant::now();
         while !left.is_empty() {
             let before = left.len();
             for partitions in Vec::from_iter(left.clone()).chunks(PAGE) {
@@ -277,7 +279,8 @@ impl Inner {
         member: &GroupName,
         after: &PartitionKey,
     ) -> Result<Option<PartitionKey>, Fault> {
-        let (topic, group) = (Word::from(name), Word::from(member));
+        let topic = Word::from(name);
+        let group = Word::from(member);
         let mut session = self.session().await?;
         let mut text = Text::of(BEGIN);
         text.add(sql!("log/across/gate", self.prefix(), topic = topic));
@@ -314,11 +317,9 @@ impl Inner {
     }
 
     pub(super) async fn reset(&self, at: &GroupPartition, to: u64) -> Result<Option<u64>, Fault> {
-        let (topic, group, partition) = (
-            Word::from(&at.topic),
-            Word::from(&at.group),
-            key(&at.partition),
-        );
+        let topic = Word::from(&at.topic);
+        let group = Word::from(&at.group);
+        let partition = key(&at.partition);
         self.shared
             .transact(|| async {
                 let mut session = self.session().await?;
@@ -334,7 +335,8 @@ impl Inner {
                     partition = partition
                 ));
                 let answers = session.open(text).await?;
-                let (mut own, mut is_known) = (None, false);
+                let mut own = None;
+                let mut is_known = false;
                 for found in &answers[bounds].rows {
                     if row::get::<String>(found, "consumer_group")?.is_empty() {
                         let offsets: (u64, u64) = (

@@ -152,7 +152,8 @@ impl<'a> Batch<'a> {
         let partitions = self.partitions.iter().zip(&heads.last);
         joined(partitions, ", ", |text, ((partition, _), last)| {
             let unused = known.keys().filter(|(of, _)| of == partition).count() as u64;
-            let (key, last) = (key(partition), last - unused);
+            let key = key(partition);
+            let last = last - unused;
             write!(text, "({topic}, '', {key}, {last}, 0)")
         })
     }
@@ -203,7 +204,9 @@ impl<'a> Batch<'a> {
                 payload,
                 ..
             } = row.message;
-            let (offset, key, id) = (row.offset, key(partition), sql::id(id));
+            let offset = row.offset;
+            let key = key(partition);
+            let id = sql::id(id);
             write!(
                 text,
                 "({topic}, {key}, {base}{offset}, {id}, {now}, {visible_after}, "

@@ -126,7 +126,8 @@ impl<'a> Part<'a> {
 
     /// Returns the first and the last offset after the cursor that have to be read, if any.
     pub(super) fn range(&self) -> Option<(u64, u64)> {
-        let (cursor, end) = (self.look.cursor, self.look.end());
+        let cursor = self.look.cursor;
+        let end = self.look.end();
         (self.limit > 0 && !self.is_blocked && end > cursor).then_some((cursor + 1, end))
     }
 

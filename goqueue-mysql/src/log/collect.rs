@@ -130,7 +130,8 @@ impl Inner {
         session: &mut Session<'_>,
         request: &CollectRequest,
     ) -> Result<(Collected, usize), Fault> {
-        let (topic, scan) = (&request.topic, Scan::Collect(request.topic.clone()));
+        let topic = &request.topic;
+        let scan = Scan::Collect(request.topic.clone());
         let (groups, keep, now) = self.topic_state(session, topic).await?;
         let retention = request
             .retention
@@ -234,7 +235,8 @@ impl Inner {
         let mut left = request.max as u64;
         for old in old.chunks_mut(EXPIRED_AT_ONCE) {
             let places = joined(old.iter().enumerate(), " UNION ALL ", |text, (n, place)| {
-                let (key, tail) = (key(place.key()), place.end);
+                let key = key(place.key());
+                let tail = place.end;
                 let end = place.stored.head.min(tail.saturating_add(left));
                 write!(
                     text,
@@ -329,7 +331,8 @@ impl Inner {
             let some = places.iter().filter(|place| place.end > start(place));
             some.map(|place| (place.key(), place.end)).collect()
         };
-        let (mut text, ends) = (Text::new(), ends_above(|place| place.stored.tail));
+        let mut text = Text::new();
+        let ends = ends_above(|place| place.stored.tail);
         self.put_skips(&mut text, topic, groups, &ends_above(|place| place.floor));
         let gone = places.iter().flat_map(|place| {
             (place.stored.tail + 1..=place.end).map(|offset| (place.key(), offset))

@@ -96,7 +96,8 @@ impl Counted {
 
     /// Fetches and acks exactly `size` messages.
     async fn deliver(&self, subscriber: &SubscriberId, size: usize) {
-        let (transactions, at) = (self.log.transactions(), &self.at);
+        let transactions = self.log.transactions();
+        let at = &self.at;
         let request = FetchRequest {
             at: at.clone(),
             subscriber: subscriber.clone(),
@@ -196,8 +197,10 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
     let mut reader = MySqlConnection::connect(&server_url()).await.unwrap();
     let snapshot = sqlx::raw_sql("START TRANSACTION WITH CONSISTENT SNAPSHOT");
     snapshot.execute(&mut reader).await.unwrap();
-    let (topic, group) = (&counted.at.topic, &counted.at.group);
-    let (offsets, transactions) = (counted.log.offsets(), counted.log.transactions());
+    let topic = &counted.at.topic;
+    let group = &counted.at.group;
+    let offsets = counted.log.offsets();
+    let transactions = counted.log.transactions();
     offsets.set_keep_acked(topic, keep).await.unwrap();
     if has_slow_group {
         let slow = GroupName::new("slow").unwrap();

@@ -132,8 +132,9 @@ impl Inner {
         if open.is_empty() {
             return Ok(Vec::new());
         }
-        let (topic, group, deliveries) =
-            (Word::from(topic), Word::from(group), open_messages(open));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
+        let deliveries = open_messages(open);
         let confirm = sql!(
             "log/deliveries/confirm",
             self.prefix(),
@@ -164,7 +165,9 @@ impl Inner {
         if open.is_empty() {
             return Ok(Vec::new());
         }
-        let (topic, group, deliveries) = (Word::from(name), Word::from(group), open_messages(open));
+        let topic = Word::from(name);
+        let group = Word::from(group);
+        let deliveries = open_messages(open);
         let mut text = Text::new();
         text.add(BEGIN);
         // Locks the group's rows, so that a fetch that saw a message as visible does not return it

@@ -96,7 +96,8 @@ impl Inner {
         }
         let has_more = self.scans.advance(scan, &page);
         if is_new_group && !has_more {
-            let (mut text, none) = (Text::new(), PartitionKey::from_stored(""));
+            let mut text = Text::new();
+            let none = PartitionKey::from_stored("");
             let registration = [(&none, row::get(registration, "since")?)];
             self.put_updates(&mut text, topic, Word::from(group), registration, |since| {
                 format!("announced_offset = IF(since = {since}, 1, announced_offset)")
@@ -160,13 +161,13 @@ impl Inner {
                 row::get::<u64>(found, "published_at")?,
             );
         }
-        let (mine, told) = (
-            locked(&answers[mine])?,
-            by_row(&answers[told], "announced_offset")?,
-        );
+        let mine = locked(&answers[mine])?;
+        let told = by_row(&answers[told], "announced_offset")?;
         let own = locked(&answers[own])?;
 
-        let (mut rows, mut heads, mut is_done) = (Vec::new(), Vec::new(), true);
+        let mut rows = Vec::new();
+        let mut heads = Vec::new();
+        let mut is_done = true;
         for stored in page {
             let mut is_announced = own.contains(&row_id("", &stored.partition));
             let since = published
@@ -209,7 +210,8 @@ impl Inner {
         rows.sort_unstable();
         for rows in rows.chunks(ROWS_AT_ONCE) {
             let rows = joined(rows, ",", |text, (group, partition, head, since)| {
-                let (group, key) = (Word::from(*group), key(partition));
+                let group = Word::from(*group);
+                let key = key(partition);
                 write!(text, "({topic},{group},{key},0,0,{head},{since})")
             });
             text.add(sql!("log/offsets/announce", self.prefix(), rows = rows));

@@ -57,9 +57,11 @@ impl Inner {
         counting: Counting,
     ) -> Result<Vec<Prefetched>, Fault> {
         let mut session = self.session().await?;
-        let (looks, nothing) = (self.look(&mut session, request).await?, Look::default());
+        let looks = self.look(&mut session, request).await?;
+        let nothing = Look::default();
         let now = looks.values().next().map_or(0, |look| look.now);
-        let (mut parts, mut left) = (Vec::new(), request.max_messages);
+        let mut parts = Vec::new();
+        let mut left = request.max_messages;
         for wanted in &request.partitions {
             let look = looks.get(&wanted.partition).unwrap_or(&nothing);
             let max = wanted.max.min(request.max_messages);
@@ -113,7 +115,8 @@ impl Inner {
         parts: &mut [Part<'_>],
         now: u64,
     ) -> Result<(), Fault> {
-        let (topic, group) = (Word::from(&request.topic), Word::from(&request.group));
+        let topic = Word::from(&request.topic);
+        let group = Word::from(&request.group);
         let most: usize = parts.iter().map(|part| part.limit).sum();
         let Some(inline) = request.max_bytes.checked_div(most) else {
             return Ok(());
@@ -142,7 +145,9 @@ impl Inner {
                 limit = limit
             )
         };
-        let (mut due, mut read, mut whole) = (Vec::new(), Vec::new(), Vec::new());
+        let mut due = Vec::new();
+        let mut read = Vec::new();
+        let mut whole = Vec::new();
         for part in &*parts {
             due.push(has_due(part).then(|| {
                 text.add(sql!(
@@ -214,8 +219,10 @@ impl Inner {
         now: u64,
         counting: Counting,
     ) {
-        let (topic, group) = (Word::from(&request.topic), Word::from(&request.group));
-        let (Receipt(receipt), visibility) = (request.receipt, clock::delay(request.visibility));
+        let topic = Word::from(&request.topic);
+        let group = Word::from(&request.group);
+        let Receipt(receipt) = request.receipt;
+        let visibility = clock::delay(request.visibility);
         let unconfirmed = match counting {
             Counting::AtOnce => "NULL".to_owned(),
             Counting::WhenConfirmed => receipt.to_string(),
@@ -268,8 +275,11 @@ impl Inner {
     /// Adds the statements that change the group's rows. A partition without a message to return
     /// gets no settlement, so its watermark is moved here, and it leaves the line until it is due.
     fn put_positions(&self, text: &mut Text, request: &PrefetchRequest, parts: &[Part<'_>]) {
-        let (topic, group) = (&request.topic, Word::from(&request.group));
-        let (mut cursors, mut empty, mut later) = (Vec::new(), Vec::new(), Vec::new());
+        let topic = &request.topic;
+        let group = Word::from(&request.group);
+        let mut cursors = Vec::new();
+        let mut empty = Vec::new();
+        let mut later = Vec::new();
         for part in parts.iter().filter(|part| part.look.is_locked) {
             let due_at = part.look.due_at(request.is_serial);
             let is_recorded = part.limit == 0 && due_at == part.look.since;

@@ -90,7 +90,8 @@ impl SubscriberHeartbeatStore for MysqlLog {
         dead_for: Duration,
     ) -> Result<Vec<SubscriberId>> {
         let dead_for = clock::millis(dead_for);
-        let (topic, group) = (Word::from(topic), Word::from(group));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
         let mut text = Text::new();
         text.add(BEGIN);
         let found = text.add(sql!(

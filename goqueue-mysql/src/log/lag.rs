@@ -70,7 +70,8 @@ impl Inner {
     }
 
     fn unacked(&self, topic: &TopicName, group: &GroupName) -> String {
-        let (topic, group) = (Word::from(topic), Word::from(group));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
         sql!(
             "log/across/lag_unacked",
             self.prefix(),
@@ -80,7 +81,8 @@ impl Inner {
     }
 
     fn oldest(&self, topic: &TopicName, group: &GroupName) -> String {
-        let (topic, group) = (Word::from(topic), Word::from(group));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
         sql!(
             "log/across/lag_oldest",
             self.prefix(),

@@ -86,7 +86,8 @@ impl Inner {
         if request.partitions.is_empty() {
             return Ok(Vec::new());
         }
-        let (topic, group) = (Word::from(&request.topic), Word::from(&request.group));
+        let topic = Word::from(&request.topic);
+        let group = Word::from(&request.group);
         let SubscriberId { name, instance } = &request.subscriber;
         let subscriber = Word::from(name);
         let duration = clock::millis(request.duration);

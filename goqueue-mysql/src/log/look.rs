@@ -99,7 +99,8 @@ impl Inner {
         session: &mut Session<'_>,
         request: &PrefetchRequest,
     ) -> Result<Looks, Fault> {
-        let (topic, group) = (Word::from(&request.topic), Word::from(&request.group));
+        let topic = Word::from(&request.topic);
+        let group = Word::from(&request.group);
         let partitions = keys(request.partitions.iter().map(|wanted| &wanted.partition));
         let locked = self.put_try_lock(&mut text, &request.topic, &group, &partitions);
         let leased = text.add(sql!(

@@ -176,9 +176,10 @@ impl Inner {
 
     /// Returns the hint for the index `pending`, if that exists.
     fn by_pending(&self) -> &'static str {
-        match self.shared.server.has_log_index {
-            true => "FORCE INDEX (pending)",
-            false => "",
+        if self.shared.server.has_log_index {
+            "FORCE INDEX (pending)"
+        } else {
+            ""
         }
     }
 

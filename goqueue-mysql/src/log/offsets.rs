@@ -84,7 +84,8 @@ impl OffsetStore for MysqlLog {
     }
 
     async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
-        let (topic, group) = (Word::from(topic), Word::from(group));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
         let raise = sql!(
             "log/offsets/revise",
             self.0.prefix(),
@@ -96,7 +97,8 @@ impl OffsetStore for MysqlLog {
     }
 
     async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
-        let (topic, group) = (Word::from(topic), Word::from(group));
+        let topic = Word::from(topic);
+        let group = Word::from(group);
         let query = sql!(
             "log/offsets/revision",
             self.0.prefix(),
@@ -144,7 +146,8 @@ impl Inner {
         session: &mut Session<'_>,
         topic: &TopicName,
     ) -> Result<(Vec<GroupName>, u64, u64), Fault> {
-        let (mut text, topic) = (Text::new(), Word::from(topic));
+        let mut text = Text::new();
+        let topic = Word::from(topic);
         text.add(sql!(
             "log/offsets/groups",
             self.prefix(),
@@ -169,7 +172,8 @@ impl Inner {
         member: &GroupName,
         start_from: StartFrom,
     ) -> Result<bool, Fault> {
-        let (topic, group) = (Word::from(name), Word::from(member));
+        let topic = Word::from(name);
+        let group = Word::from(member);
         let mut text = Text::new();
         let known = self.put_is_known(&mut text, name, member);
         if !self.ask(text).await?[known].rows.is_empty() {

@@ -49,7 +49,8 @@ mod tests {
     /// Returns the chunk sizes for this many rows and bytes.
     fn cut(count: usize, bytes: usize) -> Vec<usize> {
         let rows = vec![bytes; count];
-        let (mut left, mut sizes) = (rows.as_slice(), Vec::new());
+        let mut left = rows.as_slice();
+        let mut sizes = Vec::new();
         while !left.is_empty() {
             let (some, rest) = left.split_at(portion(left.iter().copied(), 128, false));
             sizes.push(some.len());

@@ -250,7 +250,8 @@ impl Inner {
         transaction: Transaction,
     ) -> Result<(), Fault> {
         let is_usual = self.usual.is(rows.len());
-        let (mut text, mut left) = (first, rows);
+        let mut text = first;
+        let mut left = rows;
         while !is_short(left) {
             if transaction == Transaction::Given {
                 // Prepared statements cannot be cancelled safely.
@@ -353,7 +354,8 @@ fn known<'a>(batch: &Batch<'a>, answer: &Answer) -> Result<Known<'a>, Fault> {
         found.insert(identity, row::get::<u64>(row, "offset")?);
     }
     let place = |message: &'a Outgoing| {
-        let (partition, id) = (&message.partition, &message.id);
+        let partition = &message.partition;
+        let id = &message.id;
         let offset = found.get(&(partition.as_str().as_bytes(), id.as_str().as_bytes()))?;
         Some(((partition, id), *offset))
     };

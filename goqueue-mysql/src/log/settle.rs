@@ -68,7 +68,8 @@ impl Inner {
 
     /// Locks the group's rows and finds the valid deliveries.
     fn put_search(&self, text: &mut Text, ends: &Ends<'_>) -> usize {
-        let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
+        let topic = Word::from(ends.topic);
+        let group = Word::from(ends.group);
         let partitions = keys(ends.partitions());
         let deliveries = ends.deliveries(|_| true);
         text.add(BEGIN);
@@ -144,7 +145,8 @@ impl Inner {
 
     /// Adds statements that remove the rows of acked messages, and change those of released ones.
     fn put_acks(&self, text: &mut Text, ends: &Ends<'_>) {
-        let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
+        let topic = Word::from(ends.topic);
+        let group = Word::from(ends.group);
         let deliveries =
             ends.deliveries(|end| matches!(end.verdict, Verdict::Ack | Verdict::Dead(_)));
         if !deliveries.is_empty() {
@@ -170,7 +172,8 @@ impl Inner {
 
     /// Adds statements that change the rows of messages to redeliver.
     fn put_back(&self, text: &mut Text, ends: &Ends<'_>, back: &[(&Settlement, Back<'_>)]) {
-        let (topic, group) = (Word::from(ends.topic), Word::from(ends.group));
+        let topic = Word::from(ends.topic);
+        let group = Word::from(ends.group);
         let verdicts = joined(back, " UNION ALL ", |text, (end, back)| {
             let names = if text.is_empty() {
                 [

@@ -96,7 +96,8 @@ pub(crate) fn ranges<'a>(ranges: impl IntoIterator<Item = (&'a PartitionKey, u64
     ranges.sort_unstable();
     let mut lists = BTreeMap::<_, Vec<_>>::new();
     for run in ranges.chunk_by(|a, b| a.0 == b.0 && b.1 <= a.2 + 1) {
-        let ((partition, first, _), (.., last)) = (run[0], run[run.len() - 1]);
+        let (partition, first, _) = run[0];
+        let (.., last) = run[run.len() - 1];
         lists.entry((first, last)).or_default().push(partition);
     }
     joined(lists, " OR ", |text, ((first, last), partitions)| {
@@ -236,11 +237,10 @@ mod tests {
 
     #[test]
     fn neighbouring_ranges_are_merged_but_deliveries_are_listed() {
-        let (a, b) = (
-            PartitionKey::from_stored("a"),
-            PartitionKey::from_stored("b"),
-        );
-        let (r, s) = (Receipt(1), Receipt(2));
+        let a = PartitionKey::from_stored("a");
+        let b = PartitionKey::from_stored("b");
+        let r = Receipt(1);
+        let s = Receipt(2);
         let text = deliveries([(&b, 2, r), (&a, 3, r), (&a, 1, r), (&a, 2, r), (&a, 4, s)]);
         assert_eq!(
             text,

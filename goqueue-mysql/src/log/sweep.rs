@@ -94,9 +94,10 @@ impl Inner {
         let is_done = |message: &&Examined| message.is_expired || (keep == 0 && message.is_acked());
         let mut gone = Vec::from_iter(window.iter().filter(is_done).take(room));
         let is_full = gone.len() == room;
-        let last = match is_full {
-            true => gone.last().copied(),
-            false => window.get(WINDOW - 1),
+        let last = if is_full {
+            gone.last().copied()
+        } else {
+            window.get(WINDOW - 1)
         };
         let next = last.map(|last| {
             // After a young message that a group has not read, the partition has nothing to remove.
@@ -161,7 +162,8 @@ impl Inner {
         groups: &[GroupName],
         gone: &[&Examined],
     ) -> Result<Collected, Fault> {
-        let (mut text, mut swept) = (Text::new(), Collected::default());
+        let mut text = Text::new();
+        let mut swept = Collected::default();
         let all = gone
             .iter()
             .map(|message| (&message.partition, message.offset));

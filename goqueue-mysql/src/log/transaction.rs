@@ -124,7 +124,8 @@ impl Inner {
     ) -> Result<Vec<Published>, Fault> {
         let mut mark = Text::new();
         mark.add(MARK);
-        let (most, bytes) = (self.capabilities.max_messages, self.capabilities.max_bytes);
+        let most = self.capabilities.max_messages;
+        let bytes = self.capabilities.max_bytes;
         // Locks all partitions in a fixed order, so that no other transaction has uncommitted messages in them.
         let topic = Word::from(&request.topic);
         for partitions in Batch::new(&request).partitions.chunks(most) {
@@ -142,7 +143,8 @@ impl Inner {
         let mut published = Vec::with_capacity(request.messages.len());
         let mut left = request.messages.into_iter().peekable();
         while left.peek().is_some() {
-            let (mut batch, mut size) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut size = 0;
             while let Some(message) = left.peek() {
                 size += message.size();
                 if !batch.is_empty() && (batch.len() >= most || size > bytes) {

@@ -30,7 +30,8 @@ async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, 
             .map(|count| count.parse::<u64>().unwrap())
             .sum::<u64>()
     };
-    let (first, before) = (so_far().await, so_far().await);
+    let first = so_far().await;
+    let before = so_far().await;
     let result = call.await;
     // Asking reads rows too.
     (result, so_far().await - before - (before - first))
@@ -39,7 +40,8 @@ async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, 
 #[tokio::test]
 #[ignore = "needs a server: `cargo xtask test`"]
 async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_backlog() {
-    let (tables, queue) = (Tables::on(SERVER).await, queue());
+    let tables = Tables::on(SERVER).await;
+    let queue = queue();
     let driver = &tables.driver;
     let job = |n: usize| NewJob {
         id: JobId::new(),
@@ -50,7 +52,8 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
         unique: None,
     };
     let jobs: Vec<_> = (0..900).map(job).collect();
-    let (id, other) = (jobs[450].id, jobs[750].id);
+    let id = jobs[450].id;
+    let other = jobs[750].id;
     driver.push(jobs).await.unwrap();
     // The first use of a table reads its definition, which MySQL counts as rows.
     driver.remove(&queue, other).await.unwrap();
@@ -86,7 +89,8 @@ async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn(
     // Keeps the entries of claimed jobs.
     let snapshot = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT";
     run(&mut tables.connection, snapshot).await;
-    let (driver, mut next) = (&tables.driver, 1);
+    let driver = &tables.driver;
+    let mut next = 1;
     let ask = async |text: &str| driver.shared().ask(|| Message::of(text)).await.unwrap();
     for (of_others, reads_first) in [
         (0, false),
@@ -151,7 +155,8 @@ async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
 #[tokio::test]
 #[ignore = "needs a server: `cargo xtask test`"]
 async fn a_listing_passes_a_bounded_number_of_other_jobs() {
-    let (mut tables, queue) = (Tables::on(SERVER).await, queue());
+    let mut tables = Tables::on(SERVER).await;
+    let queue = queue();
     tables.fill(500, "n").await;
     tables.fill(10_000, "9e12 + n").await;
     tables.fill(1_000, "9e13 + n").await;
@@ -177,7 +182,8 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
 #[tokio::test]
 #[ignore = "needs a server: `cargo xtask test`"]
 async fn an_estimate_reads_as_many_rows_in_any_backlog() {
-    let (mut tables, mut reads) = (Tables::on(SERVER).await, Vec::new());
+    let mut tables = Tables::on(SERVER).await;
+    let mut reads = Vec::new();
     tables.fill(3_000, "n").await;
     for jobs in [11_000, 19_000] {
         tables.fill(8_000, "n").await;

@@ -127,7 +127,8 @@ impl Sentinels {
         self.task.lock().ensure(|| {
             self.views
                 .send_replace(vec![View::default(); self.all.len()]);
-            let (all, views) = (Arc::clone(&self.all), self.views.clone());
+            let all = Arc::clone(&self.all);
+            let views = self.views.clone();
             async move {
                 join_all((0..all.len()).map(|at| all[at].poll(at, &views))).await;
             }

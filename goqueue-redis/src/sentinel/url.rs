@@ -87,10 +87,8 @@ pub(super) fn logins(
         node.clone().set_redis_settings(settings)
     };
     let of_url = node.redis_settings();
-    let (user, fixed) = (
-        table.sentinel_username.as_deref(),
-        Connector::new(table, None),
-    );
+    let user = table.sentinel_username.as_deref();
+    let fixed = Connector::new(table, None);
     match (&table.sentinel_password_file, &table.sentinel_password) {
         (Some(file), _) => {
             let password = config::Password::file("redis.sentinel_password_file", file)?;

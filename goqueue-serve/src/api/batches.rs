@@ -140,7 +140,8 @@ pub(super) async fn create_batch(call: Call) -> Reply {
     responses((status = 201, description = "Created, now or by an earlier request with the key", body = replies::Created)))]
 pub(super) async fn create_workflow(call: Call) -> Reply {
     let given: NewWorkflow = call.json()?;
-    let (mut flow, mut ids) = (builder!(call, workflow, given), BTreeMap::new());
+    let mut flow = builder!(call, workflow, given);
+    let mut ids = BTreeMap::new();
     for node in given.jobs.0 {
         let find = |name: String| {
             let detail = || {
@@ -235,7 +236,8 @@ pub(super) async fn get_batch(call: Call) -> Reply {
     responses((status = 200, description = "The workflow", body = replies::Workflow)))]
 pub(super) async fn get_workflow(call: Call) -> Reply {
     let flow = call.backend().workflow_by_id(call.id()?);
-    let (status, jobs) = (flow.status().await?, flow.jobs().await?);
+    let status = flow.status().await?;
+    let jobs = flow.jobs().await?;
     let whys = match call.query::<Explain>()?.why {
         Some(true) => undone::of_workflow(call.backend(), &jobs).await?,
         _ => Vec::new(),

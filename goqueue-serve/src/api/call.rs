@@ -45,9 +45,10 @@ impl Call {
         query::check(&parts.uri, parameters)?;
         let path = RawPathParams::from_request_parts(&mut parts, &()).await;
         let path = path.map_err(|_| Problem::bad_request("expected a path in UTF-8"))?;
-        let body = match right.changes() {
-            false => body::Content::default(),
-            true => body::read(body, shared.max_body).await?,
+        let body = if right.changes() {
+            body::read(body, shared.max_body).await?
+        } else {
+            body::Content::default()
         };
         Ok(Self {
             shared,

@@ -17,7 +17,8 @@ use super::{
 use crate::problem::Problem;
 
 fn unknown(call: &Call) -> Problem {
-    let (queue, id) = (call.param("queue"), call.param("id"));
+    let queue = call.param("queue");
+    let id = call.param("id");
     Problem::not_found(format!("queue `{queue}` has no dead letter `{id}`"))
 }
 
@@ -35,7 +36,8 @@ fn changed(call: &Call, matched: u64, done: u64) -> Reply {
 #[utoipa::path(get, path = "/v1/queues/{queue}/dead-letters", params(Conditions, Paging),
     responses((status = 200, description = "The dead letters, the oldest job first. A page may be short although others follow", body = replies::DeadLetters)))]
 pub(super) async fn list_dead_letters(call: Call) -> Reply {
-    let (queue, backend) = (call.queue()?, call.backend());
+    let queue = call.queue()?;
+    let backend = call.backend();
     let selector = call.query::<Conditions>()?.selector()?;
     let deployed = job::Deployed::read(backend).await;
     let letter = |found: SelectedJob| Some(deployed.dead_letter(found.dead()?));
@@ -57,7 +59,8 @@ pub(super) async fn list_dead_letters(call: Call) -> Reply {
 #[utoipa::path(get, path = "/v1/queues/{queue}/dead-letters/{id}",
     responses((status = 200, description = "The dead letter", body = replies::DeadLetter)))]
 pub(super) async fn get_dead_letter(call: Call) -> Reply {
-    let (queue, backend) = (call.queue()?, call.backend());
+    let queue = call.queue()?;
+    let backend = call.backend();
     let letter = backend.inspect()?.dead_letter(&queue, call.id()?).await?;
     let letter = letter.ok_or_else(|| unknown(&call))?;
     ok(job::Deployed::read(backend).await.dead_letter(&letter))
@@ -69,11 +72,9 @@ pub(super) async fn get_dead_letter(call: Call) -> Reply {
 #[utoipa::path(post, path = "/v1/queues/{queue}/dead-letters/{id}/retry",
     responses((status = 200, description = "The job is ready, and starts again at attempt 1", body = replies::Changed)))]
 pub(super) async fn retry_dead_letter(call: Call) -> Reply {
-    let (queue, id, inspect) = (
-        call.queue()?,
-        call.id::<JobId>()?,
-        call.backend().inspect()?,
-    );
+    let queue = call.queue()?;
+    let id = call.id::<JobId>()?;
+    let inspect = call.backend().inspect()?;
     if inspect
         .requeue_dead(&queue, Selection::Ids(vec![id]))
         .await?
@@ -99,7 +100,8 @@ pub(super) async fn retry_dead_letters(call: Call) -> Reply {
             "expected no body; `/v1/jobs/retry` takes conditions",
         ));
     }
-    let (queue, inspect) = (call.queue()?, call.backend().inspect()?);
+    let queue = call.queue()?;
+    let inspect = call.backend().inspect()?;
     let matched = inspect.quick_stats(&queue).await?.stats.dead;
     let done = inspect.requeue_dead(&queue, Selection::All).await?;
     changed(&call, matched.max(done), done)
@@ -109,7 +111,8 @@ pub(super) async fn retry_dead_letters(call: Call) -> Reply {
 #[utoipa::path(delete, path = "/v1/queues/{queue}/dead-letters/{id}",
     responses((status = 200, description = "It is deleted", body = replies::Changed)))]
 pub(super) async fn delete_dead_letter(call: Call) -> Reply {
-    let (queue, which) = (call.queue()?, Selection::Ids(vec![call.id()?]));
+    let queue = call.queue()?;
+    let which = Selection::Ids(vec![call.id()?]);
     match call.backend().inspect()?.delete_dead(&queue, which).await? {
         0 => Err(unknown(&call)),
         _ => changed(&call, 1, 1),

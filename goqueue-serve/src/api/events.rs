@@ -45,7 +45,8 @@ pub(super) struct JobEvent {
 #[utoipa::path(get, path = "/v1/queues/{queue}/jobs/{id}/events",
     responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
 pub(super) async fn watch_job(call: Call) -> Reply {
-    let (job, permit) = (call.job()?, permit(&call)?);
+    let job = call.job()?;
+    let permit = permit(&call)?;
     let mut updates = job.watch();
     let first = updates
         .try_next()

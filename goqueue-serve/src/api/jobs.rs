@@ -73,7 +73,8 @@ fn prepare(call: &Call, queue: &QueueName, at: usize, job: NewJob) -> Result<Enq
         let detail = format!("expected the queue of the path, `{queue}`, got `{other}`");
         return Err(Problem::bad_request(detail));
     }
-    let (is_unique, job) = (job.is_unique(), job.traced(call)?.queue(queue.as_str()));
+    let is_unique = job.is_unique();
+    let job = job.traced(call)?.queue(queue.as_str());
     let Some(key) = call.idempotency_key()? else {
         return Ok(job);
     };
@@ -104,11 +105,11 @@ struct InState {
 #[utoipa::path(get, path = "/v1/queues/{queue}/jobs", params(InState, Conditions, Paging),
     responses((status = 200, description = "The jobs, those of one priority in the order they will run. A page may be short although others follow", body = replies::Jobs)))]
 pub(super) async fn list_jobs(call: Call) -> Reply {
-    let (queue, backend, InState { state }) = (call.queue()?, call.backend(), call.query()?);
-    let (state, selector) = (
-        state.as_deref().unwrap_or("ready"),
-        call.query::<Conditions>()?.selector()?,
-    );
+    let queue = call.queue()?;
+    let backend = call.backend();
+    let InState { state } = call.query()?;
+    let state = state.as_deref().unwrap_or("ready");
+    let selector = call.query::<Conditions>()?.selector()?;
     let states = State::parse_live(state)?;
     let deployed = job::Deployed::read(backend).await;
     let row = |found: SelectedJob| json::Row::of(&found, |info| deployed.job(info));

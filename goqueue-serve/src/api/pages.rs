@@ -29,8 +29,11 @@ impl Call {
         if self.backend().capabilities().inspect != InspectCapability::Full {
             return Ok(read(asked).await?);
         }
-        let (mut items, mut next) = (Vec::new(), asked.after);
-        let (mut bytes, mut largest, mut step) = (0, 1, 2);
+        let mut items = Vec::new();
+        let mut next = asked.after;
+        let mut bytes = 0;
+        let mut largest = 1;
+        let mut step = 2;
         loop {
             let limit = step.min(asked.limit - items.len());
             let page = read(PageRequest { limit, after: next }).await?;

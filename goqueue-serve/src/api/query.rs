@@ -15,7 +15,8 @@ fn is_near(given: &str, known: &str) -> bool {
         name.to_ascii_lowercase()
             .replace(|one: char| !one.is_ascii_alphabetic(), "")
     };
-    let (given, known) = (plain(given), plain(known));
+    let given = plain(given);
+    let known = plain(known);
     let slips = usize::from(known.len() > 2) + usize::from(known.len() > 6);
     given.len().abs_diff(known.len()) <= slips && strsim::osa_distance(&given, &known) <= slips
 }
@@ -49,6 +50,7 @@ pub(super) fn with_escaped_key(uri: &Uri) -> Option<Uri> {
         _ => return None,
     };
     let (key, action) = Some(rest.split_at(end)).filter(|(key, _)| key.contains('/'))?;
-    let (key, query) = (key.replace('/', "%2F"), uri.query().unwrap_or_default());
+    let key = key.replace('/', "%2F");
+    let query = uri.query().unwrap_or_default();
     format!("/v1/{kind}/{key}{action}?{query}").parse().ok()
 }

@@ -59,7 +59,8 @@ routes! {
 
 /// The same for every `Api`, which adds its state to each request.
 pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
-    let (mut description, mut router) = (Description::new(&Generated::openapi()), Router::new());
+    let mut description = Description::new(&Generated::openapi());
+    let mut router = Router::new();
     for &(right, name, handler) in ROUTES {
         let (method, path, parameters) = description.complete(name, right);
         let method = MethodFilter::try_from(method).expect("a standard method");

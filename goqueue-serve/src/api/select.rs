@@ -122,8 +122,11 @@ impl Call {
 }
 
 async fn change(call: &Call, action: Action) -> Reply {
-    let (given, backend, began): (Selection, _, _) = (call.json()?, call.backend(), Instant::now());
-    let (selector, is_dry) = (given.selector()?, given.dry_run == Some(true));
+    let given: Selection = call.json()?;
+    let backend = call.backend();
+    let began = Instant::now();
+    let selector = given.selector()?;
+    let is_dry = given.dry_run == Some(true);
     if selector.is_empty() && given.state.is_none() {
         return Err(Problem::bad_request(
             "expected a condition such as `tag` or `state`, got none",

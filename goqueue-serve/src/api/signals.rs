@@ -24,9 +24,10 @@ struct Keep {
 }
 
 fn value(call: &Call) -> Result<&RawValue, Problem> {
-    match call.body.is_empty() {
-        true => Ok(RawValue::NULL),
-        false => call.json(),
+    if call.body.is_empty() {
+        Ok(RawValue::NULL)
+    } else {
+        call.json()
     }
 }
 
@@ -36,7 +37,8 @@ fn value(call: &Call) -> Result<&RawValue, Problem> {
 #[utoipa::path(post, path = "/v1/signals/{key}", params(Keep), request_body = Option<Value>,
     responses((status = 200, description = "`changed` is false if the key had a value", body = replies::Signal)))]
 pub(super) async fn send_signal(call: Call) -> Reply {
-    let (key, Keep { keep_ms }) = (call.param("key"), call.query()?);
+    let key = call.param("key");
+    let Keep { keep_ms } = call.query()?;
     reserved::check_signal(key)?;
     let keep = keep_ms.map(Into::into);
     let is_first = set(
@@ -65,9 +67,10 @@ pub(super) async fn list_waiters(call: Call) -> Reply {
 pub(super) async fn delete_signal(call: Call) -> Reply {
     let key = call.param("key");
     reserved::check_signal(key)?;
-    match call.backend().delete_signal(key).await? {
-        true => ok(json!({ "key": key, "changed": true })),
-        false => Err(Problem::not_found(format!("there is no signal `{key}`"))),
+    if call.backend().delete_signal(key).await? {
+        ok(json!({ "key": key, "changed": true }))
+    } else {
+        Err(Problem::not_found(format!("there is no signal `{key}`")))
     }
 }
 
@@ -79,7 +82,8 @@ pub(super) async fn delete_signal(call: Call) -> Reply {
         description = "The id of the message. A further one to this key with the same id is dropped, until 30 days after the first was received.")),
     responses((status = 200, description = "Stored, or a duplicate", body = replies::Message)))]
 pub(super) async fn send_message(call: Call) -> Reply {
-    let (key, id) = (call.param("key"), call.idempotency_key()?);
+    let key = call.param("key");
+    let id = call.idempotency_key()?;
     let is_new = set(call.backend().send(key, value(&call)?), id, Message::id).await?;
     ok(json!({ "key": key, "duplicate": !is_new }))
 }

@@ -187,27 +187,27 @@ fn own_roots(pem: &[u8]) -> Result<RootCertStore, Invalid> {
         let root = root.map_err(|_| invalid(&"invalid PEM"))?;
         roots.add(root).map_err(|error| invalid(&error))?;
     }
-    match roots.is_empty() {
-        true => Err(invalid(&"none")),
-        false => Ok(roots),
+    if roots.is_empty() {
+        Err(invalid(&"none"))
+    } else {
+        Ok(roots)
     }
 }
 
 fn system_roots() -> Result<RootCertStore, Invalid> {
-    let (found, mut roots) = (
-        rustls_native_certs::load_native_certs(),
-        RootCertStore::empty(),
-    );
+    let found = rustls_native_certs::load_native_certs();
+    let mut roots = RootCertStore::empty();
     for error in found.errors {
         tracing::warn!(%error, "failed to read root certificates");
     }
     roots.add_parsable_certificates(found.certs);
-    match roots.is_empty() {
-        true => Err(Invalid::new(
+    if roots.is_empty() {
+        Err(Invalid::new(
             "ca",
             "certificates, since the system has no roots",
             "none",
-        )),
-        false => Ok(roots),
+        ))
+    } else {
+        Ok(roots)
     }
 }

@@ -72,7 +72,8 @@ pub fn worker(queue: &Queue, public_url: &str) -> Result<Option<WorkerBuilder>> 
     if tables.is_empty() {
         return Ok(None);
     }
-    let (mut builder, mut queues) = (Worker::builder(queue).only_registered(), BTreeSet::new());
+    let mut builder = Worker::builder(queue).only_registered();
+    let mut queues = BTreeSet::new();
     for (name, table) in tables {
         let located = |invalid: Invalid| {
             let key = match invalid.setting {
@@ -147,10 +148,8 @@ impl Table {
             let value = match Vec::from_iter(secret_lines(&text))[..] {
                 [value] if !is_placeholder(value) => value,
                 _ => {
-                    let (allowed, given) = (
-                        "a file with one value",
-                        format!("none or several for `{name}`"),
-                    );
+                    let allowed = "a file with one value";
+                    let given = format!("none or several for `{name}`");
                     return Err(Invalid::new("header_files", allowed, given));
                 }
             };

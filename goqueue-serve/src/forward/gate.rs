@@ -92,10 +92,8 @@ impl State {
     /// Returns whether this job shares its miss with the others.
     fn is_failing(&mut self, job: JobId) -> bool {
         self.forget_old_misses();
-        let (own, count) = (
-            self.misses.iter().find(|miss| miss.job == job),
-            self.misses.len(),
-        );
+        let own = self.misses.iter().find(|miss| miss.job == job);
+        let count = self.misses.len();
         count >= FEWEST_MISSES && own.is_some_and(|own| own.replies <= count * REPLIES_PER_MISS)
     }
 }
@@ -130,7 +128,8 @@ impl Gate {
 
     /// Ends an absence that no job has tried in time. Returns when that or a trial is next due.
     pub(super) fn review(&self) -> Option<Instant> {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let trial_at = state.absence.as_ref()?.trial_at?;
         let next = [trial_at, trial_at + UNTRIED]
             .into_iter()
@@ -146,7 +145,8 @@ impl Gate {
         loop {
             let news = self.news.notified();
             let until = {
-                let (mut state, now) = (self.state.lock(), Instant::now());
+                let mut state = self.state.lock();
+                let now = Instant::now();
                 let Some(absence) = &mut state.absence else {
                     return Ok(());
                 };
@@ -190,7 +190,8 @@ impl Gate {
     }
 
     pub(super) fn leave(&self, why: Away, trial_in: Option<Duration>) {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let trial_at = trial_in.map(|time| now + time);
         if matches!(why, Away::Unreachable(_) | Away::Failing(_)) {
             state.down_at = Some(now);

@@ -60,7 +60,8 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
     let mut round = 0_u32;
     loop {
         round += 1;
-        let (step, mut new) = (format!("request {round}"), JobId::new());
+        let step = format!("request {round}");
+        let mut new = JobId::new();
         let is_stored = cx.is_step_stored(&step).await?;
         if !is_stored && let Some(lost) = cx.lost_request(&step).await? {
             new = lost;

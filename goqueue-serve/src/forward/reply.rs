@@ -38,7 +38,8 @@ pub(super) enum Reply {
 /// Also returns whether the body was read to its end.
 pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, bool) {
     let (head, mut body) = reply.into_parts();
-    let (status, mut bytes) = (head.status, Vec::new());
+    let status = head.status;
+    let mut bytes = Vec::new();
     if status.is_success() && status != StatusCode::ACCEPTED {
         let read = read_beyond(MAX_OUTPUT, &mut body, &mut bytes).await;
         let is_whole = read.is_ok() && bytes.len() <= MAX_OUTPUT;

@@ -155,10 +155,11 @@ pub(super) async fn send(
     cx: &JobContext,
     callback: Option<&str>,
 ) -> Result<Success, JobError> {
-    let family = match cx.batch().is_ok() {
+    let family = if cx.batch().is_ok() {
         // Boxed, so that it does not enlarge the future of every job.
-        true => Box::pin(cx.family()).await?,
-        false => Family::default(),
+        Box::pin(cx.family()).await?
+    } else {
+        Family::default()
     };
     let mut connection = target.client.connection().await.map_err(|error| {
         target.gate.leave(Away::Unreachable(error), None);
@@ -210,7 +211,8 @@ pub(super) async fn send(
 
 /// Decides whether a miss costs the job an attempt.
 async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
-    let (gate, is_closed) = (&target.gate, miss.kind != MissKind::ByProxy);
+    let gate = &target.gate;
+    let is_closed = miss.kind != MissKind::ByProxy;
     let probe = || async move {
         if is_closed {
             target.probe().await;

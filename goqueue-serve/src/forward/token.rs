@@ -42,7 +42,8 @@ impl Tokens {
         request: JobId,
         ticket: &Ticket,
     ) -> Result<String> {
-        let (key, request) = (self.keys(queue).await?.0, request.to_string());
+        let key = self.keys(queue).await?.0;
+        let request = request.to_string();
         let ticket = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).unwrap_or_default());
         let [of_request, of_ticket] = macs(key, &request, &ticket)
             .map(|mac| BASE64_URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()));
@@ -79,7 +80,8 @@ impl Tokens {
     }
 
     async fn keys(&self, queue: &Queue) -> Result<Keys> {
-        let (driver, after) = (queue.capabilities().driver, queue.config().enqueue_timeout);
+        let driver = queue.capabilities().driver;
+        let after = queue.config().enqueue_timeout;
         let capability = "signals";
         let store = queue
             .state_store()

@@ -52,7 +52,8 @@ struct Group {
 
 impl Counts {
     fn of(backlog: &Backlog) -> Self {
-        let (stats, estimated) = (&backlog.counts.stats, &backlog.counts.estimated);
+        let stats = &backlog.counts.stats;
+        let estimated = &backlog.counts.estimated;
         let waiting = backlog.waiting.by_reason();
         Self {
             jobs: [stats.ready, stats.scheduled, stats.running, stats.dead],
@@ -123,7 +124,8 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             }
         }
     }
-    let (mut all, mut stats) = (Vec::with_capacity(missing.len()), Vec::new());
+    let mut all = Vec::with_capacity(missing.len());
+    let mut stats = Vec::new();
     for names in missing.chunks(CHUNK) {
         for backlog in queue.backlogs(names).await? {
             let counts = Counts::of(&backlog);

@@ -123,9 +123,10 @@ impl Probes {
         let is_down = endpoints
             .iter()
             .any(|one| matches!(one.state, EndpointState::Down { .. }));
-        let (status, text) = match self.is_ready() && !(is_down && counts_endpoints) {
-            true => (StatusCode::OK, "ready\n"),
-            false => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+        let (status, text) = if self.is_ready() && !(is_down && counts_endpoints) {
+            (StatusCode::OK, "ready\n")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
         };
         let lines = endpoints
             .iter()

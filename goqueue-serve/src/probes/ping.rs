@@ -26,7 +26,8 @@ impl Ping {
         let mut state = self.0.lock();
         if !state.is_running && state.ended_at.is_none_or(|at| at.elapsed() >= PAUSE) {
             state.is_running = true;
-            let (shared, queue) = (Arc::clone(&self.0), queue.clone());
+            let shared = Arc::clone(&self.0);
+            let queue = queue.clone();
             tokio::spawn(async move {
                 let has_failed = queue.ping().await.is_err();
                 *shared.lock() = State {

@@ -164,7 +164,8 @@ fn new_runtime() -> runtime::Runtime {
 #[test]
 fn several_runtimes_share_connections_that_belong_to_none_of_them() {
     for age in [Duration::ZERO, CHECK_INTERVAL + SECOND] {
-        let (first, second) = (new_runtime(), new_runtime());
+        let first = new_runtime();
+        let second = new_runtime();
         let (pool, server) = first.block_on(async {
             let full = full().await;
             sleep(age).await;

@@ -169,10 +169,8 @@ pub(super) fn check(survey: &Survey, wanted: &Wanted<'_>) -> Vec<Finding> {
         }
     }
     if !survey.other_kind.is_empty() {
-        let (is_fifo, other) = (
-            names.is_fifo,
-            if names.is_fifo { "standard" } else { "FIFO" },
-        );
+        let is_fifo = names.is_fifo;
+        let other = if names.is_fifo { "standard" } else { "FIFO" };
         let others = named(survey.other_kind.iter().map(String::as_str));
         let found = format!("`sqs.fifo` is {is_fifo}, so {other} queues are not used: {others}");
         let fix = format!(
@@ -247,7 +245,8 @@ fn missing([jobs, dead]: &[Found; 2], wanted: &Wanted<'_>) -> Vec<Finding> {
 /// Checks the attributes of a queue. `ContentBasedDeduplication` and the visibility timeout do not
 /// matter, since the driver sets them for each message.
 fn attributes(queue: &Found, kind: Kind, wanted: &Wanted<'_>) -> Vec<Finding> {
-    let (name, settings) = (&queue.on_sqs, wanted.settings);
+    let name = &queue.on_sqs;
+    let settings = wanted.settings;
     let mut findings = Vec::new();
     // A missing permission is a finding of its own.
     let is_known = |fault: &&Fault| fault.meaning == Meaning::Denied;
@@ -304,7 +303,8 @@ fn attributes(queue: &Found, kind: Kind, wanted: &Wanted<'_>) -> Vec<Finding> {
 
     let policy = queue.attributes.get(&Attribute::RedrivePolicy);
     if let Some((receives, target)) = policy.and_then(|policy| redrive_policy(policy)) {
-        let (attempts, fix) = (wanted.max_attempts, set(r#"{"RedrivePolicy":""}"#));
+        let attempts = wanted.max_attempts;
+        let fix = set(r#"{"RedrivePolicy":""}"#);
         if is_dead {
             let found = format!(
                 "SQS moves dead letters of `{name}` to `{target}` after {receives} receives, and \

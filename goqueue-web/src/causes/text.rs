@@ -25,7 +25,8 @@ pub(crate) fn constant_part(error: &str) -> String {
     };
     let line = hide_text(if opens_object { error } else { first });
     let line = plain(&line.replace(['\n', '\r'], " "));
-    let (mut text, mut before) = (String::new(), ":");
+    let mut text = String::new();
+    let mut before = ":";
     let mut words = line.split_whitespace().take(most).peekable();
     while let Some(word) = words.next() {
         let after = words.peek().copied().unwrap_or_default();
@@ -84,9 +85,10 @@ fn constant_fields(word: &str) -> String {
     }
     // The query of an address varies as a whole.
     let is_address = !word.contains('"') && (word.contains("://") || word.starts_with('/'));
-    match text.contains(char::is_alphabetic) && !is_address {
-        true => text,
-        false => "…".into(),
+    if text.contains(char::is_alphabetic) && !is_address {
+        text
+    } else {
+        "…".into()
     }
 }
 

@@ -20,7 +20,8 @@ pub(crate) fn question(
     run: &Run<'_>,
     fields: &Markup,
 ) -> (String, Markup) {
-    let (change, action) = (&run.change, &run.action);
+    let change = &run.change;
+    let action = &run.action;
     let least = if change.is_searching() {
         "at least "
     } else {
@@ -93,7 +94,8 @@ fn notes(run: &Run<'_>) -> Markup {
 }
 
 pub(crate) fn progress(run: &Run<'_>, is_confirmed: bool) -> Markup {
-    let (change, counts) = (&run.change, run.change.changed());
+    let change = &run.change;
+    let counts = run.change.changed();
     let over = counts.done + counts.stopping + counts.unchanged;
     html! {
         (report(run))

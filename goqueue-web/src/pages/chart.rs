@@ -101,7 +101,8 @@ pub(super) fn lines(
             .unwrap_or_default(),
     );
     let path = |of: Time| {
-        let (mut path, mut command) = (String::new(), 'M');
+        let mut path = String::new();
+        let mut command = 'M';
         for (at, point) in points().enumerate() {
             if let Some(point) = point {
                 // `h0` draws a dot where a point has no neighbour.
@@ -135,7 +136,8 @@ fn figure(
     values: &dyn Fn(&Runs) -> Vec<Series<String>>,
     plot: &Markup,
 ) -> Markup {
-    let (points, width) = (&history.points, history.points.len() * STEP);
+    let points = &history.points;
+    let width = history.points.len() * STEP;
     let text = |runs| {
         let values = values(runs)
             .into_iter()

@@ -93,7 +93,8 @@ impl Ended {
     }
 
     pub(super) async fn by_text(cx: &RequestContext<'_>, text: &str) -> Self {
-        let (queue, mut ended) = (cx.queue(), Self::default());
+        let queue = cx.queue();
+        let mut ended = Self::default();
         if queue.has_finished_store() {
             let searched = ended.search_finished(cx, text).await;
             ended.ok(searched);
@@ -108,8 +109,11 @@ impl Ended {
 
     /// Finds by a tag or a name. Nothing that has ended is searched for other conditions.
     pub(super) async fn by_labels(cx: &RequestContext<'_>, filter: &Filter<'_>) -> Self {
-        let (queue, mut ended, mut others) = (cx.queue(), Self::default(), filter.exact.clone());
-        let (tag, name) = (others.tag.take(), others.name.take());
+        let queue = cx.queue();
+        let mut ended = Self::default();
+        let mut others = filter.exact.clone();
+        let tag = others.tag.take();
+        let name = others.name.take();
         let is_enough =
             others.is_empty() && filter.search.is_none() && cx.params.typed("in").is_none();
         if !is_enough || (tag.is_none() && name.is_none()) {
@@ -117,10 +121,8 @@ impl Ended {
             return ended;
         }
         if queue.has_finished_store() {
-            let (mut query, by) = (
-                queue.finished().limit(MAX_JOBS),
-                if tag.is_some() { "tag" } else { "name" },
-            );
+            let mut query = queue.finished().limit(MAX_JOBS);
+            let by = if tag.is_some() { "tag" } else { "name" };
             query = tag.iter().fold(query, |query, tag| query.tag(tag));
             query = name.iter().fold(query, |query, name| query.name(name));
             if let Some(page) = ended.ok(query.await) {
@@ -129,10 +131,8 @@ impl Ended {
                 ended.all_finished = link(&[("view", "finished"), ("tag", tag), ("name", name)]);
             }
         }
-        let (filter, mut all) = (
-            batch::filter(None, [tag, name], [None; 2]),
-            BatchMatches::default(),
-        );
+        let filter = batch::filter(None, [tag, name], [None; 2]);
+        let mut all = BatchMatches::default();
         all.is_complete = true;
         for (of_workflows, found) in [(false, &mut all.batches), (true, &mut all.workflows)] {
             let read =
@@ -186,7 +186,8 @@ impl Ended {
                 return Ok(());
             }
         }
-        let (page, lower) = (all().limit(LATEST).await?, text.to_lowercase());
+        let page = all().limit(LATEST).await?;
+        let lower = text.to_lowercase();
         // What is shown and not what is stored, which would confirm guesses of hidden values.
         let has_text = |job: &Finished| {
             let payload = job.payload.as_ref().map(|json| json.get());

@@ -185,7 +185,8 @@ pub(crate) async fn run_again(
     form: &Params,
     by: Option<&str>,
 ) -> Result<Reply> {
-    let (queue, id) = (cx.queue(), form.get("id").unwrap_or_default());
+    let queue = cx.queue();
+    let id = form.get("id").unwrap_or_default();
     let refused = || {
         invalid(
             "job",

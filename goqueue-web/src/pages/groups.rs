@@ -113,8 +113,10 @@ fn table(cx: &RequestContext<'_>, lines: &[GroupLine]) -> Markup {
 }
 
 fn row(cx: &RequestContext<'_>, line: &GroupLine) -> Markup {
-    let (queue, group) = (line.queue.as_str(), &line.group);
-    let (key, fields) = (plain(&group.key), [("queue", queue), ("group", &group.key)]);
+    let queue = line.queue.as_str();
+    let group = &line.group;
+    let key = plain(&group.key);
+    let fields = [("queue", queue), ("group", &group.key)];
     html! { tr {
         td.text.name title=(key) { a href=(address(queue, Some(&group.key))) { (key) } }
         td {

@@ -34,7 +34,8 @@ const FAILURES: [Series<Count>; 2] = [
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let period = cx.params.get("period").unwrap_or("hour").parse()?;
-    let (queue, name) = (cx.params.get("of"), cx.params.get("name"));
+    let queue = cx.params.get("of");
+    let name = cx.params.get("name");
     let history = runs::read(cx.queue(), period, queue, name).await?;
     if cx.wants_json {
         return Ok(Reply::json(&runs::json(&history)));
@@ -43,7 +44,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     command.extend(queue.map(|queue| format!(" --queue {queue}")));
     // A link must not put its own shell code into a command that people copy.
     command.extend(name.map(|name| format!(" --name '{}'", cell(name).replace(['\'', '\\'], ""))));
-    let (all, failed) = (history.total.finished(), history.total.failed());
+    let all = history.total.finished();
+    let failed = history.total.failed();
     Ok(cx.page("History", &command, &html! {
         p.lead {
             (counted(all, "run"))

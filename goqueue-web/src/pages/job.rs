@@ -35,7 +35,8 @@ use crate::{
 const MAX_SHOWN: usize = 256 * 1024;
 
 pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Result<Reply> {
-    let (name, id): (QueueName, JobId) = (QueueName::new(queue)?, id.parse()?);
+    let name: QueueName = QueueName::new(queue)?;
+    let id: JobId = id.parse()?;
     let (queue, reference) = (cx.queue(), cx.queue().job(queue, id));
     cx.read_deployed().await;
 
@@ -61,9 +62,10 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         all.steps = steps::read(cx, id).await?;
     }
     if let Some(progress) = &mut all.progress {
-        progress.text = match cx.hides_payloads() {
-            true => String::new(),
-            false => hide_text(&progress.text).into(),
+        progress.text = if cx.hides_payloads() {
+            String::new()
+        } else {
+            hide_text(&progress.text).into()
         };
     }
     let why = why::job(cx, &mut all, info.as_ref()).await;

@@ -55,7 +55,8 @@ fn is_filtered(cx: &RequestContext<'_>, state: State) -> bool {
 }
 
 pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<List> {
-    let (filter, is_filtered) = (Filter::new(cx)?, Filter::is_in(&cx.params));
+    let filter = Filter::new(cx)?;
+    let is_filtered = Filter::is_in(&cx.params);
     let (found, next) = collect(cx, name, State::Dead).await?;
     if cx.wants_json {
         let json = DeadLetters {
@@ -68,9 +69,10 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
             ..List::default()
         });
     }
-    let causes = match is_filtered {
-        false => cx.shared.causes(&cx.sample).await.of_queue(name.as_str()),
-        true => Vec::new(),
+    let causes = if is_filtered {
+        Vec::new()
+    } else {
+        cx.shared.causes(&cx.sample).await.of_queue(name.as_str())
     };
     let rows = html! {
         @if causes.len() > 1 {

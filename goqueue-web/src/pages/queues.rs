@@ -90,9 +90,10 @@ async fn problems(
 fn retrying(causes: &Causes, queues: &[&WatchedQueue]) -> String {
     let mut names = queues.iter().map(|queue| queue.line.queue.as_str());
     let jobs = names.clone().map(|name| causes.retrying_of(name)).sum();
-    match names.any(|name| causes.is_partial(name)) {
-        true => at_least(jobs),
-        false => count(jobs),
+    if names.any(|name| causes.is_partial(name)) {
+        at_least(jobs)
+    } else {
+        count(jobs)
     }
 }
 

@@ -89,10 +89,8 @@ pub(super) fn all(cx: &RequestContext<'_>, state: Option<State>, with_dead: bool
     } else {
         "all"
     };
-    let (fields, before) = (
-        Vec::from_iter(state.map(|state| ("state", state.as_str()))),
-        cx.now.to_string(),
-    );
+    let fields = Vec::from_iter(state.map(|state| ("state", state.as_str())));
+    let before = cx.now.to_string();
     html! { @if cx.can_change { div.actions {
         @if can_page(cx.queue()) && state != Some(State::Dead) {
             @if state.is_none_or(can_run_now) { (button(&format!("Run {which} now"), "run-now-all", &fields)) }

@@ -13,13 +13,15 @@ use crate::{
 const ROWS: usize = 100;
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
-    let (prefix, after) = (cx.params.get("prefix"), cx.params.get("after"));
+    let prefix = cx.params.get("prefix");
+    let after = cx.params.get("after");
     let is_part = prefix.or(after).is_some();
     // Scripts get all, unless they ask for pages.
     let (infos, next) = if cx.wants_json && !cx.params.has("prefix") && !cx.params.has("after") {
         (cx.queue().schedules().await?, None)
     } else {
-        let (limit, after) = (ROWS, after.map(String::from));
+        let limit = ROWS;
+        let after = after.map(String::from);
         let page = cx
             .queue()
             .schedules_page(prefix.unwrap_or_default(), PageRequest { limit, after });

@@ -49,7 +49,8 @@ struct Tracked {
 }
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
-    let (filter, mut search) = (Filter::new(cx)?, Search::default());
+    let filter = Filter::new(cx)?;
+    let mut search = Search::default();
     let state = cx
         .params
         .get("state")
@@ -58,10 +59,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     // A lookup would ignore the other conditions.
     let is_narrowed =
         !filter.exact.is_empty() || state.is_some() || cx.params.typed("in").is_some();
-    let (text, has_filter) = (
-        filter.search.filter(|_| !is_narrowed),
-        Filter::is_in(&cx.params),
-    );
+    let text = filter.search.filter(|_| !is_narrowed);
+    let has_filter = Filter::is_in(&cx.params);
     if let Some(Ok(id)) = text.map(str::parse) {
         search = by_id(cx, id).await?;
     }
@@ -94,11 +93,9 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&search));
     }
-    let (found, ended, has_scanned) = (
-        &search.found,
-        &search.ended,
-        (has_filter || is_narrowed) && !is_by_id,
-    );
+    let found = &search.found;
+    let ended = &search.ended;
+    let has_scanned = (has_filter || is_narrowed) && !is_by_id;
     let place = html! {
         label { "Queue" input name="in" value=[cx.params.get("in")] placeholder="all"; }
         label { "State" select name="state" { option value="" { "any" } @for one in ["ready", "scheduled", "retrying", "running", "dead"] {
@@ -180,7 +177,9 @@ fn waiter_table(cx: &RequestContext<'_>, key: &str, jobs: &[WaitingJob]) -> Mark
 
 /// Looks up an id in each queue, however long the queue is.
 async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
-    let (inspect, started, mut search) = (cx.queue().inspect()?, Instant::now(), Search::default());
+    let inspect = cx.queue().inspect()?;
+    let started = Instant::now();
+    let mut search = Search::default();
     let queues = if can_page(cx.queue()) {
         inspect.queues().await?
     } else {

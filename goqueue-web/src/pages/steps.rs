@@ -81,7 +81,8 @@ pub(crate) async fn send_signal(
     form: &Params,
     by: Option<&str>,
 ) -> Result<Reply> {
-    let (key, json) = (form.get("signal").unwrap_or_default(), form.get("value"));
+    let key = form.get("signal").unwrap_or_default();
+    let json = form.get("value");
     reserved::check_signal(key)?;
     let value = serde_json::from_str::<&RawValue>(json.unwrap_or_default());
     let value = value.map_err(|_| invalid("value", json, "JSON, such as `true` or `\"text\"`"))?;
@@ -97,7 +98,8 @@ pub(crate) async fn send_signal(
 pub(crate) async fn ask_retry_from(cx: &RequestContext<'_>, form: &Params) -> Result<Reply> {
     let fields = ["queue", "id", "step"].map(|name| (name, form.get(name).unwrap_or_default()));
     let [(_, queue), (_, id), (_, step)] = fields;
-    let (queue, job) = (QueueName::new(queue)?, id.parse::<JobId>()?);
+    let queue = QueueName::new(queue)?;
+    let job = id.parse::<JobId>()?;
     let names = Vec::from_iter(
         cx.queue()
             .steps_from(job, step)
@@ -127,11 +129,9 @@ pub(crate) async fn retry_from(
     by: Option<&str>,
 ) -> Result<Reply> {
     let field = |name| form.get(name).unwrap_or_default();
-    let (queue, id, step) = (
-        QueueName::new(field("queue"))?,
-        field("id").parse()?,
-        field("step"),
-    );
+    let queue = QueueName::new(field("queue"))?;
+    let id = field("id").parse()?;
+    let step = field("step");
     if !cx.queue().retry_from(queue.as_str(), id, step).await? {
         let why = html! { p { "A dead letter stays while another job has its unique key. Or it was gone already." } };
         return Ok(page(cx, "1 dead letter unchanged", "", &why));

@@ -45,7 +45,8 @@ fn event(state: &str, title: &Markup, at: Option<u64>, rest: &Markup) -> Markup 
 }
 
 fn step(step: &Step, is_over: bool, at: Option<u64>, dead: Option<[(&str, &str); 2]>) -> Markup {
-    let (state, (what, name)) = (step.label(is_over), step.title());
+    let state = step.label(is_over);
+    let (what, name) = step.title();
     let look = match state {
         "waiting" | "failed" => state,
         "timed out" | "abandoned" | "dropped" => "skipped",

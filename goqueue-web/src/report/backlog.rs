@@ -52,7 +52,8 @@ pub struct GroupLines {
 impl GroupLines {
     /// Reads the `most` largest groups of each queue, and the held ones.
     pub async fn read(queue: &Queue, names: &[QueueName], most: usize) -> Result<Self> {
-        let (mut groups, mut is_complete) = (Vec::new(), true);
+        let mut groups = Vec::new();
+        let mut is_complete = true;
         for (name, found) in names.iter().zip(queue.groups_of(names, most).await?) {
             is_complete &= found.is_complete;
             groups.extend(found.groups.into_iter().map(|group| GroupLine {

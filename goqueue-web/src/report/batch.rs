@@ -136,7 +136,8 @@ pub fn workflow_json(status: &BatchStatus, jobs: &[NodeStatus], whys: &[Why]) ->
         batch: job.batch,
         why: whys.get(at),
     });
-    let (status, jobs) = (status.into(), nodes.collect());
+    let status = status.into();
+    let jobs = nodes.collect();
     json!(ShownWorkflow { status, jobs })
 }
 
@@ -152,9 +153,8 @@ pub fn filter(
     [tag, name]: [Option<String>; 2],
     [older_than, newer_than]: [Option<Duration>; 2],
 ) -> BatchFilter {
-    let (mut filter, ago) = (BatchFilter::default(), |age| {
-        now().saturating_sub(millis(age))
-    });
+    let mut filter = BatchFilter::default();
+    let ago = |age| now().saturating_sub(millis(age));
     (filter.state, filter.tag, filter.name) = (state, tag, name);
     (filter.created_before, filter.created_after) = (older_than.map(ago), newer_than.map(ago));
     filter

@@ -87,9 +87,10 @@ pub struct Attempt {
 impl From<FinishedJob> for Finished {
     fn from(job: FinishedJob) -> Self {
         let can_run_again = job.can_run_again();
-        let (payload, payload_start) = match job.is_payload_cut() {
-            true => (None, job.payload),
-            false => (job.payload, None),
+        let (payload, payload_start) = if job.is_payload_cut() {
+            (None, job.payload)
+        } else {
+            (job.payload, None)
         };
         Self {
             id: job.id,

@@ -95,7 +95,8 @@ pub fn is_direction(c: char) -> bool {
 
 /// Describes a run, as in `for 17m on web-1 (process 4711)`.
 pub fn run_text(run: &goqueue_core::select::JobRun) -> String {
-    let (lasted, host) = (age(run.running_for()), plain(&run.host));
+    let lasted = age(run.running_for());
+    let host = plain(&run.host);
     format!("for {lasted} on {host} (process {})", run.process)
 }
 

@@ -152,7 +152,9 @@ pub fn pretty(json: &str) -> String {
         text.push_str(&"  ".repeat(depth));
     };
     // Without recursion, since a payload may be nested as deeply as it is long.
-    let (mut depth, mut is_quoted, mut is_escaped) = (0, false, false);
+    let mut depth = 0;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
     let mut chars = json.chars().peekable();
     while let Some(c) = chars.next() {
         if is_quoted {

@@ -62,7 +62,8 @@ impl From<StepInfo> for Step {
             StepKind::Call {
                 id, queue, name, ..
             } => {
-                let (id, queue) = (id.to_string(), queue.to_string());
+                let id = id.to_string();
+                let queue = queue.to_string();
                 ("call", None, None, Some(Child { id, queue, name }))
             }
             _ => ("step", None, None, None),

@@ -108,7 +108,9 @@ async fn of_fan(queue: &Queue, id: BatchId) -> Result<String> {
         Err(goqueue_core::Error::UnknownBatch { .. }) => "Its batch is gone.".into(),
         status => {
             let status = status?;
-            let (all, pending, dead) = (counted(status.total, "job"), status.pending, status.dead);
+            let all = counted(status.total, "job");
+            let pending = status.pending;
+            let dead = status.dead;
             format!("It has fanned out into a batch of {all}: {pending} pending, {dead} dead.")
         }
     })
@@ -152,7 +154,8 @@ fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
 
 /// Leaves out the jobs that are neither in their queue nor dead letters.
 async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMap<JobId, Undone>> {
-    let (all, mut found) = (queue.why_each_waits(&jobs).await?, BTreeMap::new());
+    let all = queue.why_each_waits(&jobs).await?;
+    let mut found = BTreeMap::new();
     for ((name, id), reasons) in jobs.into_iter().zip(all) {
         let mut one = queue.jobs().queue(name.as_str()).ids([id]).list();
         let Some(job) = one.next().await.transpose()? else {

@@ -64,7 +64,8 @@ fn has_part(words: &[String]) -> bool {
 
 /// Splits `max_tokens` and `maxTokens` into their words, in lower case.
 fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut last) = (String::new(), ' ');
+    let mut spaced = String::new();
+    let mut last = ' ';
     for next in name.chars() {
         if last.is_lowercase() && next.is_uppercase() {
             spaced.push(' ');

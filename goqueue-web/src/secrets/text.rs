@@ -19,7 +19,8 @@ static VALUE: LazyLock<Regex> = LazyLock::new(|| pattern(r#"^\s*,\s*[\\"']*value
 /// Returns the text without its secrets.
 pub(super) fn hide(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    let (mut copied, mut at) = (0, 0);
+    let mut copied = 0;
+    let mut at = 0;
     while let Some(skipped) = text[at..].find(is_in_name) {
         let start = at + skipped;
         at = start + length_until(&text[start..], |c| !is_in_name(c));
@@ -154,7 +155,8 @@ fn value_length(text: &str) -> usize {
         return text.len() - text_of_bytes.len() + length;
     }
     let after_type = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric());
-    let (bytes, mut at) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut at = 0;
     if after_type.starts_with(['(', '[', '{']) || after_type.starts_with(" {") {
         let mut depth = 0_usize;
         while at < bytes.len() {

@@ -52,7 +52,8 @@ impl Handler for ImportRow {
 
 fn parse(row: &str) -> Option<(&str, u32)> {
     let (product, cents) = row.rsplit_once(',')?;
-    let (product, cents) = (product.trim(), cents.trim().parse().ok()?);
+    let product = product.trim();
+    let cents = cents.trim().parse().ok()?;
     (!product.is_empty()).then_some((product, cents))
 }
 

@@ -46,7 +46,8 @@ struct Refund {
 impl Handler for Refund {
     // After each wait this starts again from the top. So each effect before a wait is a step.
     async fn handle(self, cx: JobContext) -> JobResult {
-        let (services, order) = (cx.state::<Services>()?, self.order);
+        let services = cx.state::<Services>()?;
+        let order = self.order;
         let mail = async |step: &str, text: String| {
             let idempotency_key = format!("{}-{step}", cx.id());
             cx.step(step, || services.call("mailer", idempotency_key, &text))

@@ -66,7 +66,8 @@ pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result
 }
 
 async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result {
-    let (backend, queue) = (run.backend, run.queues.queue.as_ref());
+    let backend = run.backend;
+    let queue = run.queues.queue.as_ref();
     // Only a job that was listed can be set aside, and only one with a state store has steps.
     let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
     let unpaged = Unpaged::of(backend, queue).await?;
@@ -181,16 +182,16 @@ async fn in_one_go(
     which: Selection,
     change: &mut Change,
 ) -> Result<bool> {
-    let (inspect, interrupt) = (run.backend.inspect()?, Interrupt::listen());
-    let (before, matched) = (
-        inspect.stats(queue).await?.dead,
-        change.details.summary.matched,
-    );
+    let inspect = run.backend.inspect()?;
+    let interrupt = Interrupt::listen();
+    let before = inspect.stats(queue).await?.dead;
+    let matched = change.details.summary.matched;
     let still = async || {
         let gone = before.saturating_sub(inspect.stats(queue).await.ok()?.dead);
         Some(matched.saturating_sub(gone))
     };
-    let (is_all, [.., doing]) = (which == Selection::All, run.words(0));
+    let is_all = which == Selection::All;
+    let [.., doing] = run.words(0);
     let work = match run.action {
         Action::Retry => inspect.requeue_dead(queue, which),
         _ => inspect.delete_dead(queue, which),

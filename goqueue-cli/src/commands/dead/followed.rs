@@ -13,9 +13,10 @@ use crate::{
 const LISTED: usize = 20;
 
 pub(super) fn handling(run: &Run<'_>, has_yes: bool) -> OnFollowed {
-    match can_ask() && !has_yes && !run.is_dry {
-        true => OnFollowed::SetAside,
-        false => OnFollowed::List,
+    if can_ask() && !has_yes && !run.is_dry {
+        OnFollowed::SetAside
+    } else {
+        OnFollowed::List
     }
 }
 

@@ -21,7 +21,8 @@ use crate::{
 };
 
 pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
-    let (queue, selector) = (args.queues.queue.as_ref(), args.filter.selector());
+    let queue = args.queues.queue.as_ref();
+    let selector = args.filter.selector();
     let found = select::list(
         backend,
         (&args.queues, &[State::Dead]),
@@ -46,7 +47,8 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
         if all == 0 {
             backend.note_unknown(queue, Guess::Nearest).await;
         }
-        let (shown, all) = (count(dead_letters.len() as u64), count(all));
+        let shown = count(dead_letters.len() as u64);
+        let all = count(all);
         say!("note: showing {shown} of {all} dead letters in queue `{queue}`");
     }
     more(next.as_deref());
@@ -54,7 +56,8 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
 }
 
 fn table(letters: &[json::DeadLetter], has_queues: bool) -> Table {
-    let (now, first) = (now(), usize::from(!has_queues));
+    let now = now();
+    let first = usize::from(!has_queues);
     let names = [
         "QUEUE",
         "ID",

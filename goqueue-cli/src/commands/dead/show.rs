@@ -24,7 +24,8 @@ use crate::{
 };
 
 pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
-    let (queue, id) = (&args.queue, args.id);
+    let queue = &args.queue;
+    let id = args.id;
     let letter = backend.inspect()?.dead_letter(queue, id).await;
     let letter = letter.map_err(|error| {
         let advice = format!("`goqueue dead list {queue} --json` shows each dead letter in full");
@@ -49,9 +50,11 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
 
 /// Formats the steps and the earlier attempts, as `goqueue show` does.
 async fn timeline(backend: &Backend, letter: &DeadLetterInfo) -> goqueue::Result<String> {
-    let (queue, id) = (backend.queue(), letter.id);
+    let queue = backend.queue();
+    let id = letter.id;
     let details = queue.job(letter.queue.as_str(), id).details().await?;
-    let (steps, attempts) = (queue.steps(id).await?, attempts(queue, id).await?);
+    let steps = queue.steps(id).await?;
+    let attempts = attempts(queue, id).await?;
     let steps = Vec::from_iter(steps.into_iter().map(Step::from));
     let mut story = Timeline::default();
     story.enqueued_at = content_in(queue, &letter.body).enqueued_at;
@@ -166,7 +169,8 @@ impl Page {
 
     fn line(&mut self, name: &str, value: &str) {
         let space = " ".repeat(14usize.saturating_sub(name.len()));
-        let (name, value) = (self.name(name), plain(value));
+        let name = self.name(name);
+        let value = plain(value);
         // Writing to a string cannot fail.
         let _ = writeln!(self.text, "{name}{space}{value}");
     }

@@ -32,7 +32,8 @@ pub(super) fn read_line(input: impl BufRead, can: &Capabilities) -> io::Result<O
 }
 
 fn text(bytes: &[u8], can: &Capabilities) -> io::Result<String> {
-    let (limit, driver) = (can.max_payload, can.driver);
+    let limit = can.max_payload;
+    let driver = can.driver;
     if bytes.len() > limit {
         let problem = format!(
             "expected at most {limit} bytes, the size limit of driver `{driver}`, got more"

@@ -86,7 +86,8 @@ async fn store(
     mut chunks: mpsc::Receiver<Result<Chunk>>,
     done: &mut Done,
 ) -> Result {
-    let (interrupt, mut progress) = (Interrupt::listen(), Progress::new("enqueueing"));
+    let interrupt = Interrupt::listen();
+    let mut progress = Progress::new("enqueueing");
     loop {
         let chunk = tokio::select! {
             biased;

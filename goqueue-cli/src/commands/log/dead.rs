@@ -160,7 +160,8 @@ pub(super) async fn purge(admin: &LogAdmin, args: &DeadPurge) -> Result {
     confirm(&what, args.confirm.yes)?;
     let done = follow("deleting", before, admin.purge_topic(&letters), left).await?;
     if args.output.json {
-        let (topic, interrupted) = (letters.to_string(), false);
+        let topic = letters.to_string();
+        let interrupted = false;
         return output::json(&json::Done {
             topic,
             done,

@@ -52,7 +52,8 @@ pub(super) async fn list(admin: &LogAdmin, args: &GroupList) -> Result {
 }
 
 pub(super) async fn delete(admin: &LogAdmin, args: &GroupDelete) -> Result {
-    let (topic, group) = (&args.topic, &args.group);
+    let topic = &args.topic;
+    let group = &args.group;
     let what = format!(
         "this deletes group `{group}` of topic `{topic}`; messages that it has not read are no longer kept for it"
     );

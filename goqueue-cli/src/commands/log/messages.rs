@@ -18,7 +18,8 @@ use crate::{
 };
 
 pub(super) async fn list(admin: &LogAdmin, args: &Messages) -> Result {
-    let (topic, partition) = (&args.topic, args.partition.as_ref());
+    let topic = &args.topic;
+    let partition = args.partition.as_ref();
     let page = admin
         .messages(topic, partition, request(&args.page))
         .await?;
@@ -67,7 +68,8 @@ pub(super) async fn show(admin: &LogAdmin, args: &Show) -> Result {
 }
 
 pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
-    let (topic, id) = (&args.topic, &args.id);
+    let topic = &args.topic;
+    let id = &args.id;
     let mut found = admin.message(topic, id).await?;
     found.retain(|details| {
         let is_meant = |partition: &PartitionKey| details.message.partition == *partition;
@@ -89,7 +91,8 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
             return Err(Failure::usage(message).help(help));
         }
     };
-    let (partition, offset) = (&message.partition, message.offset);
+    let partition = &message.partition;
+    let offset = message.offset;
     let what = format!(
         "this removes message `{id}` (partition `{partition}`, offset {offset}) from topic `{topic}` for \
          all groups, whether they have read it or not"
@@ -98,7 +101,8 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
     let is_done = admin.delete_message(topic, partition, offset).await?;
     let done = u64::from(is_done);
     if args.output.json {
-        let (topic, interrupted) = (topic.to_string(), false);
+        let topic = topic.to_string();
+        let interrupted = false;
         return output::json(&json::Done {
             topic,
             done,

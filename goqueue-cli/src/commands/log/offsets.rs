@@ -99,8 +99,10 @@ pub(super) async fn list(admin: &LogAdmin, args: &OfGroup) -> Result {
 }
 
 pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
-    let (topic, group) = (&args.topic, &args.group);
-    let (mut done, mut gone) = (0, 0);
+    let topic = &args.topic;
+    let group = &args.group;
+    let mut done = 0;
+    let mut gone = 0;
     let partitions: Vec<PartitionKey> = match &args.partition {
         Some(partition) => vec![partition.clone()],
         None => {
@@ -145,7 +147,8 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         }
     }
     if args.output.json {
-        let (topic, interrupted) = (topic.to_string(), false);
+        let topic = topic.to_string();
+        let interrupted = false;
         let done = json::Done {
             topic,
             done,
@@ -175,7 +178,8 @@ async fn check_group(admin: &LogAdmin, topic: &TopicName, group: &GroupName) -> 
 }
 
 pub(super) async fn run_now(admin: &LogAdmin, args: &RunNow) -> Result {
-    let (topic, group) = (&args.topic, &args.group);
+    let topic = &args.topic;
+    let group = &args.group;
     check_group(admin, topic, group).await?;
     let done = admin.retry_now(topic, group).await?;
     if args.output.json {
@@ -190,7 +194,8 @@ pub(super) async fn run_now(admin: &LogAdmin, args: &RunNow) -> Result {
 }
 
 pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
-    let (topic, group) = (&args.topic, &args.group);
+    let topic = &args.topic;
+    let group = &args.group;
     check_group(admin, topic, group).await?;
     let since = humantime::format_rfc3339_seconds(args.since);
     let age = args.since.elapsed();

@@ -39,11 +39,13 @@ pub(super) async fn run(log: &Log, args: Publish) -> Result {
             duplicate: published.is_duplicate(),
         });
     }
-    let (id, partition) = (plain(&id), plain(args.partition.as_str()));
+    let id = plain(&id);
+    let partition = plain(args.partition.as_str());
     let place = format!("offset {} of partition `{partition}`", published.offset());
-    output::text(&match published.is_duplicate() {
-        true => format!("message `{id}` is already at {place}\n"),
-        false => format!("published message `{id}` at {place}\n"),
+    output::text(&if published.is_duplicate() {
+        format!("message `{id}` is already at {place}\n")
+    } else {
+        format!("published message `{id}` at {place}\n")
     })
 }
 

@@ -34,7 +34,9 @@ pub(super) async fn list(admin: &LogAdmin, output: Output) -> Result {
     }
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">GROUPS", ">OFFSETS HELD"]);
     for info in &topics {
-        let (partitions, groups, span) = (info.partitions, info.groups, info.span);
+        let partitions = info.partitions;
+        let groups = info.groups;
+        let span = info.span;
         table.plain_row(&[
             info.topic.as_str(),
             &count(partitions),

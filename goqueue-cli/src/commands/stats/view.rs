@@ -34,7 +34,8 @@ pub(super) struct View<'a> {
 impl View<'_> {
     /// Formats the view as at most `height` lines of at most `width` columns.
     pub(super) fn lines(&self, width: u16, height: u16, has_colour: bool) -> Vec<String> {
-        let (width, height) = (usize::from(width), usize::from(height));
+        let width = usize::from(width);
+        let height = usize::from(height);
         let paint = |on: &str, text: String| {
             if has_colour {
                 format!("{on}{text}{RESET}")

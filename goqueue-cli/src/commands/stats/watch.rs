@@ -124,7 +124,8 @@ impl Watch<'_> {
         let end = goqueue::shutdown_signal();
         tokio::pin!(end);
         let mut queues: Vec<WatchedQueue> = Vec::new();
-        let (mut at, mut seen) = (String::new(), Instant::now());
+        let mut at = String::new();
+        let mut seen = Instant::now();
         let mut error: Option<String> = None;
         loop {
             let is_time = tokio::select! {

@@ -119,7 +119,8 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
 
 /// Checks that a driver whose jobs die with the process has no server to restart.
 async fn dies_with_its_process(h: &dyn Harness) {
-    let (here, there) = (Bench::to_restart(h).await, Bench::new(h).await);
+    let here = Bench::to_restart(h).await;
+    let there = Bench::new(h).await;
     let restarted = h.restart_server(&here.store).await;
     promise!(
         restarted == Err(NoServer),
@@ -165,7 +166,9 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
         lines.push(faults);
     }
     for round in 0..9 {
-        let (one, other, third) = (round % 3, (round + 1) % 3, (round + 2) % 3);
+        let one = round % 3;
+        let other = (round + 1) % 3;
+        let third = (round + 2) % 3;
         lines[one].cut().await;
         lines[other].lose_replies(2).await;
         lines[third].fail_next(3).await;

@@ -12,7 +12,8 @@ use crate::{
 
 pub(crate) async fn a_stored_job_is_visible_to_all_clients(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (producer, worker) = (b.client(), b.another().await);
+    let producer = b.client();
+    let worker = b.another().await;
     let id = producer.put("hello").await;
     let job = worker.take_one().await;
     promise!(job.lease.id == id, "reserve returns the stored job {id}"; "{job:?}");
@@ -40,7 +41,8 @@ pub(crate) async fn bodies_are_delivered_unchanged(h: &dyn Harness) {
         client.retry(&first.lease, Duration::ZERO).await;
         let second = client.take_one().await;
         for job in [&first, &second] {
-            let (size, attempt) = (body.len(), job.attempt);
+            let size = body.len();
+            let attempt = job.attempt;
             promise!(
                 job.body == body,
                 "attempt {attempt} has the body that was stored, byte for byte ({size} bytes)";
@@ -85,7 +87,8 @@ async fn comes_back(h: &dyn Harness, verdict: impl Fn(Duration) -> Verdict) {
 
 pub(crate) async fn a_drain_leaves_no_due_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, queue) = (b.client(), b.queue());
+    let client = b.client();
+    let queue = b.queue();
     b.enqueue(Probe::succeeding("lost")).await;
     client.take_briefly().await;
     let delayed = queue.enqueue(Probe::succeeding("delayed")).delay(b.lease());

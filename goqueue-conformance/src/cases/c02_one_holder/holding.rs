@@ -13,7 +13,8 @@ use crate::{
 
 pub(crate) async fn a_leased_job_is_not_delivered_again(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (holder, other) = (b.client(), b.another().await);
+    let holder = b.client();
+    let other = b.another().await;
     let id = holder.put("job").await;
     let since = Instant::now();
     holder.take_briefly().await;
@@ -27,7 +28,8 @@ pub(crate) async fn a_leased_job_is_not_delivered_again(h: &dyn Harness) {
 
 pub(crate) async fn an_extended_lease_holds(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (mut holder, other) = (b.client(), b.another().await);
+    let mut holder = b.client();
+    let other = b.another().await;
     holder.put("job").await;
     holder.lease = b.timing.renewable();
     let job = holder.take_one().await;
@@ -45,7 +47,8 @@ pub(crate) async fn an_extended_lease_holds(h: &dyn Harness) {
 
 pub(crate) async fn an_extension_counts_from_now(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (holder, other) = (b.client(), b.another().await);
+    let holder = b.client();
+    let other = b.another().await;
     holder.put("job").await;
     let job = holder.take_one().await;
     holder.extend(&job.lease, FAR).await;

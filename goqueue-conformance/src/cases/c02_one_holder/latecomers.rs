@@ -20,7 +20,8 @@ pub(crate) async fn an_ack_delayed_by_a_lost_connection_is_refused(h: &dyn Harne
     b.records.open_gate();
     b.records.ended(1, b.patience()).await;
     b.elapse(b.timing.renewable()).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let job = client.take_one().await;
     faults.restore().await;
     let metrics = worker.reported(1, b.patience()).await;
@@ -53,7 +54,8 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
     child.hear("running job 1", b.patience()).await;
     child.freeze();
     b.elapse(b.timing.renewable()).await;
-    let (client, other) = (b.client(), b.another().await);
+    let client = b.client();
+    let other = b.another().await;
     let job = client.take_one().await;
     child.thaw();
     let outcome = child.hear("outcome ", b.patience()).await;

@@ -25,7 +25,8 @@ pub(crate) async fn no_job_is_leased_twice_under_load(h: &dyn Harness) {
 /// Lets `claimers` drain a queue of `count` jobs concurrently.
 async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
     let b = Bench::new(h).await;
-    let (first, second) = (b.client(), b.another().await);
+    let first = b.client();
+    let second = b.another().await;
     let count = b.many(count);
     let mut stored = BTreeSet::new();
     let limit = b.can().batch.jobs.min(100);
@@ -106,10 +107,8 @@ pub(crate) async fn two_workers_run_each_job_once(h: &dyn Harness) {
     let first = b.worker(|w| w.concurrency(8));
     let second = b.worker_on(h.connect(&b.store).await, |w| w.concurrency(8));
     b.records.ended(JOBS, b.patience() * 4).await;
-    let (one, two) = (
-        first.stop(b.patience()).await,
-        second.stop(b.patience()).await,
-    );
+    let one = first.stop(b.patience()).await;
+    let two = second.stop(b.patience()).await;
     let runs = b.records.runs().len();
     promise!(
         runs == JOBS && one.finished + two.finished == JOBS as u64,

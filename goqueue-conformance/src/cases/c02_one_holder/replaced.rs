@@ -121,7 +121,8 @@ pub(crate) async fn jobs_with_replaced_tokens_get_their_own_verdicts(h: &dyn Har
     }
     let jobs = (0..JOBS).map(|_| client.job("job"));
     client.push_all(jobs.collect()).await;
-    let (mut settlements, mut released) = (Vec::new(), BTreeSet::new());
+    let mut settlements = Vec::new();
+    let mut released = BTreeSet::new();
     for (number, job) in client.take(JOBS).await.into_iter().enumerate() {
         let mut lease = job.lease;
         for _ in 0..number % 3 {

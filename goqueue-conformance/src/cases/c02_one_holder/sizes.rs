@@ -10,7 +10,8 @@ use crate::{
 
 pub(crate) async fn a_claim_ends_at_its_size_and_leaves_the_other_jobs_ready(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (client, can) = (b.client(), b.can());
+    let client = b.client();
+    let can = b.can();
     if !(can.release_without_attempt && can.lost_deliveries) || client.driver.state().is_none() {
         return not_applicable("workers reserve nothing ahead on this driver");
     }

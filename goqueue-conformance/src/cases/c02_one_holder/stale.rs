@@ -37,7 +37,8 @@ pub(crate) async fn a_stale_dead_letter_changes_nothing(h: &dyn Harness) {
 
 pub(crate) async fn a_stale_extension_changes_nothing(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let (old, new) = (b.client(), b.another().await);
+    let old = b.client();
+    let new = b.another().await;
     let (stale, held) = overtaken(&b, &old, &new).await;
     new.extend(&held.lease, b.lease()).await;
     let outcome = old.extend(&stale.lease, FAR).await;
@@ -82,7 +83,8 @@ pub(crate) async fn a_stale_lease_next_to_the_current_one_is_lost(h: &dyn Harnes
 
 async fn stale(h: &dyn Harness, verdict: Verdict) {
     let b = Bench::new(h).await;
-    let (old, new) = (b.client(), b.another().await);
+    let old = b.client();
+    let new = b.another().await;
     let (stale, held) = overtaken(&b, &old, &new).await;
     let what = format!("{verdict:?}");
     let outcome = old.settle(&stale.lease, verdict).await;

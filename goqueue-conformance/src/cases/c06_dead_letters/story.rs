@@ -27,10 +27,8 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
     let job = client.take_one().await;
     client.retry(&job.lease, Duration::ZERO).await;
     let job = client.take_one().await;
-    let (reason, error) = (
-        DeadReason::Permanent,
-        "no such user: “ü”\n\tand no other".to_owned(),
-    );
+    let reason = DeadReason::Permanent;
+    let error = "no such user: “ü”\n\tand no other".to_owned();
     client
         .end(
             &job.lease,
@@ -60,7 +58,8 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
         "the dead letter has the reason {reason} and the error {error:?}";
         "{letter:?}"
     );
-    let (earliest, latest) = (before - 60_000, unix_millis() + 60_000);
+    let earliest = before - 60_000;
+    let latest = unix_millis() + 60_000;
     promise!(
         (earliest..=latest).contains(&letter.died_at),
         "`died_at` is the current Unix time in milliseconds, about {latest}";

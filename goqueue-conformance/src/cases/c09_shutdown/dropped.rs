@@ -60,7 +60,8 @@ pub(crate) async fn a_dropped_worker_loses_no_reservation(h: &dyn Harness) {
     b.elapse(LateReply::BY).await;
     let jobs = b.client().take(JOBS).await;
     have_attempt_one(&b, &jobs);
-    let (runs, told) = (b.records.runs().len(), b.records.summary());
+    let runs = b.records.runs().len();
+    let told = b.records.summary();
     promise!(runs == 0, "jobs that arrive after the drop do not start"; "the runs were:{told}");
 }
 

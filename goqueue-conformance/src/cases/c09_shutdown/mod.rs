@@ -175,7 +175,8 @@ pub(crate) async fn jobs_that_were_not_started_are_released(h: &dyn Harness) {
     worker.handle.shutdown();
     late.0.reply.cancel();
     let report = worker.stop(b.patience()).await;
-    let (runs, told) = (b.records.runs().len(), b.records.summary());
+    let runs = b.records.runs().len();
+    let told = b.records.summary();
     promise!(runs == 0, "jobs that arrive after the signal do not start"; "the runs were:{told}");
     reports(&report, 0, JOBS as u64, 0);
     let jobs = b.client().take(JOBS).await;

@@ -86,9 +86,10 @@ pub(super) async fn race<T>(
     left: impl Future<Output = T>,
     right: impl Future<Output = T>,
 ) -> (usize, T) {
-    match on.is_reversed() {
-        false => tokio::select! { biased; one = left => (0, one), one = right => (1, one) },
-        true => tokio::select! { biased; one = right => (1, one), one = left => (0, one) },
+    if on.is_reversed() {
+        tokio::select! { biased; one = right => (1, one), one = left => (0, one) }
+    } else {
+        tokio::select! { biased; one = left => (0, one), one = right => (1, one) }
     }
 }
 
@@ -176,7 +177,8 @@ impl Node {
                     try_join_all(Vec::from_iter(nodes.iter().enumerate().map(branch))).await?
                 }
                 Self::Select(nodes) => {
-                    let (left, right) = (run((0, &nodes[0])), run((1, &nodes[1])));
+                    let left = run((0, &nodes[0]));
+                    let right = run((1, &nodes[1]));
                     let (at, outcome) = race(on, left, right).await;
                     on.goes_first(path, at, false);
                     return outcome;
@@ -199,12 +201,11 @@ impl Node {
                     let mut results = stream::iter(members).buffer_unordered(*width);
                     let mut values = Vec::new();
                     while let Some((at, outcome)) = results.next().await {
-                        let after = match body.has(Leaf::needs_event) {
-                            true => {
-                                on.goes_first(node, at, true);
-                                run((values.len(), body)).await
-                            }
-                            false => run((at, body)).await,
+                        let after = if body.has(Leaf::needs_event) {
+                            on.goes_first(node, at, true);
+                            run((values.len(), body)).await
+                        } else {
+                            run((at, body)).await
                         };
                         let [outcome, after] =
                             [outcome, after].map(|one| one.unwrap_or_else(|error| error));
@@ -286,9 +287,10 @@ impl Leaf {
 
     /// Returns its outcome, unless it times out.
     pub(super) fn outcome(self, path: &str) -> Outcome {
-        match self.fails() {
-            true => Err(format!("failed:{path}")),
-            false => Ok(path.into()),
+        if self.fails() {
+            Err(format!("failed:{path}"))
+        } else {
+            Ok(path.into())
         }
     }
 }

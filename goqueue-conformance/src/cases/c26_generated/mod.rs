@@ -43,9 +43,10 @@ pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &
 
 /// Plays the scripts of a real clock on a virtual one, where the stalls of a busy machine can be repeated.
 pub(crate) async fn generated_handlers_agree_although_calls_stall(h: &dyn Harness) {
-    match h.timing().is_virtual {
-        true => compare(h, true).await,
-        false => not_applicable("the clock is real"),
+    if h.timing().is_virtual {
+        compare(h, true).await
+    } else {
+        not_applicable("the clock is real")
     }
 }
 
@@ -56,7 +57,8 @@ async fn compare(h: &dyn Harness, has_stalls: bool) {
             .map(|text| text.parse::<u64>().expect("it is a number"))
     };
     let mut seeds = number("GOQUEUE_TEST_FIRST_SEED").unwrap_or(0)..;
-    let (mut left, mut ends) = (None, Vec::new());
+    let mut left = None;
+    let mut ends = Vec::new();
     while left != Some(0) {
         let Some(p) = parts(h).await else { return };
         let has_clock = p.b.timing.is_virtual && !has_stalls;
@@ -169,7 +171,8 @@ fn start_worker(p: &Parts<'_>, stages: &Stages, number: usize) -> (TestWorker, F
             faults.slow(op, Duration::from_millis(millis));
         }
     }
-    let (all, for_layer) = (stages.clone(), stages.clone());
+    let all = stages.clone();
+    let for_layer = stages.clone();
     let absence = from_fn(move |request: JobRequest, next: Next| {
         let absence = for_layer.absence(request.context());
         async move {

@@ -227,9 +227,10 @@ impl Stage {
     fn check_stop(&self) -> Result<End, String> {
         let effects = self.effects.lock().sorted();
         let is_expected = |path: &String| self.script.effects.contains(path);
-        match effects.iter().all(is_expected) && effects.is_sorted_by(|a, b| a < b) {
-            true => Ok(End::Stopped),
-            false => Err(format!("stopped only after {effects:?}")),
+        if effects.iter().all(is_expected) && effects.is_sorted_by(|a, b| a < b) {
+            Ok(End::Stopped)
+        } else {
+            Err(format!("stopped only after {effects:?}"))
         }
     }
 
@@ -293,11 +294,12 @@ impl Stage {
             effects: expected,
             ..
         } = &self.script;
-        match effects == *expected && outcomes.iter().all(|one| one == outcome) {
-            true => Ok(()),
-            false => Err(format!(
+        if effects == *expected && outcomes.iter().all(|one| one == outcome) {
+            Ok(())
+        } else {
+            Err(format!(
                 "expected {outcome:?} after {expected:?}, got {outcomes:?} after {effects:?}"
-            )),
+            ))
         }
     }
 }

@@ -83,7 +83,8 @@ impl Drop for Open<'_> {
 impl Runtime for Reference {
     fn leaf(&self, path: String, leaf: Leaf) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            let (_open, mut is_new) = (Open(self, &path), true);
+            let _open = Open(self, &path);
+            let mut is_new = true;
             poll_fn(|task| {
                 let mut state = self.0.lock();
                 if std::mem::take(&mut is_new) {
@@ -107,12 +108,14 @@ impl Runtime for Reference {
                 .lock()
                 .active
                 .push((path, Leaf::Step { fails: false }));
-            let (outcome, mut is_stored) = (inner.await, false);
+            let outcome = inner.await;
+            let mut is_stored = false;
             self.0.lock().has_stored = true;
             // Storing it takes time, in which other branches go on.
-            poll_fn(|task| match std::mem::replace(&mut is_stored, true) {
-                true => Poll::Ready(()),
-                false => {
+            poll_fn(|task| {
+                if std::mem::replace(&mut is_stored, true) {
+                    Poll::Ready(())
+                } else {
                     task.waker().wake_by_ref();
                     Poll::Pending
                 }
@@ -123,7 +126,8 @@ impl Runtime for Reference {
     }
 
     fn goes_first(&self, node: &str, branch: usize, is_stream: bool) {
-        let (mut state, own) = (self.0.lock(), format!("{node}{branch}/"));
+        let mut state = self.0.lock();
+        let own = format!("{node}{branch}/");
         let is_rival = |path: &String| path.starts_with(node) && !path.starts_with(&own);
         // Among branches that can end at the same poll, `select!` may choose any. A stream has the order of their first wake-ups,
         // which goqueue only keeps to where that is also the order of their ends.
@@ -162,9 +166,10 @@ impl State {
         if has_result || !matches!(leaf, Leaf::Sleep | Leaf::Signal) {
             self.active.push((path.into(), leaf));
         }
-        match has_result {
-            true => waker.wake_by_ref(),
-            false => drop(self.open.insert(path.into(), (leaf, waker.clone()))),
+        if has_result {
+            waker.wake_by_ref()
+        } else {
+            drop(self.open.insert(path.into(), (leaf, waker.clone())))
         }
     }
 
@@ -230,14 +235,15 @@ impl Script {
     /// Returns `None` if the handler of this seed does not end, gives up too many steps, or has a race that no event decides.
     /// Only with a virtual clock do deadlines pass at given times.
     pub(super) fn of(seed: u64, has_clock: bool) -> Option<Self> {
-        let (mut rng, reference) = (Rng::with_seed(seed), Reference::default());
+        let mut rng = Rng::with_seed(seed);
+        let reference = Reference::default();
         let handler = Node::generate(&mut rng);
         let flag = Arc::new(Flag(AtomicBool::new(true)));
-        let (waker, mut run) = (
-            Waker::from(Arc::clone(&flag)),
-            handler.run(&reference, String::new()),
-        );
-        let (mut rounds, mut round, mut next) = (Vec::new(), Round::default(), Vec::<Event>::new());
+        let waker = Waker::from(Arc::clone(&flag));
+        let mut run = handler.run(&reference, String::new());
+        let mut rounds = Vec::new();
+        let mut round = Round::default();
+        let mut next = Vec::<Event>::new();
         let mut outcome = None;
         loop {
             while outcome.is_none() && flag.0.swap(false, Relaxed) {

@@ -65,9 +65,10 @@ impl Run<'_> {
                 _ => {}
             }
             mem::forget(running);
-            match is_first {
-                true => leaf.outcome(path),
-                false => Ok("repeated".into()),
+            if is_first {
+                leaf.outcome(path)
+            } else {
+                Ok("repeated".into())
             }
         };
         let result = self.cx.step(path, code).await;
@@ -86,16 +87,18 @@ impl Run<'_> {
             None
         };
         let step = self.step(path, Leaf::GivenUp);
-        let result = match self.stage.has_clock() {
-            true => timeout(LIMITS.0, step).await.ok(),
-            false => race(self, async { Some(step.await) }, limit).await.1,
+        let result = if self.stage.has_clock() {
+            timeout(LIMITS.0, step).await.ok()
+        } else {
+            race(self, async { Some(step.await) }, limit).await.1
         };
         self.stage.effects.lock().note_left(path);
         result.unwrap_or_else(|| Ok(path.into()))
     }
 
     async fn signal(&self, path: &str) -> Result<Option<String>, JobError> {
-        let (key, time) = (self.stage.key(path), self.stage.until_deadline(path));
+        let key = self.stage.key(path);
+        let time = self.stage.until_deadline(path);
         self.cx.wait_for(key, time).await
     }
 
@@ -130,7 +133,8 @@ impl Run<'_> {
                 Some(if is_old { "old".into() } else { value })
             }
             Leaf::Child { fails } => {
-                let (seed, path) = (stage.seed, path.to_owned());
+                let seed = stage.seed;
+                let path = path.to_owned();
                 return cx
                     .call(path.clone(), Generated::Child { seed, path, fails })
                     .await;

@@ -19,13 +19,12 @@ use crate::{
 
 /// Returns all that the backend has, as far as its calls show it.
 async fn dump(p: &Parts<'_>) -> Vec<String> {
-    let (all, queue) = (|| PageRequest::first(1_000), &p.queue);
+    let all = || PageRequest::first(1_000);
+    let queue = &p.queue;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (store, mut page, mut found) = (
-        queue.state_store().expect("there is a store"),
-        Some(all()),
-        Vec::new(),
-    );
+    let store = queue.state_store().expect("there is a store");
+    let mut page = Some(all());
+    let mut found = Vec::new();
     while let Some(request) = page.take() {
         let records = store.scan(request).await.expect("the records can be read");
         page = records.next.map(|after| PageRequest {
@@ -92,7 +91,9 @@ async fn erase(queue: &Queue, tag: &str) -> Erased {
 async fn erase_all_kinds(p: Parts<'_>) {
     // The stores of a harness may share their records.
     let tag = &format!("customer:{}", JobId::new());
-    let (own, other, queue) = (worker(&p, QUEUE, 4), worker(&p, OTHER, 4), &p.queue);
+    let own = worker(&p, QUEUE, 4);
+    let other = worker(&p, OTHER, 4);
+    let queue = &p.queue;
     let stored = |enqueued: goqueue_core::Result<goqueue_core::Enqueued>| {
         enqueued.expect("the job is stored").id()
     };
@@ -117,10 +118,8 @@ async fn erase_all_kinds(p: Parts<'_>) {
     flow.add("second", Relative::Echo(SECRET.into()))
         .after(first);
     let flow = flow.enqueue().await.expect("the workflow is stored");
-    let (by_id, in_flow) = (
-        until_waiting(&p, &own, "by id").await,
-        until_waiting(&p, &own, "in a workflow").await,
-    );
+    let by_id = until_waiting(&p, &own, "by id").await;
+    let in_flow = until_waiting(&p, &own, "in a workflow").await;
     let left = erase(queue, tag).await;
     let is_reported =
         left.live_jobs.iter().any(|(_, id)| *id == by_id.0) && left.live_workflows == [flow.id()];

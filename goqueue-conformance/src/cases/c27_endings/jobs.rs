@@ -97,7 +97,8 @@ impl Handler for Relative {
             Self::Caller(text) => {
                 let echo = cx.queue_handle().enqueue(Self::Echo(text)).tracked(FAR);
                 let text: String = cx.call("echo", echo).await?;
-                let (notes, failed) = (cx.state::<Notes>()?, format!("failed {}", cx.id()));
+                let notes = cx.state::<Notes>()?;
+                let failed = format!("failed {}", cx.id());
                 notes.add(&failed);
                 match notes.count(&failed) {
                     1 => Err(text.into()),
@@ -110,13 +111,15 @@ impl Handler for Relative {
 }
 
 pub(super) fn subject(queue: &Queue, key: &str, is_named: bool, has_key: bool) -> Enqueue {
-    let job = match is_named {
-        true => queue.enqueue(Subject::<true>(key.into())),
-        false => queue.enqueue(Subject::<false>(key.into())),
+    let job = if is_named {
+        queue.enqueue(Subject::<true>(key.into()))
+    } else {
+        queue.enqueue(Subject::<false>(key.into()))
     };
-    match has_key {
-        true => job.tracked(FAR).unique_key(key),
-        false => job.tracked(FAR),
+    if has_key {
+        job.tracked(FAR).unique_key(key)
+    } else {
+        job.tracked(FAR)
     }
 }
 

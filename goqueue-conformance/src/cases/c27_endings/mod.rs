@@ -104,10 +104,8 @@ struct Cell {
 impl Cell {
     async fn new(p: &Parts<'_>, worker: &TestWorker, (cause, tie): (EndCause, Tie)) -> Self {
         let key = format!("{cause:?} {tie:?}");
-        let (is_named, has_key) = (
-            cause == EndCause::ByName,
-            matches!(cause, EndCause::Replaced | EndCause::Duplicate),
-        );
+        let is_named = cause == EndCause::ByName;
+        let has_key = matches!(cause, EndCause::Replaced | EndCause::Duplicate);
         let create = async |queue: &Queue| {
             let end = queue
                 .enqueue(Part::Note(format!("{key}: ended")))
@@ -157,10 +155,8 @@ impl Cell {
         let (id, child) = until_waiting(p, worker, &key).await;
         if cause == EndCause::Deleted {
             p.queue.signal(&key, ()).await.expect("the signal is sent");
-            let (inspect, name) = (
-                p.queue.inspect().expect("it has lookups"),
-                queue_name(QUEUE),
-            );
+            let inspect = p.queue.inspect().expect("it has lookups");
+            let name = queue_name(QUEUE);
             p.b.until("the job is dead", async || {
                 matches!(inspect.dead_letter(&name, id).await, Ok(Some(_)))
             })
@@ -203,11 +199,9 @@ impl Cell {
 
     /// Waits until each listener knows of the end.
     async fn check(&self, p: &Parts<'_>) {
-        let (key, job, is_dead) = (
-            &self.key,
-            p.queue.job(QUEUE, self.id),
-            self.cause == EndCause::Deleted,
-        );
+        let key = &self.key;
+        let job = p.queue.job(QUEUE, self.id);
+        let is_dead = self.cause == EndCause::Deleted;
         let is_right = |status: &JobStatus| match status {
             JobStatus::Dead { .. } => is_dead,
             status => !is_dead && *status == JobStatus::Cancelled,
@@ -263,7 +257,8 @@ async fn table(h: &dyn Harness, load: Load) {
         return not_applicable("only a worker can end a job on this backend");
     }
     let p = keeping_finished(p).await;
-    let (own, _other) = (worker(&p, QUEUE, 1), worker(&p, OTHER, 4));
+    let own = worker(&p, QUEUE, 1);
+    let _other = worker(&p, OTHER, 4);
     let mut all = Vec::new();
     for cell in cells(&p) {
         all.push(Cell::new(&p, &own, cell).await);
@@ -334,7 +329,8 @@ pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_
     for cell in cells(&p) {
         for calls in 1.. {
             let p = keeping_finished(Parts::new(h).await).await;
-            let (own, _other) = (worker(&p, QUEUE, 1), worker(&p, OTHER, 4));
+            let own = worker(&p, QUEUE, 1);
+            let _other = worker(&p, OTHER, 4);
             let cell = Cell::new(&p, &own, cell).await;
             let driver = FaultyDriver::new(Arc::clone(&p.b.driver));
             let faults = driver.faults();

@@ -62,7 +62,8 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
     let publishers: Vec<_> = publishers.collect();
     let hand = b.hand("s", "g", "p").await;
     promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
-    let (mut last, mut count) = (0, 0);
+    let mut last = 0;
+    let mut count = 0;
     b.until("all 180 messages are read", async || {
         promise!(hand.acquire().await, "the holder can acquire its lease again"; "it cannot");
         for item in hand.take(50).await {

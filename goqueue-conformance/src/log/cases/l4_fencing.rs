@@ -16,7 +16,8 @@ use crate::{
 /// Delivers a message to a subscriber whose lease and visibility expire, and then to another.
 async fn overtaken(b: &Bench<'_>) -> (Hand, InHand, Hand, InHand) {
     b.publish("p", &["a"]).await;
-    let (mut old, new) = (b.hand("old", "g", "p").await, b.hand("new", "g", "p").await);
+    let mut old = b.hand("old", "g", "p").await;
+    let new = b.hand("new", "g", "p").await;
     promise!(old.acquire().await, "a free lease can be acquired"; "it cannot");
     old.visibility = b.short();
     let first = old.take(1).await.remove(0);
@@ -77,7 +78,8 @@ pub(crate) async fn an_ack_after_a_redelivery_is_refused(h: &dyn LogHarness) {
 pub(crate) async fn an_ack_after_a_lost_lease_is_valid_until_a_redelivery(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a", "b"]).await;
-    let (old, new) = (b.hand("old", "g", "p").await, b.hand("new", "g", "p").await);
+    let old = b.hand("old", "g", "p").await;
+    let new = b.hand("new", "g", "p").await;
     promise!(old.acquire().await, "a free lease can be acquired"; "it cannot");
     let taken = old.take(2).await;
     old.release().await;
@@ -106,7 +108,8 @@ pub(crate) async fn an_ack_after_a_lost_lease_is_valid_until_a_redelivery(h: &dy
 pub(crate) async fn a_fetch_needs_the_lease(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a"]).await;
-    let (one, other) = (b.hand("one", "g", "p").await, b.hand("one", "g", "p").await);
+    let one = b.hand("one", "g", "p").await;
+    let other = b.hand("one", "g", "p").await;
     let without = one.fetch(1).await;
     promise!(without.is_none(), "a fetch needs a lease"; "{without:?}");
     promise!(one.acquire().await, "a free lease can be acquired"; "it cannot");

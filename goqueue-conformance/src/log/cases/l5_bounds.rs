@@ -23,10 +23,8 @@ pub(crate) async fn partitions_beyond_the_bound_take_turns(h: &dyn LogHarness) {
     let mut last = BTreeMap::new();
     b.until("every partition has had a turn", async || {
         let delivery = b.next(&mut subscription).await;
-        let (partition, offset) = (
-            delivery.message().partition.clone(),
-            delivery.message().offset,
-        );
+        let partition = delivery.message().partition.clone();
+        let offset = delivery.message().offset;
         let before = last.insert(partition.clone(), offset).unwrap_or_default();
         promise!(offset == before + 1, "offset {} is next", before + 1; "{delivery:?}");
         // No partition is ever drained.

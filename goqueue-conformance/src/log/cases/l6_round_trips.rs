@@ -53,7 +53,8 @@ pub(crate) async fn calls_do_not_grow_with_the_messages(h: &dyn LogHarness) {
         while taken.len() < 100 {
             taken.push(b.next(&mut subscription).await);
             // Checked early: fetching one by one would take minutes to finish.
-            let (fetches, messages) = (count(0), batch * 100 + taken.len() as u64);
+            let fetches = count(0);
+            let messages = batch * 100 + taken.len() as u64;
             promise!(
                 fetches <= 10 + messages / 2,
                 "there are far fewer fetches than messages";
@@ -64,7 +65,8 @@ pub(crate) async fn calls_do_not_grow_with_the_messages(h: &dyn LogHarness) {
         promise!(acked.iter().all(Result::is_ok), "acks before the timeout succeed"; "{acked:?}");
     }
     b.drained("g", "p").await;
-    let (fetches, settles) = (count(0), count(1));
+    let fetches = count(0);
+    let settles = count(1);
     promise!(fetches <= 60, "1000 messages are fetched in about 20 calls"; "{fetches} calls");
     promise!(settles <= 100, "1000 acks are stored in about 10 calls"; "{settles} calls");
 }
@@ -86,7 +88,8 @@ pub(crate) async fn an_idle_partition_causes_no_calls(h: &dyn LogHarness) {
     let count = |index: usize| calls.0[index].load(Ordering::Relaxed);
     // A partition may be fetched a few more times after its last ack.
     loop {
-        let (fetches, polls) = (count(0), count(2));
+        let fetches = count(0);
+        let polls = count(2);
         promise!(fetches <= 5 * PARTITIONS as u64, "idle partitions are not fetched"; "{fetches} fetches");
         b.until("the subscription polls", async || count(2) >= polls + 3)
             .await;

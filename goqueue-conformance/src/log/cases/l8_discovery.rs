@@ -36,7 +36,8 @@ async fn list(b: &Bench<'_>, topic: &TopicName) -> Duration {
 /// at least half of the pairs are alike on any machine. A tenth is required.
 pub(crate) async fn discovery_does_not_read_messages(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
-    let (few, many) = (fill(&b, "few", 1).await, fill(&b, "many", MESSAGES).await);
+    let few = fill(&b, "few", 1).await;
+    let many = fill(&b, "many", MESSAGES).await;
     let mut alike = 0;
     for _ in 0..100 {
         alike += u32::from(list(&b, &many).await <= list(&b, &few).await * 4);

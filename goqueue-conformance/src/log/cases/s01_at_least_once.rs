@@ -89,7 +89,8 @@ pub(crate) async fn a_delayed_message_is_never_early(h: &dyn LogHarness) {
     b.publish("p", &["now"]).await;
     for index in 0..2 {
         let delivery = b.next(&mut subscription).await;
-        let (is_delayed, after) = (id(&delivery) == "later", before.elapsed());
+        let is_delayed = id(&delivery) == "later";
+        let after = before.elapsed();
         promise!(
             delivery.attempt() == 1 && (!is_delayed || after >= delay),
             "`later` is delivered for the first time after {delay:?}";

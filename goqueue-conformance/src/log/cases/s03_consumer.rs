@@ -104,9 +104,10 @@ pub(crate) async fn a_failed_message_holds_its_key_for_the_next_consumer(h: &dyn
     let hour = Duration::from_secs(3600);
     let handler = async move |message: Message, _| {
         own.add(&message)?;
-        match message.partition.as_str() == "held" && message.offset == 2 {
-            true => Err(JobError::retry_in(hour, "busy")),
-            false => Ok(()),
+        if message.partition.as_str() == "held" && message.offset == 2 {
+            Err(JobError::retry_in(hour, "busy"))
+        } else {
+            Ok(())
         }
     };
     let failed = b.until("the second message fails", async || effects.count() >= 2);

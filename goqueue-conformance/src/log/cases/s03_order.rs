@@ -98,10 +98,8 @@ pub(crate) async fn a_serial_partition_waits_for_a_retry(h: &dyn LogHarness) {
 pub(crate) async fn a_new_holder_keeps_the_serial_order(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a", "b"]).await;
-    let (one, other) = (
-        b.hand("one", "g", "p").await,
-        b.hand("other", "g", "p").await,
-    );
+    let one = b.hand("one", "g", "p").await;
+    let other = b.hand("other", "g", "p").await;
     promise!(one.acquire().await, "a free lease can be acquired"; "it cannot");
     let first = one.fetch_as(1, true).await.unwrap_or_default();
     promise!(first.len() == 1, "the first is taken"; "{first:?}");

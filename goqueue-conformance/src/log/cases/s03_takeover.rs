@@ -16,7 +16,8 @@ use crate::{
 async fn crash(b: &Bench<'_>, log: Log, subscription: Subscription) {
     log.close().await.expect("the handle closes");
     subscription.close().await;
-    let (leases, heartbeats) = (b.backend.leases(), b.backend.heartbeats());
+    let leases = b.backend.leases();
+    let heartbeats = b.backend.heartbeats();
     for lease in leases.list(None, None).await.expect("leases are listed") {
         leases.evict(&lease.at).await.expect("a lease is removed");
         let removed = heartbeats
@@ -61,7 +62,8 @@ pub(crate) async fn only_the_message_that_crashes_its_consumer_spends_attempts(h
 pub(crate) async fn later_messages_wait_for_those_of_a_crashed_reader(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("p", 30).await;
-    let (log, mut config) = (b.another().await, b.config("s", "g"));
+    let log = b.another().await;
+    let mut config = b.config("s", "g");
     config.visibility_timeout = b.lease();
     let mut subscription = subscribe(&log, config).await;
     let _unsettled = b.next(&mut subscription).await;
@@ -70,7 +72,8 @@ pub(crate) async fn later_messages_wait_for_those_of_a_crashed_reader(h: &dyn Lo
     config.batch_size = 4;
     let mut next = b.subscribe(config).await;
     for n in 0..30 {
-        let (delivery, attempt) = (b.next(&mut next).await, if n == 0 { 2 } else { 1 });
+        let delivery = b.next(&mut next).await;
+        let attempt = if n == 0 { 2 } else { 1 };
         promise!(
             id(&delivery) == n.to_string() && delivery.attempt() == attempt,
             "message {n} is next, as attempt {attempt}";

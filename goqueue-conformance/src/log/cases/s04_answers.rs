@@ -38,7 +38,8 @@ pub(crate) async fn an_extended_message_stays_hidden_and_keeps_its_attempt(h: &d
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let delivery = b.next(&mut subscription).await;
-    let (time, mut extended_at) = (b.short(), Instant::now());
+    let time = b.short();
+    let mut extended_at = Instant::now();
     b.shorten(&delivery).await;
     for _ in 0..3 {
         b.elapse(time / 2).await;
@@ -84,7 +85,8 @@ pub(crate) async fn a_nack_without_a_delay_follows_the_schedule(h: &dyn LogHarne
     for attempt in 1..=3 {
         let delivery = b.next(&mut subscription).await;
         promise!(delivery.attempt() == attempt, "this is attempt {attempt}"; "{delivery:?}");
-        let (before, due) = (Instant::now(), initial * 2_u32.pow(attempt - 1));
+        let before = Instant::now();
+        let due = initial * 2_u32.pow(attempt - 1);
         let nacked = delivery.nack(Duration::ZERO).await;
         promise!(nacked.is_ok(), "a nack before the timeout succeeds"; "{nacked:?}");
         let again = b.next(&mut subscription).await;
@@ -119,7 +121,8 @@ pub(crate) async fn a_postponed_message_blocks_its_partition(h: &dyn LogHarness)
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(config).await;
     let delivery = b.next(&mut subscription).await;
-    let (before, delay) = (Instant::now(), b.lease() / 2);
+    let before = Instant::now();
+    let delay = b.lease() / 2;
     let postponed = delivery.postpone(delay).await;
     promise!(postponed.is_ok(), "a postponement before the timeout succeeds"; "{postponed:?}");
     b.publish("p", &["b"]).await;
@@ -146,7 +149,8 @@ pub(crate) async fn a_postponed_message_blocks_fetched_messages(h: &dyn LogHarne
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let delivery = b.next(&mut subscription).await;
     promise!(id(&delivery) == "a", "`a` is first"; "{delivery:?}");
-    let (before, delay) = (Instant::now(), b.lease() / 2);
+    let before = Instant::now();
+    let delay = b.lease() / 2;
     let postponed = delivery.postpone(delay).await;
     promise!(postponed.is_ok(), "a postponement before the timeout succeeds"; "{postponed:?}");
     for expected in ["a", "b", "c"] {

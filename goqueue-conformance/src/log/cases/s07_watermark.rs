@@ -45,7 +45,8 @@ pub(crate) async fn what_every_group_has_acked_is_collected(h: &dyn LogHarness) 
     b.publish_many("p", 6).await;
     let unread = collect(&b).await;
     promise!(unread.acked == 0, "unread messages are kept"; "{unread:?}");
-    let (one, two) = (b.hand("s", "one", "p").await, b.hand("s", "two", "p").await);
+    let one = b.hand("s", "one", "p").await;
+    let two = b.hand("s", "two", "p").await;
     for (hand, count) in [(&one, 5), (&two, 3)] {
         promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
         for item in hand.take(count).await {

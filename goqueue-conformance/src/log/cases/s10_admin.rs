@@ -160,7 +160,9 @@ pub(crate) async fn lag_is_reported_per_group_and_partition(h: &dyn LogHarness) 
     let told = async |group| {
         let rows = b.log.admin().lag(&topic(), group).await.unwrap_or_default();
         let row = |r: goqueue_log::store::GroupOffsets| {
-            let (acked, latest, lag) = (r.offsets.watermark, r.offsets.head, r.offsets.lag());
+            let acked = r.offsets.watermark;
+            let latest = r.offsets.head;
+            let lag = r.offsets.lag();
             (
                 r.group.to_string(),
                 r.offsets.partition.to_string(),
@@ -225,10 +227,8 @@ pub(crate) async fn an_offset_can_be_reset(h: &dyn LogHarness) {
 pub(crate) async fn leases_can_be_listed_and_released(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish("p", &["a"]).await;
-    let (one, other) = (
-        b.hand("one", "g", "p").await,
-        b.hand("other", "g", "p").await,
-    );
+    let one = b.hand("one", "g", "p").await;
+    let other = b.hand("other", "g", "p").await;
     promise!(one.acquire().await, "a free lease can be acquired"; "it cannot");
     promise!(!other.acquire().await, "a held lease cannot be acquired"; "it can");
     let admin = b.log.admin();

@@ -15,7 +15,8 @@ use crate::{
 
 pub(crate) async fn kept_messages_are_delivered_again_after_a_reset(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
-    let (admin, long) = (b.log.admin(), b.long() * 100);
+    let admin = b.log.admin();
+    let long = b.long() * 100;
     admin
         .set_keep_acked(&topic(), long)
         .await
@@ -50,7 +51,8 @@ pub(crate) async fn kept_messages_are_delivered_again_after_a_reset(h: &dyn LogH
         .expect("the time is stored");
     b.publish("p", &["3"]).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
-    let (taken, since) = (b.take(&mut subscription, 4).await, Instant::now());
+    let taken = b.take(&mut subscription, 4).await;
+    let since = Instant::now();
     for delivery in taken {
         ack(delivery).await;
     }

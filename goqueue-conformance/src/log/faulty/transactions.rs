@@ -120,7 +120,8 @@ impl FaultyLog {
             }
             (Fault::NacksAtOnce, Verdict::Retry { delay, .. }) => *delay = Duration::ZERO,
             (Fault::PostponesAsNack, Verdict::Postpone { delay }) => {
-                let (delay, error) = (*delay, None);
+                let delay = *delay;
+                let error = None;
                 item.verdict = Verdict::Retry { delay, error };
             }
             (Fault::ForgetsTheReason, Verdict::Dead(dead)) => dead.error.clear(),

@@ -67,7 +67,8 @@ async fn requeue(queue: &Queue, letters: &DeadLetters<'_>, which: Selection) -> 
 )]
 impl Inspect for Inner {
     async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
-        let (handle, inspect) = (self.to_queue(), self.of_driver()?);
+        let handle = self.to_queue();
+        let inspect = self.of_driver()?;
         let letters = DeadLetters {
             inspect,
             name: queue,

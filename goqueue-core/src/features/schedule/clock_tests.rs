@@ -63,7 +63,8 @@ fn changes() -> BTreeMap<(i64, Offset, Offset), TimeZone> {
 fn model(zone: &TimeZone, change: i64, is_fixed: bool, matches: Matches) -> Vec<u64> {
     let clock = |second| second + i64::from(zone.to_offset(at(second)).seconds());
     let first = (change - AROUND) / QUARTER * QUARTER;
-    let (mut times, mut highest) = (Vec::new(), clock(first));
+    let mut times = Vec::new();
+    let mut highest = clock(first);
     for second in (first + QUARTER..=change + AROUND).step_by(QUARTER as usize) {
         // A fixed time runs when the clock first reaches or passes it.
         let from = if is_fixed {

@@ -86,7 +86,8 @@ impl Declarations {
             .iter()
             .flat_map(|one| [schedule_key(&one.name), dispute_key(&one.name)]);
         let records = store.read(&Vec::from_iter(keys)).await?;
-        let (mut writes, mut writers) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
+        let mut writers = Vec::new();
         let all = self.each.iter_mut().zip(schedules);
         for ((known, declared), [stored, dispute]) in all.zip(records.as_chunks().0) {
             let dispute = dispute.as_ref().map(|dispute| dispute.version);
@@ -115,7 +116,8 @@ impl Declaration {
         dispute: Option<u64>,
         now: u64,
     ) -> Option<Write> {
-        let (name, own) = (&declared.name, &declared.schedule);
+        let name = &declared.name;
+        let own = &declared.schedule;
         let write = |mut record: Record| {
             record.note_name(declared, now);
             Some(record.write(name, &own.timetable().ok()?, stored, now))

@@ -91,7 +91,9 @@ async fn try_to_fire(schedule: String, fire: impl Future<Output = Result<()>>) {
 
 /// Enqueues the jobs of a declared schedule that is due, and stores that this is done.
 async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Result<()> {
-    let (name, writes, now) = (&declared.name, &firing.writes, firing.now);
+    let name = &declared.name;
+    let writes = &firing.writes;
+    let now = firing.now;
     let mut record = Versioned::<Record>::decode(&hold.key, &hold.stored)?.value;
     let Ok(timetable) = record.schedule.timetable() else {
         tracing::error!(schedule = name, rule = %record.schedule, "this worker does not understand the schedule");
@@ -186,12 +188,15 @@ impl<'a> Firing<'a> {
             if overlap == Overlap::Queue {
                 job = job.ordering_key(format!("{IN_TURN}{name}"));
             }
-            let (batch, job) = (job.starts_batch(), job.prepare()?);
-            let (queue, own_id) = (job.job.queue.clone(), job.job.id);
+            let batch = job.starts_batch();
+            let job = job.prepare()?;
+            let queue = job.job.queue.clone();
+            let own_id = job.job.id;
             let slot = unix_millis(run.slot.time());
-            let id = match is_repeated && is_known(self, &queue, own_id).await? {
-                true => Some(own_id),
-                false => self.enqueue(name, job, slot, timetable, hold).await?,
+            let id = if is_repeated && is_known(self, &queue, own_id).await? {
+                Some(own_id)
+            } else {
+                self.enqueue(name, job, slot, timetable, hold).await?
             };
             let Some(id) = id else { return Ok(false) };
             record.skipped += u64::from(id != own_id);
@@ -215,9 +220,10 @@ impl<'a> Firing<'a> {
         timetable: &Timetable,
         hold: &mut Hold,
     ) -> Result<Option<JobId>> {
-        let _permit = match job.job.is_plain() {
-            true => None,
-            false => Some(self.single_calls.acquire().await),
+        let _permit = if job.job.is_plain() {
+            None
+        } else {
+            Some(self.single_calls.acquire().await)
         };
         if !hold.keep(&self.writes).await? {
             return Ok(None);
@@ -278,9 +284,10 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
         let slot = Slot::at(at);
         runs.push(DueRun {
             slot,
-            id: match is_id_taken {
-                true => slot.second_job_id(name),
-                false => slot.job_id(name),
+            id: if is_id_taken {
+                slot.second_job_id(name)
+            } else {
+                slot.job_id(name)
             },
             is_requested: true,
         });
@@ -300,9 +307,10 @@ fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) ->
     };
     let interval = next - slot;
     // A day of 23 hours, or a February, is a whole interval too.
-    let allowed = match interval >= hold - hold / 10 {
-        true => Some(next),
-        false => timetable.next(slot.saturating_add(hold - 1)),
+    let allowed = if interval >= hold - hold / 10 {
+        Some(next)
+    } else {
+        timetable.next(slot.saturating_add(hold - 1))
     };
     let left =
         |time: u64| Duration::from_millis(time.saturating_sub(now + MARGIN.min(interval / 2)));

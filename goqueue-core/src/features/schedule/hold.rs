@@ -35,7 +35,9 @@ impl<'a> Writes<'a> {
     /// Writes a record whose time to wake counts from `since`. Returns whether its condition was met.
     pub(super) async fn write(&self, write: Write, since: Instant) -> Result<bool> {
         let serve = |requests: Vec<Request>| async move {
-            let (mut keys, mut writes, mut is_sent) = (BTreeSet::new(), Vec::new(), Vec::new());
+            let mut keys = BTreeSet::new();
+            let mut writes = Vec::new();
+            let mut is_sent = Vec::new();
             for (mut write, since) in requests {
                 write.wakes_in = write
                     .wakes_in

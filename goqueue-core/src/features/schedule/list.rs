@@ -24,7 +24,8 @@ impl Queue {
     /// [`Error::Unsupported`](crate::Error::Unsupported) if there is no store for them, or the error of the backend. The same
     /// applies to the other methods for schedules.
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
-        let (mut all, mut pages) = (Vec::new(), Pages::of(MAX_PAGE));
+        let mut all = Vec::new();
+        let mut pages = Pages::of(MAX_PAGE);
         while let Some(some) = pages.next(|page| self.schedules_page("", page)).await? {
             all.extend(some);
         }
@@ -54,9 +55,11 @@ impl Queue {
         prefix: &str,
         page: PageRequest,
     ) -> Result<Page<ScheduleInfo>> {
-        let (store, limit) = (self.store("schedules")?, page.limit.clamp(1, MAX_PAGE));
+        let store = self.store("schedules")?;
+        let limit = page.limit.clamp(1, MAX_PAGE);
         if !prefix.is_empty() && check_job_name(prefix).is_err() {
-            let (items, next) = (Vec::new(), None);
+            let items = Vec::new();
+            let next = None;
             return Ok(Page { items, next });
         }
         let after = page.after.max(just_before(prefix));

@@ -162,10 +162,8 @@ impl Slot {
     /// Returns the id of the job for this time of a schedule. It is always the same, so that a worker that takes over
     /// finds the job of the one that was lost.
     pub(crate) fn job_id(self, name: &str) -> JobId {
-        let (first, second) = (
-            hash(words(name, self.0)),
-            hash(words(name, self.0).chain([1])),
-        );
+        let first = hash(words(name, self.0));
+        let second = hash(words(name, self.0).chain([1]));
         let mut random = [0; 10];
         random[..8].copy_from_slice(&first.to_le_bytes());
         random[8..].copy_from_slice(&second.to_le_bytes()[..2]);

@@ -96,8 +96,8 @@ impl Background for Scheduler {
     fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if mode == Mode::Serve && shared.queue.0.fires_schedules {
-                let (passes, single_calls) =
-                    (Semaphore::new(CHUNKS_AT_ONCE), Semaphore::new(SINGLE_CALLS));
+                let passes = Semaphore::new(CHUNKS_AT_ONCE);
+                let single_calls = Semaphore::new(SINGLE_CALLS);
                 let declared = async {
                     let all = shared
                         .stop
@@ -188,7 +188,8 @@ async fn pass(
     let schedules = known.readable(chunk);
     let keys = schedules.iter().map(|one| schedule_key(&one.name));
     let due = store.due(keys.collect(), HOLD).await?;
-    let (now, asked) = (due.clock.time, due.clock.asked);
+    let now = due.clock.time;
+    let asked = due.clock.asked;
     let mut held = Vec::new();
     for (declared, record) in schedules.into_iter().zip(due.records) {
         let hold = |record| Hold::new(schedule_key(&declared.name), record, asked);

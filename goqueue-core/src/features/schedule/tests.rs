@@ -95,10 +95,8 @@ fn times_are_the_same_in_both_directions() {
 #[test]
 fn missed_times_are_made_up_for_as_set() {
     let timetable = cron("*/5 * * * *").timetable().unwrap();
-    let (last, now) = (
-        millis("2026-01-01T09:00:00Z"),
-        millis("2026-01-01T12:02:30Z"),
-    );
+    let last = millis("2026-01-01T09:00:00Z");
+    let now = millis("2026-01-01T12:02:30Z");
     let due = |catch_up| {
         let due = timetable.due(last, now, 0, catch_up);
         (due.slots.len(), due.skipped)
@@ -229,10 +227,8 @@ fn times_match_the_fields_of_every_minute() {
 #[test]
 fn a_time_that_is_about_to_run_survives_a_change() {
     let nightly = cron("0 3 * * *").jitter(Duration::from_secs(3600));
-    let (yesterday, three) = (
-        millis("2026-05-01T03:00:00Z"),
-        millis("2026-05-02T03:00:00Z"),
-    );
+    let yesterday = millis("2026-05-01T03:00:00Z");
+    let three = millis("2026-05-02T03:00:00Z");
     let changed = |now: &str, is_paused| {
         let mut record = Record::new(nightly.clone(), yesterday);
         record.is_paused = is_paused;

@@ -86,7 +86,8 @@ impl Timetable {
             Self::Every(interval) => Some(until / interval * interval),
             Self::Cron(cron, zone) if is_fixed(cron) => {
                 // If the clock has just gone back, it has already shown later times.
-                let (now, before) = (timestamp(until)?, timestamp(until.saturating_sub(DAY))?);
+                let now = timestamp(until)?;
+                let before = timestamp(until.saturating_sub(DAY))?;
                 let from = zone
                     .to_offset(now)
                     .max(zone.to_offset(before))

@@ -319,7 +319,8 @@ impl WorkerBuilder {
     ///
     /// A pattern has no queue, so name the [queues](Self::queue) to serve. For a job with a type, use [`handle`](Self::handle).
     pub fn register_raw(mut self, pattern: impl Into<String>, handler: impl RawHandler) -> Self {
-        let (text, handler) = (pattern.into(), Arc::new(handler));
+        let text = pattern.into();
+        let handler = Arc::new(handler);
         self.patterns.push(Pattern { text, handler });
         self
     }

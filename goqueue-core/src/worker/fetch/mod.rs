@@ -157,9 +157,10 @@ impl<'a> Fetcher<'a> {
             debug_assert!(size > 1 || ahead.jobs == 0, "worker rule 3");
             // How many jobs may still wait when the claim begins. If there are more free slots than waiting jobs, all those jobs start
             // first, so that the claim can take the remaining slots.
-            let left = match shared.slots.free() > self.prefetch.len() {
-                true => 0,
-                false => ahead.jobs / 2,
+            let left = if shared.slots.free() > self.prefetch.len() {
+                0
+            } else {
+                ahead.jobs / 2
             };
             let slots = match (self.prefetch.len(), ahead.jobs) {
                 _ if shared.stop.is_cancelled() => return None,
@@ -229,19 +230,23 @@ impl<'a> Fetcher<'a> {
         room: &Room<'_>,
         full_queues: &FullQueues<'_>,
     ) -> Result<Claimed> {
-        let (shared, asked, mut grants) = (self.shared, Instant::now(), Grants::new());
+        let shared = self.shared;
+        let asked = Instant::now();
+        let mut grants = Grants::new();
         let request = ReserveRequest {
             idle: self.last_job.unwrap_or(self.began).elapsed(),
             wait: plan.wait,
             ..ReserveRequest::new(Vec::new(), plan.jobs, shared.settings.lease)
         };
-        let (weights, queue_slots) = (&mut self.weights, &room.queue_slots);
+        let weights = &mut self.weights;
+        let queue_slots = &room.queue_slots;
         weights.is_rapid = room.ahead.jobs > 0;
         weights.max_bytes = plan.bytes;
         let reservation = async {
-            match plan.may_end_drain {
-                true => reserve_last(shared, request, weights, queue_slots, &mut grants).await,
-                false => reserve(shared, request, weights, queue_slots, &mut grants).await,
+            if plan.may_end_drain {
+                reserve_last(shared, request, weights, queue_slots, &mut grants).await
+            } else {
+                reserve(shared, request, weights, queue_slots, &mut grants).await
             }
         };
         let feed = async {
@@ -283,9 +288,10 @@ impl<'a> Fetcher<'a> {
         let slots = shared.slots.size();
         // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog. So it also counts as a backlog if
         // a job waits for each slot. Fewer jobs may have just arrived, and another worker could start the next ones sooner.
-        match self.last == Last::Full || (!jobs.is_empty() && waiting >= slots) {
-            true => self.pace.note(jobs, *asked, slots, waiting),
-            false => self.pace.reset(),
+        if self.last == Last::Full || (!jobs.is_empty() && waiting >= slots) {
+            self.pace.note(jobs, *asked, slots, waiting)
+        } else {
+            self.pace.reset()
         }
         if !jobs.is_empty() {
             self.last_job = Some(Instant::now());

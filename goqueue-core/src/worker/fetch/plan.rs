@@ -84,9 +84,10 @@ impl Plan {
     /// Returns whether these jobs are all that the plan has asked for.
     pub(super) fn outcome(self, jobs: &[Reserved]) -> Last {
         let has_bytes = |most| jobs.iter().map(|job| job.body.len()).sum::<usize>() >= most;
-        match jobs.len() >= self.jobs || self.bytes.is_some_and(has_bytes) {
-            true => Last::Full,
-            false => Last::Partial,
+        if jobs.len() >= self.jobs || self.bytes.is_some_and(has_bytes) {
+            Last::Full
+        } else {
+            Last::Partial
         }
     }
 }

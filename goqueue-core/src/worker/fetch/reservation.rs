@@ -54,7 +54,8 @@ pub(super) async fn reserve(
     queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
-    let (change, asked) = (shared.claim_token(), Instant::now());
+    let change = shared.claim_token();
+    let asked = Instant::now();
     if !shared.has_read_watched() {
         shared.read_watched().await?;
     }

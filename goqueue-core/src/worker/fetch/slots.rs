@@ -181,7 +181,8 @@ mod tests {
         assert!(count == 10 && took < PATIENCE * 2, "{count} after {took:?}");
 
         let few = Slots::new(3);
-        let (began, mut free) = (Instant::now(), few.take_free().await);
+        let began = Instant::now();
+        let mut free = few.take_free().await;
         free.gather(10, PATIENCE).await;
         assert_eq!((free.len(), began.elapsed()), (3, PATIENCE));
     }

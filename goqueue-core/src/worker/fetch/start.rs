@@ -31,7 +31,8 @@ pub(super) async fn start_all(
     }
     let may_start = !is_late(shared, &claimed) && !shared.stop.is_cancelled();
     let held = hold(shared, claimed);
-    let (mut ready, mut released) = (Vec::with_capacity(held.len()), Vec::new());
+    let mut ready = Vec::with_capacity(held.len());
+    let mut released = Vec::new();
 
     // Read after `hold`: if a suspect closes the worker from here on, it sees these jobs and waits.
     let may_start = may_start && !shared.running.isolation.is_closed();
@@ -73,7 +74,8 @@ pub(super) async fn start_all(
 
 /// Returns whether the leases have expired during the claim, and warns of that.
 fn is_late(shared: &Shared, claimed: &Claimed) -> bool {
-    let (took, lease) = (claimed.asked.elapsed(), shared.settings.lease);
+    let took = claimed.asked.elapsed();
+    let lease = shared.settings.lease;
     if took >= lease {
         tracing::warn!(
             jobs = claimed.jobs.len(),

@@ -54,7 +54,8 @@ async fn keep(shared: &Arc<Shared>) {
             ended.unwrap_or_else(pass_panic_on);
         }
         // A pass that is late may hang or be slow. So it continues beside the next one.
-        let (shared, (done, answer)) = (Arc::clone(shared), oneshot::channel());
+        let shared = Arc::clone(shared);
+        let (done, answer) = oneshot::channel();
         let task = async move {
             let _ = done.send(timeout(lease, extend_due(&shared, lease)).await == Ok(true));
         };
@@ -131,7 +132,8 @@ async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
 async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> bool {
     let now = Instant::now();
     let leases: Vec<Lease> = jobs.iter().map(|job| job.lease().clone()).collect();
-    let (count, answer) = (leases.len(), shared.driver().extend(leases, lease));
+    let count = leases.len();
+    let answer = shared.driver().extend(leases, lease);
     match answer.await {
         Ok(outcomes) => {
             debug_assert_eq!(outcomes.len(), count);

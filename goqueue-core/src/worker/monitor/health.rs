@@ -66,7 +66,8 @@ impl Drop for Failing<'_> {
 
 impl HealthCell {
     pub(crate) fn new() -> Self {
-        let (status, changed) = (HealthStatus::Starting, Instant::now());
+        let status = HealthStatus::Starting;
+        let changed = Instant::now();
         Self(Mutex::new(State {
             status,
             last_call: status,

@@ -127,10 +127,8 @@ impl Queue {
     /// The same, with the last reports of lost workers.
     pub(super) async fn all_worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let store = self.store("listing workers")?;
-        let (reports, now) = (
-            store.list_all::<WorkerInfo>(WORKER).await?,
-            store.now().await?,
-        );
+        let reports = store.list_all::<WorkerInfo>(WORKER).await?;
+        let now = store.now().await?;
         let mut workers: Vec<_> = reports
             .into_iter()
             .map(|(_, report)| report.value)

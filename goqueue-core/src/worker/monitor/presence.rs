@@ -52,8 +52,10 @@ impl Background for Presence {
             let Some(store) = shared.patient.optional_store() else {
                 return;
             };
-            let (began, id) = (Instant::now(), crate::system::random_uuid().to_string());
-            let (mut places, clock) = (Places::default(), Clock::default());
+            let began = Instant::now();
+            let id = crate::system::random_uuid().to_string();
+            let mut places = Places::default();
+            let clock = Clock::default();
             let reports = async {
                 let _ = timeout(FIRST_AFTER, shared.has_news.notified()).await;
                 loop {

@@ -53,7 +53,8 @@ pub(super) struct ReportedRun(JobId, u32, u64);
 
 /// Returns the jobs of a worker that have run longest.
 pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
-    let (mut jobs, now) = (shared.running.matching(|_| true), Instant::now());
+    let mut jobs = shared.running.matching(|_| true);
+    let now = Instant::now();
     jobs.order_by_key(|job| job.started);
     let reported = jobs.iter().take(MOST).map(|job| {
         let lasted = millis(now.saturating_duration_since(job.started));

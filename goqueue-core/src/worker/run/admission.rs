@@ -33,7 +33,8 @@ const LEAST_COUNTED_WAIT: Duration = Duration::from_secs(24 * 3600);
 const MAX_FAILURES: u32 = 3;
 
 pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
-    let (running, job) = (context.running(), context.envelope());
+    let running = context.running();
+    let job = context.envelope();
     if let Some(word) = job.not_understood() {
         return Err(leave_to_newer(shared, running, word));
     }
@@ -114,7 +115,8 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
     running: &RunningJob,
     decide: impl Fn() -> F,
 ) -> Admission {
-    let (id, mut backoff) = (running.lease().id, TransientBackoff::new());
+    let id = running.lease().id;
+    let mut backoff = TransientBackoff::new();
     let mut failures = 0;
     loop {
         if (failures >= MAX_FAILURES || shared.is_store_away()) && !spends_attempt(shared) {

@@ -38,7 +38,8 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
         shared: &shared,
         running: Arc::clone(&running),
     };
-    let (started, mut context) = (Instant::now(), None);
+    let started = Instant::now();
+    let mut context = None;
     let ended = execute(&shared, &running, &mut context).await;
     if let Some(refunds) = running.attachments.refunds()
         && !shared.is_store_away()
@@ -131,7 +132,8 @@ fn plan(
     job: Arc<Envelope>,
     asks_type: bool,
 ) -> JobContext {
-    let (stage, settings) = (&shared.run, &shared.settings);
+    let stage = &shared.run;
+    let settings = &shared.settings;
     let decoded = shared.queue.codecs().open(&job);
     let json = decoded.as_ref().ok().and_then(Option::as_deref);
     let of_type = asks_type

@@ -52,12 +52,14 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     if running.is_run_stopped() && answer.as_ref().is_none_or(is_failure) {
         answer = Some(Err(JobError::from(STOPPED)));
     }
-    let left = match has_timed_out(running) || running.is_run_stopped() {
-        true => Duration::ZERO,
-        false => context.timeout().unwrap_or(Duration::MAX),
+    let left = if has_timed_out(running) || running.is_run_stopped() {
+        Duration::ZERO
+    } else {
+        context.timeout().unwrap_or(Duration::MAX)
     };
     if let Some(threads) = running.abandon_threads(left) {
-        let (job, name) = (context.id(), context.name());
+        let job = context.id();
+        let name = context.name();
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
         // Also when the worker stops: if the job were released, its next run could begin beside the thread.
         let threads = shared.threads.track_future(threads);
@@ -135,7 +137,8 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
 /// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
 /// stop in time, or the worker was aborted.
 async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
-    let (running, limit) = (context.running(), context.timeout());
+    let running = context.running();
+    let limit = context.timeout();
     let mut service = shared.run.service.clone();
     let request = JobRequest::new(context.clone());
     // Inside the block, to catch handlers that panic before their first await as well.
@@ -226,7 +229,9 @@ fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
 
 /// Logs results other than success. A dead letter is logged when it is stored.
 fn log_error(context: &JobContext, error: &JobError, outcome: JobOutcome) {
-    let (job, name, attempt) = (context.id(), context.name(), context.attempt());
+    let job = context.id();
+    let name = context.name();
+    let attempt = context.attempt();
     match error.kind() {
         JobErrorKind::Discard => {
             tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");

@@ -179,7 +179,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_waiting_time_continues_through_pauses_of_hours() {
-        let (unknown, began) = (Unknown::default(), Instant::now());
+        let unknown = Unknown::default();
+        let began = Instant::now();
         while began.elapsed() < FORGET * 24 {
             let age = began.elapsed();
             assert_eq!(unknown.see("job", JobId::new(), age, age).waited, age);
@@ -191,7 +192,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_waiting_time_continues_while_jobs_pass_a_hundred_other_workers() {
-        let (unknown, jobs) = (Unknown::default(), [JobId::new(), JobId::new()]);
+        let unknown = Unknown::default();
+        let jobs = [JobId::new(), JobId::new()];
         let waited = |job| {
             unknown
                 .see("job", job, Duration::MAX, Duration::ZERO)

@@ -239,7 +239,8 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
 /// Settles a batch with one call, and retries while the backend is unreachable. Returns an error if
 /// the backend is reachable but refuses the batch, which is then unchanged.
 async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
-    let (mut pauses, mut _failing) = (Pauses::new(shared), None);
+    let mut pauses = Pauses::new(shared);
+    let mut _failing = None;
     loop {
         let Err(error) = try_settle(shared, group).await else {
             return Ok(());

@@ -98,7 +98,8 @@ pub(in crate::worker) fn measure(
     let attachments = &run.running.attachments;
     let has_waited = attachments.iter().any(|value| value.has_waited());
     if !shared.settle.on_complete.is_empty() {
-        let (lease, duration) = (run.running.lease(), started.elapsed());
+        let lease = run.running.lease();
+        let duration = started.elapsed();
         let age = job.and_then(|job| job.now().duration_since(job.enqueued_at()).ok());
         run.metrics = Some(Box::new(JobMetrics {
             id: lease.id,

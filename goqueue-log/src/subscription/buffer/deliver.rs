@@ -140,7 +140,8 @@ impl Buffer {
             Protection::Alone => true,
             Protection::OnTrial => false,
         };
-        let (open, number) = (first.open(), consumer.next_number);
+        let open = first.open();
+        let number = consumer.next_number;
         match &consumer.next {
             Next::Confirming(_) => return None,
             Next::Confirmed(confirmed) if *confirmed == open => consumer.next = Next::None,
@@ -237,7 +238,8 @@ impl Buffer {
         self.consumer.unconfirmed.remove(&number);
         let held = self.consumer.held.get_mut(&number)?;
         held.is_settling = true;
-        let (key, good_until) = (held.partition.clone(), held.good_until);
+        let key = held.partition.clone();
+        let good_until = held.good_until;
         self.change(&key, |partition| partition.settling += 1);
         Some(good_until)
     }
@@ -303,7 +305,8 @@ impl Buffer {
     /// Returns whether the program has left messages waiting for a visibility timeout, and has no
     /// delivery that is still in time. That lasts until it asks for a message.
     pub(crate) fn is_stalled(&mut self) -> bool {
-        let (now, consumer) = (Instant::now(), &mut self.consumer);
+        let now = Instant::now();
+        let consumer = &mut self.consumer;
         let is_over = |held: &Held| held.good_until <= now && !held.is_settling;
         consumer.is_stalled |= !self.to_deliver.is_empty()
             && consumer.waker.is_none()

@@ -42,11 +42,13 @@ impl Buffer {
         if !self.may_fetch() {
             return None;
         }
-        let (config, receipt) = (&self.checked.config, Receipt(random()));
+        let config = &self.checked.config;
+        let receipt = Receipt(random());
         let max_bytes = self.bytes_per_fetch();
         let most = MESSAGES_AT_ONCE.max(config.batch_size);
         let max_messages = (max_bytes / self.message_size).clamp(1, most);
-        let (is_full, mut partitions) = (self.is_full(), Vec::new());
+        let is_full = self.is_full();
+        let mut partitions = Vec::new();
         while partitions.len() < PARTITIONS_AT_ONCE.min(max_messages)
             && let Some(key) = self.to_fetch.pop_front()
         {

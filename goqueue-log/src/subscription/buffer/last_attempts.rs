@@ -78,9 +78,10 @@ impl Buffer {
             Order::Stream => self.briefly(),
             Order::AfterSettling | Order::AfterEnding => FOR_A_HANDLER,
         };
-        match now < held.since + longest {
-            true => held.protection,
-            false => Protection::None,
+        if now < held.since + longest {
+            held.protection
+        } else {
+            Protection::None
         }
     }
 

@@ -93,8 +93,10 @@ impl Buffer {
     ) -> Option<T> {
         let is_leaving = |p: &Partition| matches!(p.phase, Phase::Leaving(_)) && !p.is_idle();
         let partition = self.partitions.get_mut(key)?;
-        let (was_empty, was_leaving) = (partition.ready().is_empty(), is_leaving(partition));
-        let (was_idle, was_active) = (partition.is_idle(), !was_empty || partition.held > 0);
+        let was_empty = partition.ready().is_empty();
+        let was_leaving = is_leaving(partition);
+        let was_idle = partition.is_idle();
+        let was_active = !was_empty || partition.held > 0;
         let was_held = partition.held > 0;
         let could_deliver = partition.may_deliver(self.checked.order);
         self.bytes -= partition.bytes();
@@ -232,7 +234,8 @@ impl Buffer {
     /// Removes and returns the partitions whose leases can be released. Also returns how many of
     /// them still have a call that hangs.
     pub(super) fn take_left(&mut self) -> (Vec<PartitionKey>, usize) {
-        let (mut left, mut hanging) = (Vec::new(), 0);
+        let mut left = Vec::new();
+        let mut hanging = 0;
         for (key, partition) in &self.partitions {
             match partition.phase {
                 // After a reset, only the lease keeps another consumer from running this key beside the handler.

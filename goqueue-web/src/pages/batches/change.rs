@@ -46,14 +46,16 @@ async fn continue_workflow(
     flow: &Workflow,
     by: Option<&str>,
 ) -> Result<Reply> {
-    let (mut dead, mut batches) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let mut dead = BTreeMap::<_, Vec<_>>::new();
+    let mut batches = Vec::new();
     for job in flow.jobs().await? {
         if job.state == NodeState::Dead {
             dead.entry(job.queue).or_default().push(job.id);
             batches.extend(job.batch);
         }
     }
-    let (inspect, mut done) = (cx.queue().inspect()?, 0);
+    let inspect = cx.queue().inspect()?;
+    let mut done = 0;
     for (queue, ids) in dead {
         for chunk in ids.chunks(CHUNK) {
             let changed = match inspect

@@ -27,7 +27,8 @@ struct Layers {
 impl Layers {
     /// `needs` refers only to earlier jobs.
     fn new(needs: Vec<Vec<(usize, bool)>>) -> Self {
-        let (mut layer, mut reach) = (Vec::new(), Vec::<usize>::new());
+        let mut layer = Vec::new();
+        let mut reach = Vec::<usize>::new();
         for needs in &needs {
             let own = needs
                 .iter()
@@ -102,7 +103,8 @@ pub(super) fn draw(
     if jobs.len() > MAX_JOBS || edges > MAX_EDGES {
         return None;
     }
-    let (mut earlier, mut needs) = (HashMap::new(), Vec::new());
+    let mut earlier = HashMap::new();
+    let mut needs = Vec::new();
     for (at, job) in jobs.iter().enumerate() {
         let all = job.after.iter().chain(&job.after_end);
         needs.push(Vec::from_iter(all.filter_map(|name| {
@@ -138,11 +140,14 @@ fn drawing(
     let (breadth, centres) = layers.place(job_breadth);
     let start = |layer: usize| 1 + layer * (length + between);
     let edge = |from: usize, to: usize| {
-        let (first, last) = (layers.layer[from], layers.layer[to]);
+        let first = layers.layer[from];
+        let last = layers.layer[to];
         let mut path = String::new();
         for at in first..last {
-            let (end, next) = (start(at) + length, if at + 1 == last { to } else { from });
-            let (here, there) = (centres[at][&from], centres[at + 1][&next]);
+            let end = start(at) + length;
+            let next = if at + 1 == last { to } else { from };
+            let here = centres[at][&from];
+            let there = centres[at + 1][&next];
             let [one, two] = [here, there].map(|across| point(end + between / 2, across));
             path.push(if at == first { 'M' } else { 'L' });
             path += &format!(

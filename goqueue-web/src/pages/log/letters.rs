@@ -59,9 +59,10 @@ pub(super) async fn show(cx: &RequestContext<'_>, log: &Log, topic: &str) -> Res
     let skip = (skip.parse::<u32>())
         .map_err(|_| invalid("skip", Some(skip), "a number of dead letters"))?
         as usize;
-    let (dead, letters) = match has_dead_letters(log, &name).await? {
-        true => read(log, &name, skip).await?,
-        false => Default::default(),
+    let (dead, letters) = if has_dead_letters(log, &name).await? {
+        read(log, &name, skip).await?
+    } else {
+        Default::default()
     };
     if cx.wants_json {
         return Ok(Reply::json(

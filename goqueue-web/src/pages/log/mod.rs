@@ -88,9 +88,10 @@ async fn read(log: &Log, info: &TopicInfo) -> Result<Topic> {
             subscribers: subscribers(log, topic, &group).await?,
         });
     }
-    let (dead, dead_letters) = match has_dead_letters(log, topic).await? {
-        true => letters::read(log, topic, 0).await?,
-        false => Default::default(),
+    let (dead, dead_letters) = if has_dead_letters(log, topic).await? {
+        letters::read(log, topic, 0).await?
+    } else {
+        Default::default()
     };
     Ok(Topic {
         topic: topic.to_string(),

@@ -76,7 +76,8 @@ type Failures = Vec<(Kind, &'static str)>;
 impl Row<'_> {
     /// Ends all jobs of the row. Returns those that it has found, if this way tells them.
     async fn end(&self) -> Result<Option<Vec<JobId>>> {
-        let (queue, cells) = (&self.p.queue, self.cells.iter());
+        let queue = &self.p.queue;
+        let cells = self.cells.iter();
         let jobs = queue.jobs().queue(&self.queue);
         match self.way {
             Way::Reference => return self.cancel_by_reference().await.map(Some),
@@ -180,7 +181,8 @@ impl Row<'_> {
 
     /// Returns whether a condition comes true. It does not panic, so that one run shows all cells that fail.
     async fn eventually(&self, mut holds: impl AsyncFnMut() -> bool) -> bool {
-        let (bench, since) = (&self.p.b, Instant::now());
+        let bench = &self.p.b;
+        let since = Instant::now();
         while !holds().await {
             if since.elapsed() > bench.patience() {
                 return false;
@@ -244,16 +246,18 @@ impl Row<'_> {
             if self.way == Way::Replace {
                 continue;
             }
-            match self.follow(cell).await {
-                true => followed.push(kind),
-                false => failures.push((kind, "does not free its unique key at once")),
+            if self.follow(cell).await {
+                followed.push(kind)
+            } else {
+                failures.push((kind, "does not free its unique key at once"))
             }
         }
         followed
     }
 
     async fn check_with_worker(&self, cell: &Cell, is_followed: bool, failures: &mut Failures) {
-        let (subject, notes) = (&cell.subject, &self.p.notes);
+        let subject = &cell.subject;
+        let notes = &self.p.notes;
         if Kind::SUSPENDED.contains(&subject.kind) {
             let signal = self.p.queue.signal(&subject.key, ()).await;
             signal.expect("the signal is sent");
@@ -294,7 +298,8 @@ impl Row<'_> {
 
 /// Cancels the jobs of a selection, and returns those that it has listed before.
 async fn cancel(jobs: JobSelection) -> Result<Option<Vec<JobId>>> {
-    let (mut list, mut found) = (jobs.list(), Vec::new());
+    let mut list = jobs.list();
+    let mut found = Vec::new();
     while let Some(job) = list.next().await {
         found.push(job?.id());
     }

@@ -84,7 +84,8 @@ impl<'a> Row<'a> {
 
     /// Returns whether a backend that lacks some feature has refused a call with its name.
     pub(super) fn is_refusal(&self, error: &Error) -> bool {
-        let (driver, can) = (&self.p.b.driver, self.p.b.can());
+        let driver = &self.p.b.driver;
+        let can = self.p.b.can();
         let has = |feature| driver.routing_for(feature).is_some();
         let has_all = can_look_up(self.p) && has(Feature::Replace) && has(Feature::GroupLimits);
         !has_all && matches!(error, Error::Unsupported { driver, .. } if *driver == can.driver)
@@ -147,7 +148,8 @@ impl<'a> Row<'a> {
 
     /// Returns `None` if the backend cannot move jobs.
     async fn store(&self, subject: Subject) -> Result<Option<Cell>> {
-        let (queue, mut first) = (&self.p.queue, subject.clone());
+        let queue = &self.p.queue;
+        let mut first = subject.clone();
         if subject.kind == Kind::Moved {
             first.queue = format!("{}-former", self.queue);
         }

@@ -135,7 +135,8 @@ impl Queue {
     }
 
     async fn backlog_among(&self, all: &[QueueName], at: usize, known: &Known) -> Result<Backlog> {
-        let (queue, mut one) = (&all[at], self.ready_backlog(all, at, known).await?);
+        let queue = &all[at];
+        let mut one = self.ready_backlog(all, at, known).await?;
         if one.startable > 0 {
             let limits = known.limits.get_or_try_init(|| super::limits(self)).await?;
             let own = limits.iter().filter(|info| info.limit.covers(queue));
@@ -160,7 +161,8 @@ impl Queue {
 
     /// Counts the jobs of a queue without regard to limits and waits.
     async fn ready_backlog(&self, all: &[QueueName], at: usize, known: &Known) -> Result<Backlog> {
-        let (inspect, queue) = (self.inspect()?, &all[at]);
+        let inspect = self.inspect()?;
+        let queue = &all[at];
         let counts = inspect.quick_stats(queue).await?;
         let ready = counts.stats.ready;
         let parts = match inspect.blocking() {

@@ -133,7 +133,8 @@ impl Queue {
         holds: BTreeMap<String, GroupHold>,
         most: usize,
     ) -> Result<Groups> {
-        let (driver, holds) = (self.with_groups(LISTING)?, holds.into_iter());
+        let driver = self.with_groups(LISTING)?;
+        let holds = holds.into_iter();
         let mut holds = map_of(holds.map(|one| (GroupId::of(&one.0), one)));
         let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
         let ids = set_of(ids.into_iter().chain(holds.keys().copied()));
@@ -160,7 +161,8 @@ impl Queue {
 
         let mut groups = Vec::new();
         for (id, counts) in listed {
-            let (group, (held, hold)) = (described.remove(&id), holds.remove(&id).unzip());
+            let group = described.remove(&id);
+            let (held, hold) = holds.remove(&id).unzip();
             match held.or_else(|| Some(group.as_ref()?.key.clone())) {
                 Some(key) => groups.push(GroupInfo::new(key, counts, group, hold)),
                 None => is_complete = false,
@@ -179,7 +181,8 @@ impl Queue {
     /// An invalid key. Otherwise as for [`groups`](Queue::groups).
     pub async fn group(&self, queue: &str, key: &str) -> Result<GroupInfo> {
         check_key("group", key)?;
-        let (queue, driver) = (&QueueName::new(queue)?, self.with_groups(LISTING)?);
+        let queue = &QueueName::new(queue)?;
+        let driver = self.with_groups(LISTING)?;
         let id = GroupId::of(key);
         let counts = count(driver, queue, vec![id]).await?.remove(&id);
         let group = describe(driver, queue, &[id]).await?.remove(&id);

@@ -129,7 +129,8 @@ impl Queue {
         id: JobId,
         around: &Surroundings,
     ) -> Result<Option<Vec<Reason>>> {
-        let (queue, reference) = (name.as_str(), self.job(name.as_str(), id));
+        let queue = name.as_str();
+        let reference = self.job(name.as_str(), id);
         let found = reference.locate(name).await?;
         // `around` describes this queue, and says nothing about a job that has moved.
         let Some((_, info)) = found.filter(|(found_in, _)| found_in == name) else {
@@ -197,10 +198,8 @@ impl Queue {
 
     async fn why_scheduled(&self, info: &JobInfo) -> Result<Vec<Reason>> {
         let steps = self.steps(info.id).await?.into_iter();
-        let (waits, due_in_ms) = (
-            Vec::from_iter(steps.filter_map(of_step)),
-            millis(info.due_in),
-        );
+        let waits = Vec::from_iter(steps.filter_map(of_step));
+        let due_in_ms = millis(info.due_in);
         Ok(match info.last_error {
             _ if !waits.is_empty() => waits,
             Some(_) => vec![Reason::Retry { due_in_ms }],
@@ -215,7 +214,8 @@ impl Queue {
         standing: Option<Standing>,
         is_put_off: bool,
     ) -> Result<Option<Reason>> {
-        let (hold, group) = (self.group_holds(queue).await?.remove(&of.key), of.key);
+        let hold = self.group_holds(queue).await?.remove(&of.key);
+        let group = of.key;
         Ok(match (hold, of.rate) {
             (Some(hold), _) => Some(Reason::GroupHeld {
                 group,

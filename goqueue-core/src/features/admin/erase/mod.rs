@@ -90,7 +90,8 @@ impl Queue {
     /// An invalid tag, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list dead letters, or the error
     /// of a backend. Then a part may have been erased.
     pub async fn erase(&self, tag: impl AsRef<str>) -> Result<Erased> {
-        let (tag, inspect) = (tag.as_ref(), self.inspect()?);
+        let tag = tag.as_ref();
+        let inspect = self.inspect()?;
         check_tag(tag)?;
         let mut erased = Erased {
             has_searched_queues: self.capabilities().inspect == InspectCapability::Full,
@@ -135,7 +136,8 @@ impl Queue {
         name: &QueueName,
         tag: &str,
     ) -> Result<u64> {
-        let (mut pages, mut found) = (Pages::of(CHUNK), Vec::new());
+        let mut pages = Pages::of(CHUNK);
+        let mut found = Vec::new();
         while let Some(letters) = pages.next(|page| inspect.dead_letters(name, page)).await? {
             found.extend(
                 letters
@@ -169,7 +171,8 @@ impl Queue {
     /// Also deletes the earlier attempts of live jobs.
     async fn erase_finished(&self, tag: &str, live: &BTreeSet<JobId>) -> Result<u64> {
         const ERASE: &str = "erase finished jobs";
-        let (store, mut ended) = (self.finished_store().await?, BTreeSet::new());
+        let store = self.finished_store().await?;
+        let mut ended = BTreeSet::new();
         let mut before = RunPosition::new(RunPosition::MAX, 0);
         loop {
             let list = store.list_runs(Some((RunField::Tag, tag)), before, CHUNK);

@@ -28,7 +28,8 @@ fn owner_of(key: &RecordKey) -> Owner {
 }
 
 async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
-    let (mut pages, mut tagged) = (Pages::of(CHUNK), Tagged::default());
+    let mut pages = Pages::of(CHUNK);
+    let mut tagged = Tagged::default();
     while let Some(records) = pages.next(|page| store.scan(page)).await? {
         let is_tagged = |one: &RecordWrite| {
             one.record
@@ -69,7 +70,8 @@ impl Queue {
         };
         let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
         jobs.retain(|job, _| !live.contains(job));
-        let (queues, mut ended) = (self.inspect()?.queues().await?, Vec::new());
+        let queues = self.inspect()?.queues().await?;
+        let mut ended = Vec::new();
         for (job, keys) in jobs {
             // A job that this backend lacks may be in another one with the same state store. A listing may also miss a job, and a
             // parent without the tag may have the output of a child.

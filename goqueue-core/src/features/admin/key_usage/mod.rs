@@ -144,7 +144,8 @@ impl Census<'_> {
     }
 
     async fn jobs(&mut self, name: &QueueName) -> Result<()> {
-        let (queue, inspect) = (self.queue, self.queue.inspect()?);
+        let queue = self.queue;
+        let inspect = self.queue.inspect()?;
         // In the order in which jobs pass through them.
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
             let mut pages = Pages::of(PAGE);

@@ -21,13 +21,15 @@ impl Mover {
         // Otherwise each listing reads as many as it can, from the start.
         let can_page = self.source.can_look_up();
         let limit = if can_page { 100 } else { 10_000 };
-        let (mut left, mut after) = (Reasons::default(), None);
+        let mut left = Reasons::default();
+        let mut after = None;
         while !self.stop.is_cancelled() {
             let page = inspect
                 .dead_letters(queue, PageRequest { limit, after })
                 .await?;
             let bodies = page.items.iter().map(|letter| &letter.body).collect();
-            let (bound, mut letters) = (self.bound_to_source(bodies).await?, Vec::new());
+            let bound = self.bound_to_source(bodies).await?;
+            let mut letters = Vec::new();
             for (at, letter) in page.items.into_iter().enumerate() {
                 if bound.contains(&at) {
                     left.add(letter.id, BATCH_STAYS.into());

@@ -104,7 +104,8 @@ impl Pass<'_> {
         page: &[ExportedJob],
         bound: &BTreeSet<usize>,
     ) -> Result<Vec<usize>> {
-        let (source, mut cancelled) = (&self.mover.source, Vec::new());
+        let source = &self.mover.source;
+        let mut cancelled = Vec::new();
         let Some(store) = source.optional_store() else {
             return Ok(cancelled);
         };
@@ -142,7 +143,8 @@ impl Pass<'_> {
         if !cancelled.is_empty() {
             self.remove(export, &plain).await?;
             let ties = |at: &usize| {
-                let (one, job) = (&page[*at], &page[*at].job);
+                let one = &page[*at];
+                let job = &page[*at].job;
                 Ties::of_stored(job.id, &job.body, one.has_attempts, job.delay)
             };
             let ends = Ends::new(self.queue, Cause::ByName, plain.iter().map(ties).collect());
@@ -231,7 +233,8 @@ impl Pass<'_> {
     /// key, so that it has left the source before the next one can run.
     fn next_chunk(&self, pending: &mut Vec<Pending>) -> Vec<Pending> {
         let mut fits = self.mover.target.capabilities().batch.fitting();
-        let (mut chunk, mut ended) = (Vec::new(), HashSet::new());
+        let mut chunk = Vec::new();
+        let mut ended = HashSet::new();
         for (at, job) in mem::take(pending) {
             if has_key(&job, &ended) || !fits(job.body.len()) {
                 pending.push((at, job));
@@ -263,8 +266,11 @@ impl Pass<'_> {
             .map(|one| (one.job.id, one.attempts.clone()))
             .collect();
         let (outcomes, has_attempts) = self.mover.store_jobs(&jobs, &attempts).await?;
-        let (mut done, mut refused, mut failed) = (Vec::new(), HashSet::new(), None);
-        let (mut duplicates, mut restarted) = (0, 0);
+        let mut done = Vec::new();
+        let mut refused = HashSet::new();
+        let mut failed = None;
+        let mut duplicates = 0;
+        let mut restarted = 0;
         for ((at, job), outcome) in positions.into_iter().zip(&jobs).zip(outcomes) {
             match self.mover.replace_holder(job, &attempts, outcome).await? {
                 PushOutcome::Duplicate(holder) if holder != job.id => {

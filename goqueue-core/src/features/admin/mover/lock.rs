@@ -45,7 +45,8 @@ struct Lock<'a> {
 
 impl<'a> Lock<'a> {
     fn new(store: Store<'a>, key: RecordKey, lease: Duration) -> Self {
-        let (condition, until) = (WriteCondition::Absent, Instant::now());
+        let condition = WriteCondition::Absent;
+        let until = Instant::now();
         Self {
             store,
             key,
@@ -133,7 +134,8 @@ impl Mover {
     /// Checks that the target is another backend, whatever the URLs are. Otherwise a job with a unique
     /// key would be found in the target, and deleted.
     async fn check_distinct(&self) -> Result<()> {
-        let (source, target) = (&self.source, &self.target);
+        let source = &self.source;
+        let target = &self.target;
         let (Some(store), Some(other)) = (source.backend_store(), target.backend_store()) else {
             if source.capabilities() == target.capabilities() {
                 return Err(invalid_target(

@@ -271,7 +271,8 @@ impl Mover {
             ("remember_for", self.remember_for),
         ] {
             if !range.contains(&given) {
-                let (given, allowed) = (format!("{given:?}"), "1 ms to 30 days");
+                let given = format!("{given:?}");
+                let allowed = "1 ms to 30 days";
                 return Err(Error::InvalidSetting {
                     setting,
                     given,

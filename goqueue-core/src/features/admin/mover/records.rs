@@ -75,7 +75,8 @@ impl Mover {
         let former = self.source.move_sources(&scope.queues).await?;
         let has_jobs_of = |queue: &str| scope.has(queue) || former.iter().any(|one| one == queue);
         self.calls.lock().do_move = scope.is_whole;
-        let (mut pages, mut batches) = (Pages::of(PAGE), Batches::default());
+        let mut pages = Pages::of(PAGE);
+        let mut batches = Batches::default();
         while !pages.is_done() {
             if self.stop.is_cancelled() {
                 return Ok(());
@@ -90,7 +91,9 @@ impl Mover {
                 }
                 records => records?.unwrap_or_default(),
             };
-            let (mut copied, mut of_batches, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+            let mut copied = Vec::new();
+            let mut of_batches = Vec::new();
+            let mut seen = BTreeSet::new();
             let mut schedules = Vec::new();
             for write in records {
                 match rule_for(&write.key) {

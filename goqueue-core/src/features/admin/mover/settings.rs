@@ -91,7 +91,8 @@ impl Mover {
             limits => limits?,
         };
         for info in limits {
-            let (name, queues) = (&info.name, &info.limit.queues);
+            let name = &info.name;
+            let queues = &info.limit.queues;
             if !queues.iter().any(|queue| scope.has(queue)) {
                 continue;
             }
@@ -130,7 +131,8 @@ impl Mover {
         scope: &Scope,
         limits: &BTreeSet<String>,
     ) -> Result<()> {
-        let (name, value) = (write.key.id.clone(), json(&write));
+        let name = write.key.id.clone();
+        let value = json(&write);
         let version = write
             .record
             .as_ref()
@@ -139,9 +141,10 @@ impl Mover {
         match setting {
             Setting::Pause if scope.has(&name) => {
                 let pause = async {
-                    Ok(match self.copy(vec![write]).await? {
-                        true => Carried::Yes,
-                        false => Carried::No("the target has its own pause".into()),
+                    Ok(if self.copy(vec![write]).await? {
+                        Carried::Yes
+                    } else {
+                        Carried::No("the target has its own pause".into())
                     })
                 };
                 self.once(format!("the pause of queue `{name}`"), &version, pause)
@@ -150,11 +153,10 @@ impl Mover {
             Setting::GroupHolds if scope.has(&name) => {
                 let holds = async {
                     let can_hold = self.target.with_groups("holding a group").is_ok();
-                    Ok(match can_hold && self.copy(vec![write]).await? {
-                        true => Carried::Yes,
-                        false => {
-                            Carried::No("the target has its own, or cannot hold groups".into())
-                        }
+                    Ok(if can_hold && self.copy(vec![write]).await? {
+                        Carried::Yes
+                    } else {
+                        Carried::No("the target has its own, or cannot hold groups".into())
                     })
                 };
                 let what = format!("the held groups of queue `{name}`");
@@ -255,7 +257,8 @@ impl Mover {
 
     /// Workers of the target may have declared the schedule already. Once it has run there, only its pause matters.
     async fn carry_schedule(&self, mut write: RecordWrite, state: &Value) -> Result<Carried> {
-        let (name, is_paused) = (write.key.id.clone(), state["is_paused"] == true);
+        let name = write.key.id.clone();
+        let is_paused = state["is_paused"] == true;
         let store = self.target.store("schedules")?;
         if let Some(own) = store.read_one(&write.key).await?
             && let Ok(declared) = serde_json::from_slice::<Value>(&own.value)

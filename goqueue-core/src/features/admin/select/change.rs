@@ -236,9 +236,10 @@ impl Change {
         let unreadable = std::mem::take(&mut reader.unreadable);
         self.details.summary.unreadable += if pass.repeats { 0 } else { unreadable };
         if reader.is_done() {
-            match pass.is_whole && pass.repeats {
-                true => pass.repeats = false,
-                false => pass.phase = Phase::Ending,
+            if pass.is_whole && pass.repeats {
+                pass.repeats = false;
+            } else {
+                pass.phase = Phase::Ending;
             }
             self.source = Source::Closed(None);
         }
@@ -273,7 +274,8 @@ impl Change {
             return Ok(());
         };
         let part = part.clone();
-        let (backend, mut cancelled) = (&self.selection.backend, BTreeSet::new());
+        let backend = &self.selection.backend;
+        let mut cancelled = BTreeSet::new();
         if self.action == Action::Cancel && self.by_id.as_ref() != Some(&part) {
             let is_chosen = |id: JobId| jobs.contains(&(0, id));
             let ids = backend.cancel_pages(&part.1, (part.0, jobs.len()), &is_chosen);

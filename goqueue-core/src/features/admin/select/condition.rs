@@ -103,13 +103,14 @@ impl JobSelection {
     /// Refuses an empty text, which is most likely a mistake and would select all failed jobs.
     pub(super) fn check(&self) -> Result<()> {
         let is_empty = |one: &Condition| matches!(one, Condition::Error(text) if text.is_empty());
-        match self.conditions.iter().any(is_empty) {
-            true => Err(Error::Invalid {
+        if self.conditions.iter().any(is_empty) {
+            Err(Error::Invalid {
                 what: "text of an error",
                 given: String::new(),
                 allowed: "at least one character",
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 }
@@ -130,13 +131,14 @@ impl PayloadValue {
     #[must_use]
     pub fn is_in(&self, payload: &str) -> bool {
         fn inside<'a>(json: &'a str, step: &str) -> Option<&'a str> {
-            let found = match json.trim_start().starts_with('[') {
-                true => *serde_json::from_str::<Vec<&RawValue>>(json)
+            let found = if json.trim_start().starts_with('[') {
+                *serde_json::from_str::<Vec<&RawValue>>(json)
                     .ok()?
-                    .get(step.parse::<usize>().ok()?)?,
-                false => *serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+                    .get(step.parse::<usize>().ok()?)?
+            } else {
+                *serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
                     .ok()?
-                    .get(step)?,
+                    .get(step)?
             };
             Some(found.get())
         }

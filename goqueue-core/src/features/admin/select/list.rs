@@ -80,9 +80,12 @@ impl Listing {
             self.pass = Pass::Second;
         }
         let seen = &mut self.seen;
-        let mut is_new = |job: &SelectedJob| match seen.len() < MOST_IDS {
-            true => seen.insert(job.id()),
-            false => !seen.contains(&job.id()),
+        let mut is_new = |job: &SelectedJob| {
+            if seen.len() < MOST_IDS {
+                seen.insert(job.id())
+            } else {
+                !seen.contains(&job.id())
+            }
         };
         self.reader.next(most, &mut is_new).await.map(Some)
     }

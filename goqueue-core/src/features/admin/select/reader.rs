@@ -133,18 +133,20 @@ impl Reader {
     pub fn position(&self) -> Option<String> {
         let (name, state) = self.lists.front()?;
         let after = self.after.as_deref().unwrap_or_default();
-        match self.is_single {
-            true => self.after.clone(),
-            false => Some(format!("{name}/{state}/{after}")),
+        if self.is_single {
+            self.after.clone()
+        } else {
+            Some(format!("{name}/{state}/{after}"))
         }
     }
 
     /// Returns the size of the next page, and at most `most`.
     #[must_use]
     pub fn page_size(&self, most: usize) -> usize {
-        match self.selection.backend.can_look_up() {
-            true => self.page_size.min(most).max(1),
-            false => most,
+        if self.selection.backend.can_look_up() {
+            self.page_size.min(most).max(1)
+        } else {
+            most
         }
     }
 

@@ -37,7 +37,8 @@ impl Queue {
             return Ok(Some(Retries::default()));
         }
         let scheduled = self.jobs().queue(queue.as_str()).state(State::Scheduled);
-        let (mut reader, mut found) = (scheduled.reader(None).await?, Retries::default());
+        let mut reader = scheduled.reader(None).await?;
+        let mut found = Retries::default();
         while !reader.is_done() && reader.checked < most {
             let left = usize::try_from(most - reader.checked).unwrap_or(usize::MAX);
             let page = reader.next_page(left).await?;

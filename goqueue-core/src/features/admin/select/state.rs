@@ -134,9 +134,10 @@ impl States {
 
     /// Returns the lists of a queue that have these jobs. A change reads the ready jobs first, since workers are about to take them.
     pub(super) fn lists(self) -> Vec<State> {
-        let scheduled = match self.has(State::Scheduled) {
-            true => State::Scheduled,
-            false => State::Retrying,
+        let scheduled = if self.has(State::Scheduled) {
+            State::Scheduled
+        } else {
+            State::Retrying
         };
         let all = [State::Ready, scheduled, State::Running, State::Dead];
         Vec::from_iter(all.into_iter().filter(|state| self.has(*state)))

@@ -48,7 +48,8 @@ pub fn has_words(text: &str, words: &str) -> bool {
 /// Returns whether an error contains a text, ignoring case. `timeout` is in `ReadTimeout`. But no number is cut, and none of
 /// the job's `labels`, its tags and keys, that the error has.
 pub(super) fn mentions(error: &str, words: &str, labels: &[&str]) -> bool {
-    let (error, words) = (error.to_lowercase(), words.to_lowercase());
+    let error = error.to_lowercase();
+    let words = words.to_lowercase();
     let mut parts = words.split(|c| !is_in_word(c));
     let first = parts.next().unwrap_or_default();
     let last = parts.next_back();

@@ -60,7 +60,8 @@ impl Batch {
     /// error are only returned after `timeout`.
     pub async fn wait(&self, timeout: Duration) -> Result<BatchStatus> {
         let key = Ledger::new(&self.queue, self.id).head_key();
-        let (began, mut polling) = (Instant::now(), self.queue.polling(&key));
+        let began = Instant::now();
+        let mut polling = self.queue.polling(&key);
         while began.elapsed() < timeout {
             match self.status_at_end().await {
                 Ok(Some(status)) => return Ok(status),
@@ -114,7 +115,8 @@ impl Batch {
     pub async fn undone_jobs(&self, most: usize) -> Result<Vec<(QueueName, JobId)>> {
         let (ledger, head) = self.read().await?;
         let mut found = ledger.dead_letters(&head, most).await?;
-        let (mut search, most) = (Search::from(0, SHORT_SEARCH), found.len() + most);
+        let mut search = Search::from(0, SHORT_SEARCH);
+        let most = found.len() + most;
         while found.len() < most
             && let Some(jobs) = ledger.next_jobs(&head, Which::Pending, &mut search).await?
         {

@@ -74,19 +74,22 @@ impl Queue {
         page: PageRequest,
         most: u64,
     ) -> Result<(Page<BatchStatus>, u64)> {
-        let kind = match of_workflows {
-            true => Kind::Workflow,
-            false => Kind::Batch,
+        let kind = if of_workflows {
+            Kind::Workflow
+        } else {
+            Kind::Batch
         };
-        let chunk = match *filter == BatchFilter::default() {
-            true => page.limit,
-            false => CHUNK,
+        let chunk = if *filter == BatchFilter::default() {
+            page.limit
+        } else {
+            CHUNK
         };
         let mut pages = match page.after.or_else(|| filter.start()) {
             Some(id) => Pages::after(id, chunk),
             None => Pages::of(chunk),
         };
-        let (mut found, mut read) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut read = 0;
         let next = loop {
             let mut heads = self.next_heads(kind, &mut pages).await?.into_iter();
             while found.len() < page.limit
@@ -132,7 +135,8 @@ impl Queue {
 /// Leaves out those that were deleted meanwhile, or cannot be read.
 pub(super) async fn statuses(found: &[(Ledger, Head)]) -> Result<Vec<BatchStatus>> {
     let reads = Vec::from_iter(found.iter().map(|(ledger, head)| ledger.status(head)));
-    let (mut reads, mut all) = (stream::iter(reads).buffered(AT_ONCE), Vec::new());
+    let mut reads = stream::iter(reads).buffered(AT_ONCE);
+    let mut all = Vec::new();
     while let Some(status) = reads.next().await {
         match status {
             Err(Error::UnknownBatch { .. }) => {}

@@ -54,7 +54,8 @@ impl Queue {
             (Kind::Batch, &mut all.batches),
             (Kind::Workflow, &mut all.workflows),
         ] {
-            let (mut pages, mut read) = (Pages::of(CHUNK), 0);
+            let mut pages = Pages::of(CHUNK);
+            let mut read = 0;
             while read < most && found.len() < MAX_MATCHES && !pages.is_done() {
                 let mut heads = self.next_heads(kind, &mut pages).await?;
                 read += heads.len() as u64;
@@ -71,15 +72,18 @@ impl Queue {
 
     /// Deletes those with this tag that have ended. Returns their number, and the ids of the others.
     pub(crate) async fn erase_batches(&self, kind: Kind, tag: &str) -> Result<(u64, Vec<BatchId>)> {
-        let (mut pages, mut erased, mut live) = (Pages::of(CHUNK), 0, Vec::new());
+        let mut pages = Pages::of(CHUNK);
+        let mut erased = 0;
+        let mut live = Vec::new();
         while !pages.is_done() {
             for (ledger, head) in self.next_heads(kind, &mut pages).await? {
                 if !head.tags.iter().any(|own| own == tag) {
                     continue;
                 }
-                match ledger.erase(head).await? {
-                    true => erased += 1,
-                    false => live.push(ledger.id),
+                if ledger.erase(head).await? {
+                    erased += 1;
+                } else {
+                    live.push(ledger.id)
                 }
             }
         }

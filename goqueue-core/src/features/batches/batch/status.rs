@@ -28,7 +28,8 @@ impl Ledger {
     async fn count_fans(&self, head: &Head) -> Result<FanOut> {
         let begun = (CALLBACKS..head.dependents.0.len())
             .filter(|at| !matches!(head.dependents.get(*at), Mark::Unset | Mark::Void));
-        let (fans, mut all) = (Vec::from_iter(begun), FanOut::default());
+        let fans = Vec::from_iter(begun);
+        let mut all = FanOut::default();
         for positions in fans.chunks(CHUNK) {
             let fans = Vec::from_iter(positions.iter().map(|at| self.fan(*at)));
             let keys = Vec::from_iter(fans.iter().map(Ledger::head_key));

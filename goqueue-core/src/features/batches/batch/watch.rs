@@ -25,7 +25,8 @@ impl Batch {
     /// Until a worker has unpacked a batch from `into_job`, that is running and [incomplete](BatchStatus::is_incomplete), without
     /// jobs. If its transaction is rolled back, the stream fails five minutes after `into_job`.
     pub fn watch(&self) -> Updates<BatchStatus> {
-        let (batch, has_existed) = (self.clone(), Arc::default());
+        let batch = self.clone();
+        let has_existed = Arc::default();
         Followed { batch, has_existed }.updates()
     }
 }
@@ -43,9 +44,10 @@ impl Followed {
         if !id.is_packed(*kind) || self.has_existed.load(Relaxed) {
             return Ok(false);
         }
-        let patience = match queue.can_look_up() {
-            true => ARRIVES_WITHIN,
-            false => KEEP_PENDING,
+        let patience = if queue.can_look_up() {
+            ARRIVES_WITHIN
+        } else {
+            KEEP_PENDING
         };
         Ok(ledger.now().await? < id.time() + patience || ledger.find_start(*kind).await?.is_some())
     }
@@ -69,7 +71,8 @@ impl Watched for Followed {
     async fn current(&self) -> Result<BatchStatus> {
         let Batch { queue, id, kind } = &self.batch;
         let mut ledger = Ledger::new(queue, *id);
-        let (mut head, mut may_come) = (ledger.head().await?, false);
+        let mut head = ledger.head().await?;
+        let mut may_come = false;
         if head.is_none() && id.is_packed(*kind) {
             // Read again afterwards, since the job leaves its queue when it has stored the head or found its key taken.
             may_come = Box::pin(self.may_come(&ledger)).await?;

@@ -134,10 +134,12 @@ impl WorkflowBuilder {
                 "at most 10000 jobs (a batch has no limit)",
             ));
         }
-        let (own, options) = (self.options.id, self.options.finish(is_packed));
+        let own = self.options.id;
+        let options = self.options.finish(is_packed);
         let _span = options.span().entered();
         let (ledger, mut definition) = options.define()?;
-        let (mut nodes, mut names) = (Vec::new(), HashSet::new());
+        let mut nodes = Vec::new();
+        let mut names = HashSet::new();
         for (at, (name, job, dependencies)) in self.jobs.into_iter().enumerate() {
             check_key("name of a job in a workflow", &name)?;
             if !names.insert(name.clone()) {

@@ -67,7 +67,8 @@ struct Change {
 impl AtEnd for AttemptWriter {
     /// Does nothing for a job that ends with its first attempt.
     fn ended(&self, run: &Run) {
-        let (running, decision) = (&run.running, &run.decision);
+        let running = &run.running;
+        let decision = &run.decision;
         let (failed, keep) = match &decision.verdict {
             // The errors belong to the copy that runs.
             _ if run.is_surplus() => return,
@@ -88,7 +89,8 @@ impl AtEnd for AttemptWriter {
                 )
             }
         };
-        let (id, mut pending) = (running.lease().id, self.pending.lock());
+        let id = running.lease().id;
+        let mut pending = self.pending.lock();
         let is_full = pending.changes.len() >= MAX_PENDING && !pending.changes.contains_key(&id);
         if is_full || self.queue.state_store().is_none() {
             return;
@@ -167,7 +169,8 @@ impl Queue {
 impl Change {
     /// Returns `None` if there is nothing to write, or the stored record cannot be read.
     fn write(&self, id: JobId, stored: Option<&Record>) -> Option<Write> {
-        let (key, is_kept) = (key(id), !self.keep.is_zero());
+        let key = key(id);
+        let is_kept = !self.keep.is_zero();
         let mut all = match stored {
             Some(record) => Versioned::decode(&key, record).ok()?.value,
             None if is_kept && !self.new.errors.is_empty() => Attempts::default(),

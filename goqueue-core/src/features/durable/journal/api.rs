@@ -62,11 +62,10 @@ impl JobContext {
         E: Into<JobError>,
         F: Future<Output = Result<T, E>>,
     {
-        let (codecs, name) = (self.queue_handle().codecs(), name.as_ref());
-        let (leaf, what) = (
-            Open::named(self, name, Goal::Step)?,
-            format!("value of step `{name}`"),
-        );
+        let codecs = self.queue_handle().codecs();
+        let name = name.as_ref();
+        let leaf = Open::named(self, name, Goal::Step)?;
+        let what = format!("value of step `{name}`");
         let ending = match leaf.turn().await? {
             Turn::Ended(ending) => ending,
             Turn::Begin => {
@@ -97,9 +96,10 @@ impl JobContext {
         let name = step::stored_name(self.envelope().restarts, name.as_ref());
         let has_value = |state: &State| Some(state.known.get(&name)?.ending.is_some());
         let is_known = has_value(&journal.lock()) == Some(true);
-        let (is_stored, history) = match is_known {
-            true => (true, None),
-            false => self.read_step(&name).await?,
+        let (is_stored, history) = if is_known {
+            (true, None)
+        } else {
+            self.read_step(&name).await?
         };
         let mut state = journal.lock();
         if is_stored {

@@ -114,7 +114,9 @@ impl StepBuilder<'_> {
         E: Into<JobError>,
         F: Future<Output = Result<T, E>>,
     {
-        let (cx, name, limit) = (self.cx, &self.name, self.timeout);
+        let cx = self.cx;
+        let name = &self.name;
+        let limit = self.timeout;
         let (attempts, policy) = self.check()?;
         let mut attempt = 0;
         loop {

@@ -41,7 +41,9 @@ impl Work<'_> {
     }
 
     pub(super) async fn push_children(&self) -> Result<()> {
-        let (mut calls, mut starts, mut writes) = (Vec::new(), Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut starts = Vec::new();
+        let mut writes = Vec::new();
         {
             let mut state = self.journal.lock();
             let is_served = state.halt.is_none() && !state.is_closing && !state.has_ended;
@@ -63,7 +65,8 @@ impl Work<'_> {
                     .get(&name)
                     .filter(|known| known.ending.is_none());
                 let earlier = known.and_then(|known| known.start.clone());
-                let (is_repeated, on) = (earlier.is_some(), On::Child(child.describe()));
+                let is_repeated = earlier.is_some();
+                let on = On::Child(child.describe());
                 let start = earlier.unwrap_or(Start {
                     place,
                     since: now_millis(),
@@ -97,7 +100,8 @@ impl Work<'_> {
         .await?;
         calls.retain(|(.., at)| is_stored(*at));
 
-        let (mut pushes, mut callers) = (Vec::new(), Vec::new());
+        let mut pushes = Vec::new();
+        let mut callers = Vec::new();
         for (name, new, start, at) in calls {
             let caller = self.waiter(&name, &start);
             let parent = Parent {
@@ -128,7 +132,9 @@ impl Work<'_> {
         pushes: Vec<(Waiter, Result<Option<Ending>>)>,
         now: u64,
     ) -> Result<()> {
-        let (mut callers, mut endings, mut result) = (Vec::new(), Vec::new(), Ok(()));
+        let mut callers = Vec::new();
+        let mut endings = Vec::new();
+        let mut result = Ok(());
         for (caller, pushed) in pushes {
             match pushed {
                 Ok(None) => callers.push(caller),
@@ -234,7 +240,8 @@ impl Work<'_> {
 
     async fn cancel(&self, caller: &Waiter, is_final: bool) -> Result<()> {
         family::abandon(self.cx.queue_handle(), caller).await?;
-        let (name, key) = (&caller.step, self.key(&caller.step));
+        let name = &caller.step;
+        let key = self.key(&caller.step);
         let mut ending = Ending::failed(Failure::Cancelled);
         (ending.child, ending.is_dropped) = (caller.child.as_ref().map(|child| child.id), true);
         // If the handler makes the call again, it gets the result of a child that has been faster, or else a new child.

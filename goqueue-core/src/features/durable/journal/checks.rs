@@ -78,7 +78,8 @@ impl Work<'_> {
             }
         }
 
-        let (mut endings, mut waiters) = (Vec::new(), Vec::new());
+        let mut endings = Vec::new();
+        let mut waiters = Vec::new();
         for (wait, finding) in iter::zip(&waits, &findings) {
             match finding {
                 Finding::Ends(ending) => endings.push((wait.name.clone(), ending.clone())),
@@ -131,8 +132,10 @@ impl Work<'_> {
 
     /// Returns the waits to check, and whether the deadline of one has passed.
     fn pending(&self) -> (Vec<Pending>, bool) {
-        let (state, now) = (self.journal.lock(), Instant::now());
-        let (mut waits, mut is_any_due) = (Vec::new(), false);
+        let state = self.journal.lock();
+        let now = Instant::now();
+        let mut waits = Vec::new();
+        let mut is_any_due = false;
         for (name, leaf) in state.leaves.named().filter(|(_, leaf)| state.serves(leaf)) {
             let Some((known, start)) = state
                 .known
@@ -253,9 +256,10 @@ impl Work<'_> {
 
     /// Returns for how long a job may be snoozed. One that cannot be woken polls, after a tenth of the time that it has waited.
     pub(super) fn until_woken(&self, waited: Duration) -> Duration {
-        match self.cx.queue_handle().can_look_up() {
-            true => self.longest_snooze(),
-            false => self.longest_snooze().min((waited / 10).max(SHORTEST_POLL)),
+        if self.cx.queue_handle().can_look_up() {
+            self.longest_snooze()
+        } else {
+            self.longest_snooze().min((waited / 10).max(SHORTEST_POLL))
         }
     }
 
@@ -304,7 +308,8 @@ impl Work<'_> {
 
 impl State {
     fn apply(&mut self, wait: &Pending, finding: Finding) {
-        let (name, known) = (&wait.name, self.known.entry(wait.name.clone()).or_default());
+        let name = &wait.name;
+        let known = self.known.entry(wait.name.clone()).or_default();
         let leaf = self
             .leaves
             .get_mut(name)

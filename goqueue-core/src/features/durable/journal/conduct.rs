@@ -55,9 +55,10 @@ impl Wakes {
     fn woken(&self) -> impl Future<Output = ()> {
         poll_fn(|task| {
             self.conductor.register(task.waker());
-            match self.is_woken.load(SeqCst) {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
+            if self.is_woken.load(SeqCst) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
             }
         })
     }
@@ -269,9 +270,10 @@ impl Conductor<'_> {
         };
         let frees_slot = frees_slot && self.slotless.is_none();
         if let Some(at) = active_at.filter(|_| frees_slot).map(|at| at + KEEPS_SLOT) {
-            match Instant::now() < at {
-                true => until = until.min(at),
-                false => self.slotless = Slotless::free_slot(&worker, self.cx),
+            if Instant::now() < at {
+                until = until.min(at);
+            } else {
+                self.slotless = Slotless::free_slot(&worker, self.cx);
             }
         }
         if has_steps {

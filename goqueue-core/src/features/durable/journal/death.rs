@@ -28,9 +28,10 @@ impl Death {
         // number too, so there the job dies in both cases.
         let counts_losses = cx.queue_handle().capabilities().lost_deliveries;
         let is_same_run = job.run_number() == self.run || !counts_losses;
-        let kind = match self.is_permanent || !cx.is_last_attempt() {
-            true => JobErrorKind::Permanent,
-            false => JobErrorKind::Retry,
+        let kind = if self.is_permanent || !cx.is_last_attempt() {
+            JobErrorKind::Permanent
+        } else {
+            JobErrorKind::Retry
         };
         (is_same_run && job.attempt() > self.attempt)
             .then(|| JobError::restored(kind, self.error.clone()))

@@ -55,7 +55,8 @@ impl Slotless {
     /// Returns `None` if the job has to keep its slot.
     pub(super) fn free_slot(worker: &Shared, cx: &JobContext) -> Option<Self> {
         let count = &Journals::of(cx)?.slotless;
-        let (others, counted) = (count.fetch_add(1, Relaxed), Self(Arc::clone(count)));
+        let others = count.fetch_add(1, Relaxed);
+        let counted = Self(Arc::clone(count));
         (others < MAX_SLOTLESS).then(|| {
             worker.running.free_slot(cx.running());
             counted
@@ -81,7 +82,8 @@ impl Journals {
     }
 
     pub(super) fn warn(cx: &JobContext, losses: Vec<Loss>, unused: &[&str]) {
-        let (job, name) = (cx.id(), cx.name());
+        let job = cx.id();
+        let name = cx.name();
         if !unused.is_empty() {
             tracing::warn!(%job, name, steps = ?unused, "job has stored steps that its handler has not used; a step was renamed and runs again, or an await outside of steps has changed the handler's path");
         }
@@ -132,7 +134,8 @@ impl AtEnd for Journals {
                     .filter(|(event, _)| *event != Event::Recent);
                 history.set_events(Vec::from_iter(events));
             };
-            let (queue, id) = (&shared.queue, job.lease().id);
+            let queue = &shared.queue;
+            let id = job.lease().id;
             let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
             if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
                 tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may hold them back");
@@ -222,16 +225,19 @@ impl AtEnd for Journals {
     }
 
     fn settled(&self, shared: &Shared, runs: &[Run]) {
-        let (mut jobs, mut waits) = (Vec::new(), Vec::new());
+        let mut jobs = Vec::new();
+        let mut waits = Vec::new();
         for run in runs {
-            let (job, outcome) = (&run.running, run.decision.outcome);
+            let job = &run.running;
+            let outcome = run.decision.outcome;
             let Some(journal) = job.attachments.get::<Journal>() else {
                 continue;
             };
             if let (JobOutcome::Snoozed(_), Some(suspension)) =
                 (outcome, &mut journal.lock().suspension)
             {
-                let (queue, id) = (&job.lease().queue, job.lease().id);
+                let queue = &job.lease().queue;
+                let id = job.lease().id;
                 waits.extend(
                     mem::take(&mut suspension.waits)
                         .into_iter()

@@ -79,7 +79,9 @@ pub(super) enum Loss {
 impl State {
     pub(super) fn steps(&mut self) -> Steps {
         let outer = set_of(self.leaves.all().flat_map(|leaf| &leaf.within));
-        let (mut stalled, mut unpolled, mut is_running) = (Vec::new(), Vec::new(), false);
+        let mut stalled = Vec::new();
+        let mut unpolled = Vec::new();
+        let mut is_running = false;
         for (name, leaf) in self.leaves.named() {
             match leaf.phase {
                 Phase::Storing | Phase::Pushing if self.halt.is_none() || !leaf.goal.is_wait() => {
@@ -204,7 +206,8 @@ impl State {
         let held = self.log.held_failures();
         let tries = cx.running().run_number().saturating_add(self.log.retries());
         let is_last = tries >= cx.max_attempts();
-        let (job, name) = (cx.id(), cx.name());
+        let job = cx.id();
+        let name = cx.name();
         let Some((step, error)) = held.iter().find(|(_, error)| is_retried(error, is_last)) else {
             for (step, error) in &held {
                 tracing::warn!(

@@ -69,12 +69,13 @@ pub(super) fn check_waits(cx: &JobContext, name: &str) -> Result<(), JobError> {
         return Err(cannot_wait(name, &why));
     }
     let queue = cx.queue_handle();
-    match queue.capabilities().release_without_attempt {
-        true => Ok(()),
-        false => Err(cannot_wait(
+    if queue.capabilities().release_without_attempt {
+        Ok(())
+    } else {
+        Err(cannot_wait(
             name,
             &queue.unsupported("waits on FIFO queues"),
-        )),
+        ))
     }
 }
 
@@ -126,7 +127,9 @@ impl<'a> Open<'a> {
         goal: Goal,
         origin: Option<Origin>,
     ) -> Result<Self, JobError> {
-        let (job, queue, journal) = (cx.running(), cx.queue_handle(), Journal::of(cx));
+        let job = cx.running();
+        let queue = cx.queue_handle();
+        let journal = Journal::of(cx);
         let mut state = journal.lock();
         if state.leaves.count_used() >= MAX_STEPS {
             return Err(invalid(

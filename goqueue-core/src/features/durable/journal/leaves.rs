@@ -210,9 +210,12 @@ impl Leaves {
     fn is_renewed(&self, before: &Dropped, goal: &Goal) -> bool {
         let has_result = self.has_result_since(&before.leaf);
         let change = goal.time().zip(before.leaf.goal.time());
-        let is_moved = change.is_some_and(|(new, old)| match has_result {
-            true => new.abs_diff(old) > MOVED_BY,
-            false => new.abs_diff(old) > MOVED_FAR + before.leaf.opened_at.elapsed(),
+        let is_moved = change.is_some_and(|(new, old)| {
+            if has_result {
+                new.abs_diff(old) > MOVED_BY
+            } else {
+                new.abs_diff(old) > MOVED_FAR + before.leaf.opened_at.elapsed()
+            }
         });
         is_moved
             || match goal {

@@ -95,7 +95,8 @@ impl State {
 
     /// Returns the names of the records that leaves need.
     fn unread(&mut self) -> BTreeSet<String> {
-        let (mut names, mut assumed) = (BTreeSet::new(), Vec::new());
+        let mut names = BTreeSet::new();
+        let mut assumed = Vec::new();
         let is_new = self.records.is_loaded && self.log.next().is_none();
         for (name, leaf) in self.leaves.named() {
             let is_being_stored =
@@ -162,7 +163,8 @@ impl Work<'_> {
 
     /// Reads the index and the history together with the first leaves, and then all that the index names.
     async fn read_all(&self, mut names: BTreeSet<String>) -> Result<()> {
-        let (job, store) = (self.cx.id(), self.store);
+        let job = self.cx.id();
+        let store = self.store;
         names.insert(history::NAME.into());
         let keys = Vec::from_iter(
             names
@@ -201,7 +203,8 @@ impl Work<'_> {
         let rest = Vec::from_iter(listed.filter(|name| !records.contains_key(*name)).cloned());
         let keys = Vec::from_iter(rest.iter().map(|name| self.key(name)));
         records.extend(iter::zip(rest, store.read_all_shared(keys).await?));
-        let (mut halt, mut retry_at) = (None, None);
+        let mut halt = None;
+        let mut retry_at = None;
         if history.not_before.is_some() || history.step_retry.is_some() {
             let clock = Box::pin(store.read_clock_shared()).await?;
             let left = |due: u64| {
@@ -260,10 +263,8 @@ impl Work<'_> {
                 );
             } else if !name.ends_with(START) {
                 let start = records.get(&start_name(name)).and_then(Option::as_ref);
-                let (ending, start) = (
-                    decode::<Ending>(&key(), record.as_ref())?,
-                    decode::<Start>(&key(), start)?,
-                );
+                let ending = decode::<Ending>(&key(), record.as_ref())?;
+                let start = decode::<Start>(&key(), start)?;
                 if start.is_some() {
                     state.records.may_exist.insert(name.clone());
                 }
@@ -314,10 +315,8 @@ impl Work<'_> {
         let records = self.store.read_all_shared(keys.clone()).await?;
         let mut state = self.journal.lock();
         for ((name, key), record) in iter::zip(iter::zip(names, &keys), records) {
-            let (waiter, known) = (
-                decode::<Waiter>(key, record.as_ref())?,
-                state.known.entry(name).or_default(),
-            );
+            let waiter = decode::<Waiter>(key, record.as_ref())?;
+            let known = state.known.entry(name).or_default();
             let own = known
                 .start
                 .as_ref()
@@ -332,7 +331,8 @@ impl Work<'_> {
     /// Writes records together with the changes of the history, and returns for each whether its condition was met. If the time
     /// is given, the index is written as well.
     pub(super) async fn save(&self, mut writes: Vec<Write>, now: Option<u64>) -> Result<Vec<bool>> {
-        let (job, count) = (self.cx.id(), writes.len());
+        let job = self.cx.id();
+        let count = writes.len();
         Box::pin(self.time_catch_up()).await?;
         let (changes, index) = {
             let mut state = self.journal.lock();
@@ -343,7 +343,8 @@ impl Work<'_> {
                 let open = open.filter(|leaf| leaf.goal.is_wait() == is_wait);
                 Vec::from_iter(open.map(|leaf| leaf.id))
             };
-            let (pending, open) = (ids(true), ids(false));
+            let pending = ids(true);
+            let open = ids(false);
             if pending.len() > 1 {
                 state.log.note_rivals();
             }

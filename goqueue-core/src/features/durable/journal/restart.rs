@@ -157,9 +157,12 @@ impl Work<'_> {
         is_former: bool,
     ) -> Result<()> {
         let restarts = self.cx.envelope().restarts;
-        let is_former = |name: &String| match name == history::NAME {
-            true => is_former,
-            false => restarts_in(name) < restarts,
+        let is_former = |name: &String| {
+            if name == history::NAME {
+                is_former
+            } else {
+                restarts_in(name) < restarts
+            }
         };
         let former = Vec::from_iter(index.value.names.extract_if(.., is_former));
         if former.is_empty() {

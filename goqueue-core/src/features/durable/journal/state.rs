@@ -163,9 +163,10 @@ impl State {
         if self.leaves.dropped(name).is_none() {
             self.activity.note();
         }
-        let polled = match is_in_handler {
-            true => Polled::Directly,
-            false => Polled::Outside,
+        let polled = if is_in_handler {
+            Polled::Directly
+        } else {
+            Polled::Outside
         };
         let revision = self.log.revision();
         // A wait that continues one from another line of code has its own deadline.
@@ -184,7 +185,8 @@ impl State {
 
     /// Returns whether the leaf was still open.
     pub(super) fn drop_leaf(&mut self, cx: &JobContext, name: &str, number: u32) -> bool {
-        let (job, cause) = (cx.running(), self.leaves.cause());
+        let job = cx.running();
+        let cause = self.leaves.cause();
         let Some(leaf) = self.leaves.drop_leaf(name, number) else {
             return false;
         };
@@ -264,10 +266,8 @@ impl State {
         let Some(known) = self.known.get(name) else {
             return Phase::Unread;
         };
-        let (start, child) = (
-            known.start.as_ref(),
-            known.start.as_ref().and_then(Start::child),
-        );
+        let start = known.start.as_ref();
+        let child = known.start.as_ref().and_then(Start::child);
         if child.is_some() && self.log.is_to_retry(leaf.id) {
             return Phase::Repair;
         }
@@ -289,9 +289,12 @@ impl State {
                 Phase::Unchecked
             }
             (Some(ending), _) => {
-                let rank = listed.unwrap_or_else(|| match leaf.goal.is_wait() {
-                    true => Rank::of(known, leaf, stamp_of(known)),
-                    false => Rank::Stored(stamp_of(known)),
+                let rank = listed.unwrap_or_else(|| {
+                    if leaf.goal.is_wait() {
+                        Rank::of(known, leaf, stamp_of(known))
+                    } else {
+                        Rank::Stored(stamp_of(known))
+                    }
                 });
                 let error = ChildError::of(name, ending).map(JobError::permanent);
                 Phase::Ready(

@@ -56,9 +56,12 @@ impl State {
             self.log.position(Id::of(&drop.name)).is_some()
                 || (drop.is_step && has_value(&drop.name))
         });
-        let stray = stray.map(|drop| match drop.was_unread {
-            true => (shown(&drop.name), Stray::Unread),
-            false => (shown(&drop.name), Stray::Ended),
+        let stray = stray.map(|drop| {
+            if drop.was_unread {
+                (shown(&drop.name), Stray::Unread)
+            } else {
+                (shown(&drop.name), Stray::Ended)
+            }
         });
         stray.or_else(|| Some((shown(self.log.starved_step()?), Stray::Starved)))
     }

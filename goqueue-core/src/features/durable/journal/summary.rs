@@ -43,10 +43,8 @@ impl State {
         first_at: Option<u64>,
     ) {
         if matches!(leaf.goal, Goal::Step) && self.failures.len() < MAX_STEPS {
-            let (place, at) = (
-                self.leaves.place_of(leaf),
-                first_at.unwrap_or_else(now_millis),
-            );
+            let place = self.leaves.place_of(leaf);
+            let at = first_at.unwrap_or_else(now_millis);
             let failed = StepSummary::failed(name.into(), place, error.message(), Some(at));
             self.failures.push(failed);
         }

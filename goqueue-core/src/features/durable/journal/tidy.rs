@@ -56,7 +56,8 @@ impl State {
 
     /// Returns the names of the job's records, unless its index has them all and is good for a wait of this length.
     fn to_keep(&self, delay: Duration, can_look_up: bool) -> Option<BTreeSet<String>> {
-        let (records, now) = (&self.records, now_millis());
+        let records = &self.records;
+        let now = now_millis();
         // Without lookups, the index alone tells for how long the job exists.
         let is_current = records
             .index
@@ -144,9 +145,10 @@ pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
         return;
     }
     let leave = delete_waiters(cx.queue_handle().clone(), cx.id(), waits);
-    match is_closing {
-        true => Box::pin(leave).await,
-        false => work::spawn(cx, leave),
+    if is_closing {
+        Box::pin(leave).await
+    } else {
+        work::spawn(cx, leave)
     }
 }
 
@@ -186,7 +188,8 @@ pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -
     let Some(names) = journal.lock().to_keep(delay, queue.can_look_up()) else {
         return Ok(());
     };
-    let (lease, count) = (job.lease(), names.len());
+    let lease = job.lease();
+    let count = names.len();
     index::keep(
         queue.store("steps")?,
         lease.id,
@@ -201,7 +204,8 @@ pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -
 
 /// Keeps the steps of the jobs that will run again, and deletes the others.
 pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, JobOutcome)>) {
-    let (queue, mut plain) = (&queue, Vec::new());
+    let queue = &queue;
+    let mut plain = Vec::new();
     let mut updates = Vec::<BoxFuture<'_, Result<()>>>::new();
     for (running, outcome) in jobs {
         let Some(journal) = running.attachments.get::<Journal>() else {
@@ -266,7 +270,9 @@ impl Remains {
 }
 
 async fn delete(queue: &Queue, jobs: Vec<Remains>) -> Result<()> {
-    let (store, mut keys, mut indexes) = (queue.store("steps")?, Vec::new(), Vec::new());
+    let store = queue.store("steps")?;
+    let mut keys = Vec::new();
+    let mut indexes = Vec::new();
     for Remains {
         job,
         names,

@@ -230,7 +230,8 @@ impl State {
             Rank::Step(_) => false,
             _ => true,
         };
-        let (first, is_any_due) = (results().min(), results().any(|(rank, ..)| is_due(rank)));
+        let first = results().min();
+        let is_any_due = results().any(|(rank, ..)| is_due(rank));
         let step = results()
             .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
             .filter(|(_, number, _)| !is_behind || self.activity.is_follower(*number))
@@ -303,9 +304,10 @@ impl State {
             }
             Steps::Running | Steps::Stalled(_) => return Choice::Leaves(vec![name]),
         }
-        match Instant::now() < until {
-            true => Choice::Later(Some(until)),
-            false => Choice::Leaves(vec![name]),
+        if Instant::now() < until {
+            Choice::Later(Some(until))
+        } else {
+            Choice::Leaves(vec![name])
         }
     }
 
@@ -352,9 +354,10 @@ impl State {
             // `cancelled` also resolves when the worker stops or loses the job, and only a real cancellation may lead to a step.
             Phase::New if leaf.goal.needs_turn_to_begin() && is_cut_short(cx) => {
                 self.halt.get_or_insert(Halt::For(Duration::ZERO));
-                return match leaf.is_inside() {
-                    true => Poll::Pending,
-                    false => Poll::Ready(Err(JobError::snooze(Duration::ZERO))),
+                return if leaf.is_inside() {
+                    Poll::Pending
+                } else {
+                    Poll::Ready(Err(JobError::snooze(Duration::ZERO)))
                 };
             }
             Phase::New if leaf.goal.needs_turn_to_begin() => {

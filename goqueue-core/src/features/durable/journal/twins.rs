@@ -166,7 +166,8 @@ impl State {
     }
 
     fn shuffled(&self, name: &str, leaf: &Leaf) -> Option<Shuffled> {
-        let (branch, origin) = (leaf.branch?, leaf.origin.clone()?);
+        let branch = leaf.branch?;
+        let origin = leaf.origin.clone()?;
         Some(Shuffled {
             is_moved: self
                 .stored_site(name)

@@ -42,10 +42,8 @@ impl Work<'_> {
         start: &Start,
         writes: &mut Vec<Write>,
     ) {
-        let (key, known) = (
-            start_key(self.cx.id(), name),
-            state.known.entry(name.into()).or_default(),
-        );
+        let key = start_key(self.cx.id(), name);
+        let known = state.known.entry(name.into()).or_default();
         let write = if known.start.is_some() {
             Write::set(key, start)
         } else {
@@ -104,7 +102,9 @@ impl Work<'_> {
             return Ok(None);
         }
         let clock = Journals::clock(self.cx).refresh(self.store).await?;
-        let (now, mut writes, mut starts) = (clock.time, Vec::new(), Vec::new());
+        let now = clock.time;
+        let mut writes = Vec::new();
+        let mut starts = Vec::new();
         for (name, goal, place, site) in new {
             let on = match goal {
                 Goal::Sleep(time) => On::Time {
@@ -122,17 +122,15 @@ impl Work<'_> {
             let before =
                 |state: &State| Some(state.known.get(&name)?.start.as_ref()?.first_began());
             let renews = before(&self.journal.lock());
-            let (start, at) = (
-                Start {
-                    place,
-                    since: now,
-                    may_renew: true,
-                    site,
-                    renews,
-                    on,
-                },
-                writes.len(),
-            );
+            let start = Start {
+                place,
+                since: now,
+                may_renew: true,
+                site,
+                renews,
+                on,
+            };
+            let at = writes.len();
             self.add_start(&mut self.journal.lock(), &name, &start, &mut writes);
             if let On::Signal { .. } = start.on {
                 writes.push(self.waiter(&name, &start).write());

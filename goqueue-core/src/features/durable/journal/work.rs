@@ -99,7 +99,8 @@ pub(super) async fn until_idle(journal: &Journal) {
 
 /// Repeats a write that has failed once.
 async fn try_again<T, F: Future<Output = Result<T>>>(write: impl Fn() -> F) -> Result<T> {
-    let (mut backoff, mut tries) = (TransientBackoff::new(), 2);
+    let mut backoff = TransientBackoff::new();
+    let mut tries = 2;
     loop {
         sleep(backoff.next_pause()).await;
         match write().await {
@@ -221,7 +222,8 @@ impl State {
     /// Halts the run after any other error. A step outside the handler cannot be held up, and gets the error instead.
     fn fail_to_serve(&mut self, error: Error) {
         let postponed = error.is_transient().then_some(Halt::For(AFTER_ERROR));
-        let (error, mut is_passed_on) = (JobError::from(error), false);
+        let error = JobError::from(error);
+        let mut is_passed_on = false;
         let is_held = |leaf: &Leaf| leaf.is_inside() || leaf.goal.is_wait();
         for leaf in self
             .leaves
@@ -243,18 +245,17 @@ async fn run(cx: JobContext) {
     let Some(store) = cx.queue_handle().optional_store() else {
         return;
     };
-    let (work, mut pauses) = (
-        Work {
-            journal,
-            cx: &cx,
-            store,
-        },
-        None,
-    );
+    let work = Work {
+        journal,
+        cx: &cx,
+        store,
+    };
+    let mut pauses = None;
     loop {
         let watched = {
             let mut state = journal.lock();
-            let (has_work, watched) = (state.has_work(), state.watched());
+            let has_work = state.has_work();
+            let watched = state.watched();
             state.task = match has_work || watched.is_some() {
                 true => Task::Busy,
                 false if state.has_ended || !state.is_conducted => Task::None,
@@ -365,7 +366,8 @@ impl<'a> Work<'a> {
             }
             Ok(())
         };
-        let (stored, rest) = (pin!(self.store_values(&values)), pin!(rest));
+        let stored = pin!(self.store_values(&values));
+        let rest = pin!(rest);
         let (stored, rest): (_, Result<()>) = join(stored, rest).await;
         let mut state = self.journal.lock();
         match stored {
@@ -376,13 +378,12 @@ impl<'a> Work<'a> {
                         .get(name)
                         .is_some_and(|leaf| matches!(leaf.phase, Phase::Storing));
                     state.known.entry(name.clone()).or_default().ending = Some(ending.clone());
-                    match is_own {
-                        true => {
-                            let rank = Rank::Step(own.at.unwrap_or_default());
-                            let phase = Phase::Ready(Ok(Box::new(ending)), rank);
-                            state.leaves.set_phase(name, phase);
-                        }
-                        false => state.refresh(name),
+                    if is_own {
+                        let rank = Rank::Step(own.at.unwrap_or_default());
+                        let phase = Phase::Ready(Ok(Box::new(ending)), rank);
+                        state.leaves.set_phase(name, phase);
+                    } else {
+                        state.refresh(name)
                     }
                 }
             }
@@ -463,9 +464,10 @@ impl<'a> Work<'a> {
     ) -> Result<Vec<Ending>> {
         let mut all = Vec::with_capacity(endings.len());
         for ((name, ending), is_done) in endings.iter().zip(done) {
-            let first = match is_done {
-                true => None,
-                false => Box::pin(self.store.get(&self.key(name))).await?,
+            let first = if is_done {
+                None
+            } else {
+                Box::pin(self.store.get(&self.key(name))).await?
             };
             all.push(first.unwrap_or_else(|| ending.clone()));
         }

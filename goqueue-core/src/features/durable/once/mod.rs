@@ -113,7 +113,8 @@ impl JobContext {
         }
         let stored = stored_name(self.envelope().restarts, &name);
         let key = RECEIPT.key(format!("{}/{stored}", self.id()));
-        let (queue, record) = (self.queue_handle(), Record::new("{}"));
+        let queue = self.queue_handle();
+        let record = Record::new("{}");
         for place in [Place::Jobs, Place::State] {
             let Some(store) = place.store(queue) else {
                 continue;

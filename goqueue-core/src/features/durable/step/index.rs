@@ -108,7 +108,8 @@ async fn try_keep(
     mut names: BTreeSet<String>,
     delay: Duration,
 ) -> Result<bool> {
-    let (now, stored) = (store.now().await?, store.read_one(&index_key(job)).await?);
+    let now = store.now().await?;
+    let stored = store.read_one(&index_key(job)).await?;
     let before = decode::<Index>(&index_key(job), stored.as_ref())?;
     let (known, mut renewed_at) =
         before.map_or_else(Default::default, |index| (index.names, index.renewed_at));

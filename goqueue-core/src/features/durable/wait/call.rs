@@ -110,7 +110,8 @@ impl NewChild {
             return Err(job.handle().unsupported("a `BatchStart` as a child"));
         }
 
-        let (queue, job) = (job.handle().clone(), job.prepare()?.job);
+        let queue = job.handle().clone();
+        let job = job.prepare()?.job;
         if let Some(key) = job.ordering_key
             && parent.envelope().ordering_key.as_ref() == Some(&key)
             && job.queue == parent.running().lease().queue
@@ -175,7 +176,8 @@ impl NewChild {
 
 /// Waits until a child has freed its unique key. Its worker stores the ending first, and settles it afterwards.
 pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending) -> Result<()> {
-    let (began, mut pause) = (Instant::now(), Duration::from_millis(2));
+    let began = Instant::now();
+    let mut pause = Duration::from_millis(2);
     while queue.can_look_up()
         && let Some(job) = queue.within_deadline(LOOK_UP, queue.inspect()?.job(&child.queue, child.id)).await?
         // A dead one may have been requeued.

@@ -189,7 +189,8 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     keys.dedup();
     let starts = store.get_all::<Start>(&keys).await?;
     let starts = map_of(keys.into_iter().zip(starts));
-    let (mut current, mut parents) = (BTreeMap::new(), Vec::new());
+    let mut current = BTreeMap::new();
+    let mut parents = Vec::new();
     for (parent, ending) in ends {
         let key = start_key(parent.id, &parent.step);
         let is_current =

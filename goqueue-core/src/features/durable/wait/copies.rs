@@ -34,7 +34,8 @@ struct Choice {
 
 /// Returns whether this copy of a child is the one that runs.
 pub(super) async fn is_chosen(store: Store<'_>, child: &Envelope, copy: u64) -> Result<bool> {
-    let (key, restarts) = (CHOICE.key(child.id.to_string()), child.restarts);
+    let key = CHOICE.key(child.id.to_string());
+    let restarts = child.restarts;
     loop {
         let stored = store.read_one(&key).await?;
         let choice = decode::<Choice>(&key, stored.as_ref())?;

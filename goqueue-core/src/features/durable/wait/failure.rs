@@ -62,7 +62,8 @@ impl Failed {
             JobErrorKind::Snooze(delay) => Kind::Snooze(millis(delay)),
             JobErrorKind::Discard => Kind::Discard,
         };
-        let (text, call) = (error.message(), error.source_as::<ChildError>());
+        let text = error.message();
+        let call = error.source_as::<ChildError>();
         Self {
             place,
             kind,

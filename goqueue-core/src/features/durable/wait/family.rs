@@ -171,9 +171,10 @@ pub(crate) fn cancel_former_children(
     restarts: u32,
 ) -> BoxFuture<'_, Result<()>> {
     let abandon = move |caller: Waiter| async move {
-        match step::restarts_in(&caller.step) < restarts {
-            true => abandon(queue, &caller).await,
-            false => Ok(()),
+        if step::restarts_in(&caller.step) < restarts {
+            abandon(queue, &caller).await
+        } else {
+            Ok(())
         }
     };
     Box::pin(for_callers(queue, [parent].into(), abandon))
@@ -195,15 +196,17 @@ async fn for_callers<F: Future<Output = Result<()>> + Send>(
     visit: impl Fn(Waiter) -> F + Sync,
 ) -> Result<()> {
     let blocking = Mutex::new(Vec::new());
-    let visit_or_keep = async |caller: Waiter| match may_block(queue, &caller).await? {
-        true => {
+    let visit_or_keep = async |caller: Waiter| {
+        if may_block(queue, &caller).await? {
             blocking.lock().push(caller);
             Ok(())
+        } else {
+            visit(caller).await
         }
-        false => visit(caller).await,
     };
     let of_parent = async |parent: JobId| {
-        let (mut callers, mut result) = (<Waiters>::new(CALLER, format!("{parent}/")), Ok(()));
+        let mut callers = <Waiters>::new(CALLER, format!("{parent}/"));
+        let mut result = Ok(());
         while let Some(store) = queue.optional_store()
             && let Some(page) = callers.next(store).await?
         {

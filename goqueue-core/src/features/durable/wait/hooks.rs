@@ -73,7 +73,8 @@ async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
 impl Background for Waits {
     fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let (what, fire) = ("the timers of waiting jobs", || fire_due(&shared.patient));
+            let what = "the timers of waiting jobs";
+            let fire = || fire_due(&shared.patient);
             let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
             let reviews = async {
                 sleep(FIRST_REVIEW).await;

@@ -164,7 +164,8 @@ pub(crate) async fn first(
         for entries in page.chunks(4) {
             let keys = Vec::from_iter(entries.iter().map(Entry::body_key));
             let records = store.read_all_shared(keys).await?;
-            let (mut stale, mut own) = (Vec::new(), None);
+            let mut stale = Vec::new();
+            let mut own = None;
             for (entry, record) in iter::zip(entries, records) {
                 let body =
                     record.map(|record| Versioned::<Body>::decode(&entry.body_key(), &record));
@@ -227,12 +228,13 @@ impl Unread {
 
 /// Deletes a message that a job has received. Safe to repeat.
 pub(crate) async fn use_up(store: Store<'_>, entry: &Entry, job: JobId) -> Result<()> {
-    let change = |stored: &Record, mut body: Body| match body.has_id {
-        true => {
+    let change = |stored: &Record, mut body: Body| {
+        if body.has_id {
             (body.value, body.encoded) = (None, None);
             Write::replace(entry.body_key(), Some(stored), &body).expires_in(MESSAGE_KEEP)
+        } else {
+            Write::delete_if(entry.body_key(), stored.version)
         }
-        false => Write::delete_if(entry.body_key(), stored.version),
     };
     change_claimed(store, entry, job, change).await?;
     store.forget_shared(vec![entry.key()]).await
@@ -302,7 +304,8 @@ pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
 }
 
 async fn receivers(queue: &Queue, key: &str) -> Result<Vec<Sleeper>> {
-    let (store, signal) = (queue.store("messages")?, signal_of(key));
+    let store = queue.store("messages")?;
+    let signal = signal_of(key);
     let mut waiters = <Waiters>::new(WAITER, waiter_prefix(&signal));
     let mut sleepers = Vec::new();
     while let Some(mut page) = waiters.next(store).await? {

@@ -186,9 +186,10 @@ impl Queue {
             return Ok(Vec::new());
         };
         let all = index::names(store, job).await?;
-        let history = match all.contains(history::NAME) {
-            true => store.get::<History>(&history::key(job)).await?,
-            false => None,
+        let history = if all.contains(history::NAME) {
+            store.get::<History>(&history::key(job)).await?
+        } else {
+            None
         };
         let history = history.unwrap_or_default();
         let lost = set_of(history.with(|event| event == Event::Lost));
@@ -196,14 +197,10 @@ impl Queue {
             all.into_iter().partition(|name| name.ends_with(START));
         let endings = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
         let starts = Vec::from_iter(names.iter().map(|name| start_key(job, name)));
-        let (starts, endings) = (
-            store.get_all(&starts).await?,
-            store.get_all(&endings).await?,
-        );
-        let (mut steps, mut failed) = (
-            Vec::new(),
-            failed_steps(store, job, &others, &history).await?,
-        );
+        let starts = store.get_all(&starts).await?;
+        let endings = store.get_all(&endings).await?;
+        let mut steps = Vec::new();
+        let mut failed = failed_steps(store, job, &others, &history).await?;
         for ((name, start), ending) in names.into_iter().zip(starts).zip(endings) {
             if let Some(step) = StepSummary::new(name.clone(), start, ending) {
                 failed.remove(&name);
@@ -258,11 +255,9 @@ impl Queue {
     /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the backend. If the dead letter stays, the
     /// steps may be forgotten nevertheless.
     pub async fn retry_from(&self, queue: &str, job: JobId, step: &str) -> Result<bool> {
-        let (queue, store, inspect) = (
-            QueueName::new(queue)?,
-            self.store("steps")?,
-            self.inspect()?,
-        );
+        let queue = QueueName::new(queue)?;
+        let store = self.store("steps")?;
+        let inspect = self.inspect()?;
         match inspect.dead_letter(&queue, job).await? {
             None => return Ok(false),
             Some(letter) if self.has_expired(&letter.body) => return Err(Error::Expired(job)),
@@ -345,13 +340,12 @@ async fn failed_steps(
 /// Keeps the steps that have to be forgotten for this one to run again.
 fn from_step(mut steps: Vec<StepInfo>, name: &str) -> Option<Vec<StepInfo>> {
     let find = |name: &str| steps.iter().find(|step| step.name == name);
-    let (first, most) = (find(name)?, steps.len());
+    let first = find(name)?;
+    let most = steps.len();
     let around = |step: &&StepInfo| find(step::shown(step.place.within.as_ref()?));
     let outer = std::iter::successors(Some(first), around);
-    let (number, outer) = (
-        first.place.number,
-        Vec::from_iter(outer.take(most).map(|step| step.name.clone())),
-    );
+    let number = first.place.number;
+    let outer = Vec::from_iter(outer.take(most).map(|step| step.name.clone()));
     steps.retain(|step| step.place.number >= number || outer.contains(&step.name));
     Some(steps)
 }

@@ -79,8 +79,10 @@ impl Message {
     }
 
     async fn send(self) -> Result<bool> {
-        let (queue, key) = (&self.queue.clone(), &self.key.clone());
-        let ((id, body), store) = (self.prepare()?, queue.store("messages")?);
+        let queue = &self.queue.clone();
+        let key = &self.key.clone();
+        let (id, body) = self.prepare()?;
+        let store = queue.store("messages")?;
         let Backlog { now, last, is_full } = Backlog::of(store, key).await?;
         // Another process may have sent one in the same millisecond.
         let after_last = last.map(|sent| Stamp(sent.0, sent.1 + 1));

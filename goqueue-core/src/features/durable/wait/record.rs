@@ -333,7 +333,8 @@ pub(crate) struct Waiters<T = Waiter> {
 impl<T: DeserializeOwned> Waiters<T> {
     pub(crate) fn new(kind: RecordKind, prefix: String) -> Self {
         // Mostly there is one, and the rest of a page is read in vain.
-        let (limit, after) = (4, Some(prefix.clone()).filter(|id| !id.is_empty()));
+        let limit = 4;
+        let after = Some(prefix.clone()).filter(|id| !id.is_empty());
         let next = Some(PageRequest { limit, after });
         Self {
             kind,

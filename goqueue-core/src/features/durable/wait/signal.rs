@@ -99,7 +99,8 @@ pub(super) struct Sent {
 impl Sent {
     /// Returns the record of the signal, which is also the ending of its waits.
     pub(super) fn ending(&self) -> Ending {
-        let (value, encoded) = (self.value.clone(), self.encoded.clone());
+        let value = self.value.clone();
+        let encoded = self.encoded.clone();
         let mut ending = Ending::of(StoredValue { value, encoded });
         ending.at = self.at;
         ending
@@ -147,7 +148,8 @@ impl Queue {
     /// An invalid key, or the error of the state store.
     pub async fn delete_signal(&self, key: impl AsRef<str>) -> Result<bool> {
         check_key("signal key", key.as_ref())?;
-        let (store, key) = (self.store("signals")?, signal_key(key.as_ref()));
+        let store = self.store("signals")?;
+        let key = signal_key(key.as_ref());
         match store.read_one(&key).await? {
             Some(stored) => store.write_one(Write::delete_if(key, stored.version)).await,
             None => Ok(false),
@@ -198,7 +200,8 @@ impl Signal {
 
     async fn send(self) -> Result<bool> {
         let queue = &self.queue.clone();
-        let (Outgoing { mut sent, keep }, timer) = (self.prepare()?, Timer::new_key());
+        let Outgoing { mut sent, keep } = self.prepare()?;
+        let timer = Timer::new_key();
         let store = queue.store("signals")?;
         // Those that wait already are listed at the same time, to wake them sooner.
         let mut waiters = Waiters::new(WAITER, waiter_prefix(&sent.key));
@@ -210,12 +213,11 @@ impl Signal {
         ];
         let is_first = store.write(writes).await?[0];
         let finish = async {
-            match is_first {
-                true => {
-                    let early = early.ok().flatten().unwrap_or_default();
-                    deliver(queue, &sent.key, &sent.ending(), early).await?;
-                }
-                false => deliver_late(queue, sent).await?,
+            if is_first {
+                let early = early.ok().flatten().unwrap_or_default();
+                deliver(queue, &sent.key, &sent.ending(), early).await?;
+            } else {
+                deliver_late(queue, sent).await?
             }
             store.forget(&[timer]).await
         };
@@ -260,7 +262,8 @@ pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
 async fn deliver(queue: &Queue, key: &str, signal: &Ending, known: Vec<Waiter>) -> Result<()> {
     let store = queue.store("signals")?;
     let done = set_of(known.iter().map(Waiter::key));
-    let (mut waiters, mut next) = (Waiters::new(WAITER, waiter_prefix(key)), Some(known));
+    let mut waiters = Waiters::new(WAITER, waiter_prefix(key));
+    let mut next = Some(known);
     let end = |one: &Waiter| {
         let ending = signal.clone().unless_after(one.until.unwrap_or(u64::MAX));
         ending.write(one.job, &one.step)

@@ -38,15 +38,15 @@ impl Queue {
         most: usize,
     ) -> Result<Vec<WaitingJob>> {
         check_key("signal key", key)?;
-        let key = match for_message {
-            true => inbox::signal_of(key),
-            false => key.into(),
+        let key = if for_message {
+            inbox::signal_of(key)
+        } else {
+            key.into()
         };
-        let (store, mut jobs) = (self.store("signals")?, Vec::<WaitingJob>::new());
-        let (mut waiters, now) = (
-            Waiters::<Waiter>::new(WAITER, waiter_prefix(&key)),
-            store.now().await?,
-        );
+        let store = self.store("signals")?;
+        let mut jobs = Vec::<WaitingJob>::new();
+        let mut waiters = Waiters::<Waiter>::new(WAITER, waiter_prefix(&key));
+        let now = store.now().await?;
         while jobs.len() < most
             && let Some(mut page) = waiters.next(store).await?
         {

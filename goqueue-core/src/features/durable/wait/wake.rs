@@ -213,7 +213,8 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
     for job in set_of(timer.copied) {
         keys.extend(ended_waits(queue, job).await?);
     }
-    let (mut states, mut is_done) = (BTreeMap::new(), true);
+    let mut states = BTreeMap::new();
+    let mut is_done = true;
     for waiter in store.get_all::<Waiter>(&keys).await?.into_iter().flatten() {
         let state = match states.get(&waiter.job) {
             Some(state) => *state,
@@ -238,10 +239,8 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
     let mut keys = set_of(ended.filter_map(|step| step.waiter_key(job)));
     // The list of steps is not stored again after an error. Calls can be found without it.
-    let (store, mut callers) = (
-        queue.store("waits")?,
-        <Waiters>::new(CALLER, format!("{job}/")),
-    );
+    let store = queue.store("waits")?;
+    let mut callers = <Waiters>::new(CALLER, format!("{job}/"));
     while let Some(page) = callers.next(store).await? {
         let endings = Vec::from_iter(page.iter().map(|caller| step::key(job, &caller.step)));
         let found = page.iter().zip(store.read(&endings).await?);

@@ -26,7 +26,8 @@ const PROBES: u32 = 3;
 
 pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
     // Twice as many failures in a row as one bad job causes are an outage.
-    let (most_failures, mut failures) = (2 * (jobs.len().ilog2() + 2), 0);
+    let most_failures = 2 * (jobs.len().ilog2() + 2);
+    let mut failures = 0;
     let mut parts = vec![jobs];
     while let Some(mut jobs) = parts.pop() {
         jobs.retain(|job| {

@@ -92,7 +92,8 @@ impl Queue {
         key: &str,
         duration: impl Into<Option<Duration>>,
     ) -> Result<()> {
-        let (queue, duration) = (QueueName::new(queue)?, duration.into());
+        let queue = QueueName::new(queue)?;
+        let duration = duration.into();
         self.store_hold(&queue, key, duration).await.map(drop)
     }
 
@@ -102,7 +103,8 @@ impl Queue {
     /// # Errors
     /// As for [`hold_group`](Queue::hold_group). The hold may have ended nevertheless, and its jobs then start within a minute.
     pub async fn resume_group(&self, queue: &str, key: &str) -> Result<bool> {
-        let (queue, store) = (QueueName::new(queue)?, self.store_of_holds(key)?);
+        let queue = QueueName::new(queue)?;
+        let store = self.store_of_holds(key)?;
         let resume = async {
             let now = store.now().await?;
             let end = |mut entry: Entry<Holds>| async move {
@@ -125,7 +127,8 @@ impl Queue {
         key: &str,
         duration: Option<Duration>,
     ) -> Result<GroupHold> {
-        let (store, called) = (self.store_of_holds(key)?, Instant::now());
+        let store = self.store_of_holds(key)?;
+        let called = Instant::now();
         let hold = async {
             let clock = store.read_clock().await?;
             let now = clock.time;
@@ -194,7 +197,8 @@ impl Queue {
         let (Some(store), Ok(_)) = (self.optional_store(), self.with_groups("groups")) else {
             return Ok(vec![BTreeMap::new(); queues.len()]);
         };
-        let (keys, mut all) = (Vec::from_iter(queues.iter().map(holds_key)), Vec::new());
+        let keys = Vec::from_iter(queues.iter().map(holds_key));
+        let mut all = Vec::new();
         for (key, record) in keys.iter().zip(store.read_repeated(&keys).await?) {
             all.push(decode::<Holds>(key, record.as_ref())?.unwrap_or_default());
         }

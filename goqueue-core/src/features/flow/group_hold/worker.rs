@@ -104,9 +104,11 @@ impl HeldGroups {
         key: &str,
         hold: GroupHold,
     ) -> Result<Admission> {
-        let (queue, mut left) = (&job.running().lease().queue, LONGEST_PARKING);
+        let queue = &job.running().lease().queue;
+        let mut left = LONGEST_PARKING;
         if let Some(until) = hold.until {
-            let (store, clock) = (shared.queue.store("groups")?, self.clock.lock().await);
+            let store = shared.queue.store("groups")?;
+            let clock = self.clock.lock().await;
             let now = clock.read(store, CLOCK_AGE).await?.earliest();
             if now >= until {
                 self.state.lock().expire(queue, now);
@@ -234,7 +236,8 @@ impl JobContext {
                 allowed: "a job with a `group`",
             });
         };
-        let (queue, key) = (&self.running().lease().queue, &group.key);
+        let queue = &self.running().lease().queue;
+        let key = &group.key;
         let hold = self.queue_handle().store_hold(queue, key, Some(duration));
         let hold = (hold.await?, Instant::now());
         if let Ok(held) = self.state::<Arc<HeldGroups>>() {

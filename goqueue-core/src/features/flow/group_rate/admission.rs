@@ -45,7 +45,8 @@ impl AtEnd for GroupRates {
         }
         for run in runs {
             if let Some(PutOff(wait)) = run.running.attachments.get() {
-                let (now, mut turns) = (Instant::now(), self.turns.lock());
+                let now = Instant::now();
+                let mut turns = self.turns.lock();
                 *turns = turns.split_off(&now);
                 turns.insert(now + *wait + shared.queue.capabilities().delay.granularity);
             }

@@ -73,7 +73,8 @@ enum Turn {
 
 impl GroupRate {
     fn new(queue: &Queue, job: &Envelope, group: &str, (most, time): (u32, Duration)) -> Self {
-        let (hash, period) = (hash_key(group), time.as_micros());
+        let hash = hash_key(group);
+        let period = time.as_micros();
         Self {
             queue: queue.clone(),
             key: KIND.key(format!("{} {hash:032x} {period}", job.queue)),
@@ -85,7 +86,8 @@ impl GroupRate {
     /// Counts the start of a job, or returns how long it has to wait.
     async fn start(&self, job: JobId) -> Result<Turn> {
         // The end of an id is random.
-        let (job, most) = (job.as_uuid().as_u128() as u32, self.most);
+        let job = job.as_uuid().as_u128() as u32;
+        let most = self.most;
         self.submit(Request::Start { job, most }).await
     }
 
@@ -115,7 +117,8 @@ impl GroupRate {
         // At the same time, since another worker's write until the end of this one is a conflict.
         let (mut starts, now) =
             try_join(store.entry::<Starts>(self.key.clone()), store.now()).await?;
-        let (now, period) = (now * 1_000, self.time.as_micros() as u64);
+        let now = now * 1_000;
+        let period = self.time.as_micros() as u64;
         let refunds = requests.iter().filter_map(|request| match request {
             Request::Refund(refund) => Some(&**refund),
             Request::Start { .. } => None,
@@ -126,20 +129,22 @@ impl GroupRate {
                 Request::Start { job, most } => starts.value.ask(job, now, most.into(), period),
                 Request::Refund(_) => now,
             };
-            match turn > now {
-                true => Turn::In(Duration::from_millis((turn - now).div_ceil(1_000))),
-                false => Turn::Now {
+            if turn > now {
+                Turn::In(Duration::from_millis((turn - now).div_ceil(1_000)))
+            } else {
+                Turn::Now {
                     until: counts_until(now, period),
-                },
+                }
             }
         }));
         let waiting = Duration::from_micros(starts.value.last_turn().saturating_sub(now));
         let write = starts.write().expires_in(waiting + self.time * 2);
         // A turn that is not stored only costs its job its rank. That is not worth competing with jobs that can start.
         let all_wait = turns.iter().all(|turn| matches!(turn, Turn::In(_)));
-        Ok(match store.write_one(write).await? || all_wait {
-            true => Attempt::Done(turns),
-            false => Attempt::Conflict(requests),
+        Ok(if store.write_one(write).await? || all_wait {
+            Attempt::Done(turns)
+        } else {
+            Attempt::Conflict(requests)
         })
     }
 }
@@ -165,7 +170,8 @@ impl Starts {
     /// Removes the starts that no earlier write may have removed.
     fn refund<'a>(&mut self, refunds: impl Iterator<Item = &'a Refund>, period: u64) {
         let next = self.refunds.last().map_or(0, |(position, _)| position + 1);
-        let (mut write, slice) = (None, period / SLICES);
+        let mut write = None;
+        let slice = period / SLICES;
         for refund in refunds {
             let mut sent = refund.sent.lock();
             let has_failed = |(position, token): (u64, u32)| {
@@ -232,7 +238,8 @@ impl Starts {
             None => {}
         }
 
-        let (until, slice) = (counts_until(now, period), period / SLICES);
+        let until = counts_until(now, period);
+        let slice = period / SLICES;
         match self.recent.last_mut() {
             _ if turn > now => {}
             Some(last) if last.0 / slice >= until / slice => {
@@ -254,7 +261,8 @@ mod tests {
     #[test]
     fn jobs_that_never_come_back_hold_up_a_new_one_for_at_most_one_window() {
         const HOUR: u64 = 3_600_000_000;
-        let (mut record, now) = (Starts::default(), HOUR * 9);
+        let mut record = Starts::default();
+        let now = HOUR * 9;
         for job in 0..100 {
             record.ask(job, now, 12, HOUR);
         }
@@ -282,7 +290,8 @@ mod tests {
             record.refund([refund].into_iter(), HOUR);
             record.recent[0].1
         };
-        let (mut record, refund) = (with_starts(HOUR), new());
+        let mut record = with_starts(HOUR);
+        let refund = new();
         // This write loses against that of another worker.
         send(&mut with_starts(HOUR), &refund);
         assert_eq!(send(&mut record, &new()), 49);
@@ -313,11 +322,14 @@ mod tests {
         const PERIOD: u64 = 2_000_000;
         for (most, places) in [(1, 100), (20, 1), (20, 5), (20, 100), (200, 100)] {
             let mut due: BTreeSet<_> = (0..places).map(|job| (PERIOD * 9, job)).collect();
-            let (mut record, mut starts, mut asked) = (Starts::default(), Vec::new(), 0);
+            let mut record = Starts::default();
+            let mut starts = Vec::new();
+            let mut asked = 0;
             while starts.len() < 1_000 {
                 let (now, job) = due.pop_first().unwrap();
                 asked += 1;
-                let (turn, late) = (record.ask(job, now, most, PERIOD), asked % 5 * 1_000);
+                let turn = record.ask(job, now, most, PERIOD);
+                let late = asked % 5 * 1_000;
                 if turn > now {
                     due.insert((turn + late, job));
                 } else {

@@ -72,7 +72,8 @@ impl LimitInfo {
         }));
         holders.sort();
         let starts_soon = limit.rate.map(|rate| {
-            let (soon, window) = (millis(SOON), millis(rate.window()).max(1));
+            let soon = millis(SOON);
+            let window = millis(rate.window()).max(1);
             let mut later = usage.clone();
             later.advance(&limit, now + soon % window, &[]);
             let free = rate.count().saturating_sub(later.taken(None).starts);
@@ -173,7 +174,8 @@ impl Queue {
     }
 
     async fn change_hold(&self, name: &str, duration: Option<Duration>) -> Result<()> {
-        let (store, called) = (self.store(LIMITS)?, tokio::time::Instant::now());
+        let store = self.store(LIMITS)?;
+        let called = tokio::time::Instant::now();
         let now = store.read_clock().await?.latest(called);
         let limits = read_catalog(store, now)
             .await?

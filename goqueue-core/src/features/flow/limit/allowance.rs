@@ -412,7 +412,8 @@ impl Allowance {
         used: u32,
         now: Instant,
     ) -> Plan {
-        let (running, starting) = (self.permits.taken, self.starts.taken);
+        let running = self.permits.taken;
+        let starting = self.starts.taken;
         let is_idle = self.is_idle(now);
         if is_idle || now >= self.peak_at + PEAK {
             self.peaks = [running, if is_idle { 0 } else { self.peaks[0] }];
@@ -423,7 +424,8 @@ impl Allowance {
         let kept = self.peaks[0].max(self.peaks[1]).min(self.permits.granted);
         let mut permits = asked.max(kept).max(running).min(free.permits);
 
-        let (mut starts, needed) = (0, starting + permits.saturating_sub(running));
+        let mut starts = 0;
+        let needed = starting + permits.saturating_sub(running);
         let share = |all: u32| (all / self.limit.queues.len().max(1) as u32).max(1);
         let most = Amount::of(&self.limit);
         let lacks = Amount {
@@ -440,7 +442,8 @@ impl Allowance {
                 self.lapsed_at = now;
             }
             // A stock that doubles while it is used up, so that a distant limit costs few calls.
-            let (room, spare) = (self.starts.room(), free.starts / 4);
+            let room = self.starts.room();
+            let spare = free.starts / 4;
             let stock = match (self.keeps_stock(now), self.reuse.is_on) {
                 (false, _) => 0,
                 (true, false) => used.saturating_mul(2).max(room / 2).min(spare),

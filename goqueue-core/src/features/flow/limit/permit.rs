@@ -77,7 +77,8 @@ impl Attachment for Permit {
 
     /// Refuses if the start has expired in a layer, or was returned while a layer kept the job in a task of its own.
     fn start(&self) -> bool {
-        let (mut phase, now) = (self.phase.lock(), Instant::now());
+        let mut phase = self.phase.lock();
+        let now = Instant::now();
         let may_start = *phase == Phase::InLayers
             && self
                 .pools

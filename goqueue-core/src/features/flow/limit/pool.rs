@@ -177,7 +177,8 @@ impl Pool {
     /// Stops the jobs whose permits could not be renewed, since other workers are about to get them.
     async fn stop_expired(&self, running: &RunningSet) {
         loop {
-            let (now, until) = (Instant::now(), self.lock().valid_until);
+            let now = Instant::now();
+            let until = self.lock().valid_until;
             if now < until {
                 sleep_until(until).await;
                 continue;
@@ -196,7 +197,8 @@ impl Pool {
     }
 
     async fn keep(&self) {
-        let (mut notes, mut backoff) = (Notes::default(), TransientBackoff::new());
+        let mut notes = Notes::default();
+        let mut backoff = TransientBackoff::new();
         loop {
             notes.polled = self.until_due(notes.renew_at).await;
             notes.renew_at.take_if(|at| *at <= Instant::now());
@@ -217,13 +219,15 @@ impl Pool {
 
     /// Waits until there is something to ask for, to return or to renew. Returns the record if the poll has read it.
     async fn until_due(&self, renew_at: Option<Instant>) -> Option<Polled> {
-        let (interval, since) = (REFRESH.min(self.owner.lease / 4), Instant::now());
+        let interval = REFRESH.min(self.owner.lease / 4);
+        let since = Instant::now();
         let refresh_at = (since + interval).min(renew_at.unwrap_or(since + interval));
         loop {
             // An earlier poll may have missed the last write.
             let polled = self.polled.lock().take().filter(|(at, _)| *at > since);
             let holds_any = {
-                let (own, now) = (self.lock(), Instant::now());
+                let own = self.lock();
+                let now = Instant::now();
                 if polled.is_some()
                     || own.request.is_some()
                     || own.has_surplus(now)
@@ -246,8 +250,10 @@ impl Pool {
     ///
     /// If the reply to a write is lost, its starts are counted twice, which errs on the safe side.
     async fn exchange<'a>(&self, notes: &'a mut Notes) -> Result<Attempt<(), &'a mut Notes>> {
-        let (store, mut began) = (self.owner.queue.store(LIMITS)?, Instant::now());
-        let (key, polled) = (usage_key(&self.name), notes.polled.take());
+        let store = self.owner.queue.store(LIMITS)?;
+        let mut began = Instant::now();
+        let key = usage_key(&self.name);
+        let polled = notes.polled.take();
         let clock = notes.clock.read(store, TRUSTED_FOR).await?;
         let revision = self.lock().revision;
         let mut entry: Entry<Usage> = match polled.filter(|_| self.lock().confirmed == revision) {
@@ -259,9 +265,11 @@ impl Pool {
         };
         let latency = began.elapsed().max(self.lock().latency);
         let open_for = OPEN_FOR.max(latency * 4).min(self.owner.lease);
-        let (planned_at, time) = (Instant::now(), clock.earliest());
+        let planned_at = Instant::now();
+        let time = clock.earliest();
         let (limit, is_asked, plan, is_changed) = {
-            let (mut own, usage) = (self.lock(), &mut entry.value);
+            let mut own = self.lock();
+            let usage = &mut entry.value;
             usage.advance(&own.limit, time, &notes.unsent);
             let (stored, free) = self.amounts(&own, usage, time);
             own.decide_reuse(usage, stored.starts, free.starts, planned_at);
@@ -293,7 +301,9 @@ impl Pool {
         notes.spread = notes.spread * 15 / 16;
         notes.unsent.clear();
 
-        let (mut own, now, usage) = (self.lock(), Instant::now(), entry.value);
+        let mut own = self.lock();
+        let now = Instant::now();
+        let usage = entry.value;
         // Workers that need the same two limits must not take them in lockstep.
         let poll_at = now + POLL + jitter(Duration::from_millis(50), began);
         if plan.starts.more_allowed > 0 {
@@ -352,7 +362,8 @@ impl Pool {
 
     /// Decides how much to hold, and notes in `usage` what the worker lacks.
     fn plan(&self, own: &mut Allowance, usage: &mut Usage, used: u32, time: u64) -> Plan {
-        let (id, now) = (self.identity.id, Instant::now());
+        let id = self.identity.id;
+        let now = Instant::now();
         let (mut stored, mut free) = self.amounts(own, usage, time);
         free.starts = own.fair_part(stored.starts, free.starts, now) - own.unreported();
         stored.starts -= own.unreported();
@@ -378,7 +389,8 @@ impl Pool {
         open_for: Duration,
     ) {
         let old = usage.holder(self.identity.id).unwrap_or(&self.identity);
-        let (permits, starts) = (plan.permits.granted, plan.starts.granted + own.unreported());
+        let permits = plan.permits.granted;
+        let starts = plan.starts.granted + own.unreported();
         let time = clock.latest(Instant::now());
         let after = |duration| time + millis(duration) + MARGIN;
         // If the worker is lost, its starts count as used until then. With a small part of the rate, rare writes matter more.

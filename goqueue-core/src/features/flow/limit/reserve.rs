@@ -58,7 +58,8 @@ impl Limited {
 
     /// Asks all limits for room. One that was full is asked first, so that the others are not held in vain.
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
-        let (mut pools, mut pins) = (Vec::from_iter(&*self.pools), Vec::new());
+        let mut pools = Vec::from_iter(&*self.pools);
+        let mut pins = Vec::new();
         pools.order_by_key(|pool| !pool.lock().was_full());
         for pool in pools {
             pins.push(pool.pin());
@@ -103,7 +104,8 @@ impl Rationing for Limits {
         permits: &'a mut Grants,
     ) -> BoxFuture<'a, Result<Vec<Reserved>>> {
         Box::pin(async move {
-            let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+            let driver = self.owner.queue.driver();
+            let all = Arc::clone(&self.queues.borrow());
             let is_asked =
                 |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
             let limited: Vec<_> = all.iter().filter(is_asked).collect();
@@ -134,7 +136,8 @@ impl Rationing for Limits {
                 return Ok(Vec::new());
             }
             request.cancel = request.cancel.child_token();
-            let (cancel, waits) = (request.cancel.clone(), !request.wait.is_zero());
+            let cancel = request.cancel.clone();
+            let waits = !request.wait.is_zero();
             let interrupt = async {
                 self.any_ready(&limited).await;
                 cancel.cancel();
@@ -165,7 +168,8 @@ impl Rationing for Limits {
         is_idle: bool,
     ) -> BoxFuture<'a, Result<bool>> {
         Box::pin(async move {
-            let (driver, all) = (self.owner.queue.driver(), Arc::clone(&self.queues.borrow()));
+            let driver = self.owner.queue.driver();
+            let all = Arc::clone(&self.queues.borrow());
             let mut waiting = Vec::new();
             for queue in all.iter().filter(|queue| shared.serves(&queue.name)) {
                 if let Some(error) = queue.error() {
@@ -202,7 +206,8 @@ impl Limits {
         weights: &mut Weights,
         permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
-        let (driver, now) = (self.owner.queue.driver(), Instant::now());
+        let driver = self.owner.queue.driver();
+        let now = Instant::now();
         let can_put_back = driver.capabilities().release_without_attempt;
         let entry = |queue| Entry::new(queue, can_put_back, now);
         let mut round = Round(limited.iter().copied().map(entry).collect());
@@ -270,7 +275,8 @@ impl Limits {
 
     async fn any_ready(&self, queues: &[&Limited]) {
         loop {
-            let (changed, now) = (self.owner.changed.notified(), Instant::now());
+            let changed = self.owner.changed.notified();
+            let now = Instant::now();
             match queues.iter().filter_map(|queue| queue.ready_at(now)).min() {
                 Some(at) if at <= now => return,
                 Some(at) => drop(timeout_at(at, changed).await),
@@ -308,9 +314,10 @@ impl<'a> Entry<'a> {
         Self {
             queue,
             is_due,
-            probe: match can_put_back && queue.may_probe() {
-                true => Probe::Allowed,
-                false => Probe::None,
+            probe: if can_put_back && queue.may_probe() {
+                Probe::Allowed
+            } else {
+                Probe::None
             },
             wanted: 0,
             taken: 0,
@@ -320,7 +327,8 @@ impl<'a> Entry<'a> {
 
     /// Takes room for up to this many jobs from all limits, and returns for how many.
     fn take_room(&mut self, mut jobs: u32) -> u32 {
-        let (pools, now) = (&self.queue.pools, Instant::now());
+        let pools = &self.queue.pools;
+        let now = Instant::now();
         for (at, pool) in pools.iter().enumerate() {
             let taken = pool.lock().take(jobs, now);
             pools[..at]
@@ -334,7 +342,8 @@ impl<'a> Entry<'a> {
 
     /// Turns the room into permits for this many jobs, and returns the rest.
     fn grant(&mut self, jobs: u32) {
-        let (pools, jobs) = (&self.queue.pools, jobs.min(self.taken));
+        let pools = &self.queue.pools;
+        let jobs = jobs.min(self.taken);
         for pool in pools.iter().filter(|_| jobs > 0) {
             pool.lock().kept_until = Instant::now() + LINGER;
         }

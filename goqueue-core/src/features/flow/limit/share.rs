@@ -115,7 +115,8 @@ pub(super) fn divide(
     let Some(rate) = own.limit.rate.filter(|_| own.limit.queues.len() > 1) else {
         return part;
     };
-    let (window, now) = (rate.window(), Instant::now());
+    let window = rate.window();
+    let now = Instant::now();
     let free = Amount::of(&own.limit)
         .starts
         .saturating_sub(usage.taken(Some(id)).starts);
@@ -123,7 +124,8 @@ pub(super) fn divide(
         let asked = own.request.iter().flat_map(|request| &request.queues);
         own.demand.backlogs.extend(asked.cloned());
     }
-    let (demand, shares) = (&mut own.demand, &mut usage.shares);
+    let demand = &mut own.demand;
+    let shares = &mut usage.shares;
     let possible = demand.measure(window, now);
     enter(
         shares,
@@ -141,10 +143,8 @@ pub(super) fn divide(
         rate.count().div_ceil((queues.len() * workers) as u32)
     };
     let entries = || shares.iter().filter(|share| share.id == id);
-    let (target, count) = (
-        sum(entries().map(of_own)).min(possible),
-        entries().count() as u32,
-    );
+    let target = sum(entries().map(of_own)).min(possible);
+    let count = entries().count() as u32;
     // A worker without a known backlog takes what it needs to find out.
     if queues.iter().any(|queue| demand.backlogs.contains(*queue))
         && queues.iter().any(|queue| !served.contains(queue))

@@ -172,7 +172,8 @@ impl Usage {
                 now.saturating_sub(one.since) >= YIELD_AFTER && !served.contains(&one.queue)
             })
         };
-        let (most, taken) = (Amount::of(limit), self.taken(Some(id)));
+        let most = Amount::of(limit);
+        let taken = self.taken(Some(id));
         let free = |of: fn(Amount) -> u32| {
             let owed = sum(ahead().map(|waiter| of(waiter.lacks)));
             of(most).saturating_sub(of(taken)).saturating_sub(owed)
@@ -273,14 +274,17 @@ mod tests {
     #[test]
     fn the_largest_record_fits_the_store() {
         let limit = Limit::new(["a"]).rate("4000000000/1h".parse().unwrap());
-        let (mut usage, now, many) = (Usage::default(), 2_000_000_000_000, 1_000_000);
+        let mut usage = Usage::default();
+        let now = 2_000_000_000_000;
+        let many = 1_000_000;
         let started: Vec<_> = (0..3_600).map(|ago| (now - ago * 1_000, many)).collect();
         usage.advance(&limit, now, &started);
         for id in (0..=u64::MAX).rev().take(400) {
             let queue = QueueName::new(format!("{id:064}")).unwrap();
             usage.set_waiting(id, &queue, Amount::of(&limit), now);
             if usage.shares.len() < MAX_WAITING {
-                let (starts, until) = (u32::MAX, now);
+                let starts = u32::MAX;
+                let until = now;
                 usage.shares.push(Share {
                     id,
                     queue,

@@ -97,7 +97,8 @@ impl Limits {
 
     /// Applies the record of the catalog. Returns whether the limits of the worker's queues have changed.
     fn apply(&self, record: Option<&Record>) -> bool {
-        let (mut known, version) = (self.known.lock(), record.map(|record| record.version));
+        let mut known = self.known.lock();
+        let version = record.map(|record| record.version);
         if std::mem::replace(&mut known.version, version) == version {
             return false;
         }
@@ -109,7 +110,8 @@ impl Limits {
     }
 
     fn adopt(&self, known: &mut Known, catalog: &Catalog) -> bool {
-        let (own, served) = (&self.owner.queue.config().limits, &self.owner.served);
+        let own = &self.owner.queue.config().limits;
+        let served = &self.owner.served;
         let has_declared = !catalog.declared.is_empty() || !own.is_empty();
         if (has_declared && !known.has_declared)
             || own.keys().any(|name| !catalog.declared.contains_key(name))
@@ -153,7 +155,8 @@ impl Limits {
     }
 
     async fn run_pools(&self, running: &RunningSet) {
-        let (mut changes, mut pools) = (self.queues.subscribe(), FuturesUnordered::new());
+        let mut changes = self.queues.subscribe();
+        let mut pools = FuturesUnordered::new();
         loop {
             let queues = Arc::clone(&changes.borrow_and_update());
             let new = self.known.lock().pools[pools.len()..].to_vec();
@@ -182,7 +185,8 @@ impl Limits {
     }
 
     async fn keep_declared(&self, shared: &Shared) {
-        let (queue, mut is_start) = (&self.owner.queue, true);
+        let queue = &self.owner.queue;
+        let mut is_start = true;
         loop {
             let has_declared = self.known.lock().has_declared;
             tokio::select! {

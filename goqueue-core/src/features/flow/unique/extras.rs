@@ -48,7 +48,8 @@ fn redundant(bodies: &[Bytes], starting: &Envelope, now: u64) -> Vec<JobId> {
     jobs.retain(|job| job.tracked_for.is_none() && job.not_understood().is_none());
     jobs.order_by_key(|job| Reverse(job.id));
     jobs.dedup_by_key(|job| job.id);
-    let (mut delays, mut due) = (BTreeSet::new(), BTreeSet::new());
+    let mut delays = BTreeSet::new();
+    let mut due = BTreeSet::new();
     jobs.retain(|job| {
         let priority = job.priority.steps();
         !delays.insert((priority, job.delayed_for))

@@ -138,9 +138,10 @@ impl BeforeRun for KeyStarts {
         if context.plan().handler.is_none() && !is_packed {
             return None;
         }
-        let routing = queue.driver().routing_for(match holder.frees_key {
-            true => Feature::Replace,
-            false => Feature::Pins,
+        let routing = queue.driver().routing_for(if holder.frees_key {
+            Feature::Replace
+        } else {
+            Feature::Pins
         })?;
         if !holder.frees_key {
             context.running().attachments.get_or_default::<KeepsKey>();

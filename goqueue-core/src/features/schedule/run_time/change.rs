@@ -52,7 +52,8 @@ impl<'a> Editor<'a> {
         name: &str,
         edit: impl Fn(Option<Record>) -> Result<Option<Record>>,
     ) -> Result<()> {
-        let (key, edit) = (&record_key(name), &edit);
+        let key = &record_key(name);
+        let edit = &edit;
         // The state has the timers that this call has written or replaced. A write that reports a conflict may be a repeated
         // one that took effect, so only the last record tells which of them is needed.
         let attempt = |mut timers: Vec<String>| async move {

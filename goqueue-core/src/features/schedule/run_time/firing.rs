@@ -51,7 +51,8 @@ pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
 
 /// Fires the schedules that are due, and that no other worker has. Returns how long to wait for the next one.
 pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Result<Duration> {
-    let (queue, mut pause) = (&shared.queue, LONGEST_PAUSE);
+    let queue = &shared.queue;
+    let mut pause = LONGEST_PAUSE;
     let Some(store) = queue.optional_store().map(Store::patient) else {
         return Ok(pause);
     };
@@ -63,7 +64,8 @@ pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Resul
         let Some(due) = due.transpose()?.flatten() else {
             return Ok(pause);
         };
-        let (clock, timers) = (due.clock, due.timers);
+        let clock = due.clock;
+        let timers = due.timers;
         pause = pause.min(pages.until_due().unwrap_or(pause));
         if !timers.is_empty() {
             // The new timers may be the next ones.
@@ -88,7 +90,8 @@ async fn fire_page(
     let editor = Editor::at(store, firing.writes.clone(), clock.time);
     let mut fires = Vec::new();
     for (key, Versioned { stored, value }) in timers {
-        let (name, hold) = (value.schedule.clone(), Hold::new(key, stored, clock.asked));
+        let name = value.schedule.clone();
+        let hold = Hold::new(key, stored, clock.asked);
         fires.push((name, fire(store, &firing, &editor, value, hold)));
     }
     firing.all(fires).await;
@@ -103,8 +106,10 @@ async fn fire(
     mut timer: Timer,
     mut hold: Hold,
 ) -> Result<()> {
-    let (name, id) = (&timer.schedule.clone(), Some(hold.key.id.clone()));
-    let (key, declared) = (record_key(name), schedule_key(name));
+    let name = &timer.schedule.clone();
+    let id = Some(hold.key.id.clone());
+    let key = record_key(name);
+    let declared = schedule_key(name);
     let (stored, declared) = tokio::join!(store.read_shared(&key), store.read_shared(&declared));
     let stored = decode::<Record>(&key, stored?.as_ref())?;
     let is_deleted = stored.is_none() && !timer.is_first;

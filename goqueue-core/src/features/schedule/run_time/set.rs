@@ -45,7 +45,8 @@ impl Queue {
         schedule: Schedule,
         job: J,
     ) -> impl Future<Output = Result<()>> + Send + use<N, J> {
-        let (queue, name) = (self.clone(), name.as_ref().to_owned());
+        let queue = self.clone();
+        let name = name.as_ref().to_owned();
         let template = self.check_set(&name, &schedule, job.into_enqueue(self));
         async move {
             let template = template?;

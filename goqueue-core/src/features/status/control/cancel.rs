@@ -178,7 +178,8 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
 /// Adds a job if it fits into the list, with one write for all callers in this process. Returns whether it fits, and the
 /// entries that this caller is to check.
 async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<JobId>)> {
-    let (store, key) = (queue.store("cancel")?, cancellations_key(name));
+    let store = queue.store("cancel")?;
+    let key = cancellations_key(name);
     let serve = |ids: Vec<JobId>| {
         store.edit(key.clone(), move |list: &mut Cancellations| {
             let fit: Vec<_> = ids.iter().map(|id| list.add_job(*id)).collect();
@@ -189,9 +190,12 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
                 _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
             };
             // One caller checks for all, and so does each one that needs room.
-            let reply = |(at, fits): (usize, bool)| match at == 0 || !fits {
-                true => (fits, to_check.clone()),
-                false => (fits, Vec::new()),
+            let reply = |(at, fits): (usize, bool)| {
+                if at == 0 || !fits {
+                    (fits, to_check.clone())
+                } else {
+                    (fits, Vec::new())
+                }
             };
             Ok(Vec::from_iter(fit.into_iter().enumerate().map(reply)))
         })
@@ -201,7 +205,8 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
 
 /// Removes the entries of those jobs that have ended, as far as it gets in a quarter of the timeout.
 async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Result<()> {
-    let (began, mut ended) = (Instant::now(), Vec::new());
+    let began = Instant::now();
+    let mut ended = Vec::new();
     for id in jobs {
         if began.elapsed() > queue.config().enqueue_timeout / 4 {
             break;
@@ -233,7 +238,8 @@ pub(super) async fn tidy_cancellations(
     name: &QueueName,
     old: Option<&Cancellations>,
 ) -> Result<()> {
-    let (store, key) = (queue.store("cancel")?, cancellations_key(name));
+    let store = queue.store("cancel")?;
+    let key = cancellations_key(name);
     let Some(list) = store.get::<Cancellations>(&key).await? else {
         return Ok(());
     };

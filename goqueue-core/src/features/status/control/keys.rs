@@ -183,7 +183,8 @@ impl Queue {
                     lookups.push(self.cancelled_holder(known, queue, key));
                 }
                 let holders = concurrent::try_buffered(AT_ONCE, lookups).await?;
-                let (mut taken, mut waiting) = (Vec::new(), Vec::new());
+                let mut taken = Vec::new();
+                let mut waiting = Vec::new();
                 for (key, holder) in keys.into_iter().zip(holders) {
                     let Some((holder, cause)) = holder else {
                         continue;

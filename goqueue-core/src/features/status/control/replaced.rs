@@ -35,7 +35,8 @@ impl AtEnd for Replaced {
         decision: &'a mut Decision,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let (queue, job) = (&shared.queue, context.envelope());
+            let queue = &shared.queue;
+            let job = context.envelope();
             // After an error, the job is checked again while it waits.
             if job.is_debounced
                 && let Ok(true) = queue

@@ -107,7 +107,8 @@ pub(crate) async fn lift_cancellations(
         // No worker applies a damaged list.
         _ => return Ok(()),
     };
-    let (mut ids, mut named) = (Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut named = Vec::new();
     let lift = |letter: DeadLetterInfo| {
         ids.extend(list.has_job(letter.id).then_some(letter.id));
         named.extend(list.by_name_in(&letter.body).map(|time| (letter.id, time)));

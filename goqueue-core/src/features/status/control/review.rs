@@ -77,7 +77,8 @@ pub(super) struct Returned {
 
 impl Returned {
     pub(super) fn add(&self, run: &Run) {
-        let (lease, outcome) = (run.running.lease(), run.decision.outcome);
+        let lease = run.running.lease();
+        let outcome = run.decision.outcome;
         if outcome.is_final() || outcome == JobOutcome::LeaseLost {
             return;
         }
@@ -109,7 +110,8 @@ pub(super) async fn run(shared: &Shared, controls: &Controls) {
 }
 
 async fn check_returned(shared: &Shared, controls: &Controls) {
-    let (returned, mut jobs) = (&controls.returned, Vec::new());
+    let returned = &controls.returned;
+    let mut jobs = Vec::new();
     loop {
         // Jobs stay here while the backend fails.
         if jobs.is_empty() {
@@ -132,7 +134,8 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
     while !jobs.is_empty() && shared.queue.state_store().is_some() && !shared.next_read().await {}
     let patient = &shared.patient;
     while let Some(last) = jobs.last() {
-        let (queue, mut ends) = (last.queue.clone(), BTreeMap::<_, Vec<_>>::new());
+        let queue = last.queue.clone();
+        let mut ends = BTreeMap::<_, Vec<_>>::new();
         let count = jobs
             .iter()
             .rev()
@@ -206,8 +209,10 @@ async fn repair(shared: &Shared) {
 }
 
 async fn pass_regularly(shared: &Shared, controls: &Controls) {
-    let (mut lists, mut due) = (Arc::<Lists>::default(), Instant::now());
-    let (mut tidy_at, mut failed) = (BTreeMap::new(), BTreeMap::<_, Pass>::new());
+    let mut lists = Arc::<Lists>::default();
+    let mut due = Instant::now();
+    let mut tidy_at = BTreeMap::new();
+    let mut failed = BTreeMap::<_, Pass>::new();
     loop {
         sleep(SOONEST).await;
         let before = mem::replace(&mut lists, controls.lists());
@@ -290,7 +295,8 @@ async fn pass_in(
     state: JobState,
     turn: &mut Option<String>,
 ) -> Result<()> {
-    let (mut pages, inspect) = (Pages::of(FIRST_PAGE), shared.queue.inspect()?);
+    let mut pages = Pages::of(FIRST_PAGE);
+    let inspect = shared.queue.inspect()?;
     let peek = |page| {
         shared
             .patient

@@ -114,7 +114,8 @@ impl Watch for Controls {
             return;
         }
         state.versions = versions;
-        let (mut paused, mut cancelled) = (Vec::new(), Lists::new());
+        let mut paused = Vec::new();
+        let mut cancelled = Lists::new();
         for ((queue, _), [pause, list]) in shared.settings.queues.iter().zip(records.as_chunks().0)
         {
             if pause.is_some() {
@@ -220,7 +221,8 @@ impl Controls {
 
     /// Returns whether a job is cancelled, by a list that was read after the job was reserved.
     async fn is_cancelled(&self, shared: &Shared, job: &RunningJob) -> Result<bool> {
-        let (lease, envelope) = (job.lease(), job.envelope().ok());
+        let lease = job.lease();
+        let envelope = job.envelope().ok();
         self.list_cancels(shared, &lease.queue, lease.id, envelope.as_deref())
             .await
     }

@@ -262,7 +262,8 @@ impl FinishedQuery {
     }
 
     async fn run(self) -> Result<Page<FinishedJob>> {
-        let (queue, mut before) = (&self.handle, self.start()?);
+        let queue = &self.handle;
+        let mut before = self.start()?;
         if let Some(id) = self.id {
             let job = queue.finished_job(id).await?.filter(|job| {
                 self.matches(&job.name, job.queue.as_str(), job.outcome)
@@ -272,14 +273,18 @@ impl FinishedQuery {
             let items = Vec::from_iter(job);
             return Ok(Page { items, next: None });
         }
-        let (store, mut items, mut passed) = (queue.finished_store().await?, Vec::new(), 0);
+        let store = queue.finished_store().await?;
+        let mut items = Vec::new();
+        let mut passed = 0;
         while items.len() < self.limit && passed < MAX_PASSED {
             // One more tells whether there is a next page.
             let asked = (self.limit + 1).max(passed * 4).min(MAX_LIMIT + 1);
             let list = store.list_runs(self.index(), before, asked);
             let mut runs = queue.within_deadline(READ, list).await?;
             runs.retain(|run| run.position.ended_at >= self.since);
-            let (is_last, mut runs, mut ends) = (runs.len() < asked, runs.into_iter(), Vec::new());
+            let is_last = runs.len() < asked;
+            let mut runs = runs.into_iter();
+            let mut ends = Vec::new();
             while items.len() + ends.len() < self.limit
                 && let Some(run) = runs.next()
             {

@@ -105,7 +105,8 @@ impl FinishedJobs {
     /// Passes a run to the writer and returns its number there, unless its handler was not called and the job goes on.
     fn add(&self, run: &Run, steps: Option<Vec<StepSummary>>) -> Option<u64> {
         let trace: &Trace = run.running.attachments.get_or_default();
-        let (running, outcome) = (&run.running, run.decision.outcome);
+        let running = &run.running;
+        let outcome = run.decision.outcome;
         let is_called = running.interruption() != Some(Interruption::Uncalled);
         let started_at = trace.started_at.get().copied().filter(|_| is_called);
         if run.is_surplus() || (started_at.is_none() && !outcome.is_final()) {

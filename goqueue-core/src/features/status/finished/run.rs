@@ -94,7 +94,8 @@ pub(super) struct Draft<'a> {
 
 impl Draft<'_> {
     pub(super) fn into_run(self, codecs: &Codecs) -> StoredRun {
-        let (mut details, mut payload) = (self.details, None);
+        let mut details = self.details;
+        let mut payload = None;
         details.steps = StepSummary::for_keeping(details.steps, self.ended_at);
         if let JobOutcome::Dead(reason) = self.outcome {
             details.reason = Some(DeadReason::as_str(&reason).into());

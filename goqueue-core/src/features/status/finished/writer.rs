@@ -76,7 +76,8 @@ impl Writer {
     pub(super) fn add(&self, queue: &Queue, run: StoredRun) -> u64 {
         let mut state = self.state.lock();
         if state.bytes + run.size() > MAX_WAITING {
-            let (missed, may_warn) = (queue.miss_runs(1), state.may_warn());
+            let missed = queue.miss_runs(1);
+            let may_warn = state.may_warn();
             drop(state);
             if may_warn {
                 tracing::warn!(
@@ -144,7 +145,8 @@ impl Writer {
     ) -> bool {
         while self.fill(runs) {
             let result = shared.patient.add_runs(runs).await;
-            let (count, mut state) = (runs.len() as u64, self.state.lock());
+            let count = runs.len() as u64;
+            let mut state = self.state.lock();
             let is_done = !result.as_ref().is_err_and(|error| error.is_transient());
             if is_done {
                 state.bytes -= runs.drain(..).map(|run| run.size()).sum::<usize>();
@@ -173,7 +175,8 @@ impl Writer {
     /// Takes the runs of the next call, unless the last one has to be repeated. Returns whether there are any.
     fn fill(&self, runs: &mut Vec<StoredRun>) -> bool {
         if runs.is_empty() {
-            let (mut state, mut bytes) = (self.state.lock(), 0);
+            let mut state = self.state.lock();
+            let mut bytes = 0;
             while runs.len() < PER_CALL.0
                 && bytes < PER_CALL.1
                 && let Some(run) = state.runs.pop_front()

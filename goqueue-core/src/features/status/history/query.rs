@@ -181,7 +181,8 @@ impl HistoryQuery {
 
     async fn read(self) -> Result<History> {
         self.queue.as_ref().map(QueueName::new).transpose()?;
-        let (backend, period) = (&self.backend, self.period);
+        let backend = &self.backend;
+        let period = self.period;
         let store = backend.store("history")?;
         let now = store.now().await?;
         let keys: Vec<_> = period.starts(now).map(|at| period.key(at)).collect();

@@ -185,10 +185,8 @@ mod tests {
     fn stored(queues: u64) -> Table {
         let mut report = RunReport::new(0);
         for succeeded in 1..=400 {
-            let (queue, name) = (
-                format!("{:064}", succeeded % queues),
-                format!("{succeeded:0128}"),
-            );
+            let queue = format!("{:064}", succeeded % queues);
+            let name = format!("{succeeded:0128}");
             report.queues.add(
                 &queue,
                 &name,

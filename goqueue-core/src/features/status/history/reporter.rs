@@ -64,7 +64,8 @@ impl AtEnd for Reporter {
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let mut counted = self.counted.lock();
         for run in runs {
-            let (queue, outcome) = (&run.running.lease().queue, run.decision.outcome);
+            let queue = &run.running.lease().queue;
+            let outcome = run.decision.outcome;
             if shared.settings.times_runs
                 && let Some(reason) = refusal::reason(shared, run)
             {

@@ -41,7 +41,8 @@ impl OnEnd for CancelledOutcomes {
 }
 
 fn write(ends: &Ends, job: &Ties, stored: Option<&Record>) -> Result<Option<Write>> {
-    let (key, mut keep) = (outcome_key(job.id), job.tracked_for.unwrap_or_default());
+    let key = outcome_key(job.id);
+    let mut keep = job.tracked_for.unwrap_or_default();
     if !ends.is_certain {
         // Another outcome may have expired by now.
         keep = keep.saturating_sub(now_millis().saturating_sub(ends.seen_at));

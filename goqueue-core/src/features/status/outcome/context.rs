@@ -17,7 +17,8 @@ impl JobContext {
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
         self.keep_output(output);
-        let (attachments, tracked) = (&self.running().attachments, self.running().tracked());
+        let attachments = &self.running().attachments;
+        let tracked = self.running().tracked();
         if tracked.is_some() || attachments.iter().any(|value| value.passes_output()) {
             let output = StoredValue::new(self.queue_handle().codecs(), "output", output)?;
             attachments.set_output(Some(&output));

@@ -120,9 +120,12 @@ impl JobRef {
     pub async fn cancel(&self) -> Result<Cancelled> {
         let name = QueueName::new(&self.name)?;
         let can_remove = self.queue.can_look_up();
-        let remove = async || match can_remove {
-            true => self.queue.end_job(&name, self.id, Cause::Cancelled).await,
-            false => Ok(Removal::Missing),
+        let remove = async || {
+            if can_remove {
+                self.queue.end_job(&name, self.id, Cause::Cancelled).await
+            } else {
+                Ok(Removal::Missing)
+            }
         };
         let mut removal = remove().await?;
         let in_workflow = match removal {
@@ -284,17 +287,19 @@ impl JobRef {
         }
         let never_runs =
             was_cancelled(&self.queue, self.id).await? || is_left_out(&self.queue, self.id).await?;
-        Ok(match never_runs {
-            true => JobStatus::Cancelled,
-            false => JobStatus::Gone,
+        Ok(if never_runs {
+            JobStatus::Cancelled
+        } else {
+            JobStatus::Gone
         })
     }
 
     /// Returns the status of a job without an outcome, as far as its workflow tells it.
     async fn status_if_left_out(&self) -> Result<JobStatus> {
-        Ok(match is_left_out(&self.queue, self.id).await? {
-            true => JobStatus::Cancelled,
-            false => JobStatus::Unknown,
+        Ok(if is_left_out(&self.queue, self.id).await? {
+            JobStatus::Cancelled
+        } else {
+            JobStatus::Unknown
         })
     }
 
@@ -328,7 +333,8 @@ impl JobRef {
         let Some(store) = self.queue.optional_store() else {
             return Ok((None, None));
         };
-        let (key, beat) = (outcome_key(self.id), heartbeat_key(self.id));
+        let key = outcome_key(self.id);
+        let beat = heartbeat_key(self.id);
         let records = store.poll_shared(vec![key.clone(), beat]).await?;
         let running = |beat| JobStatus::Running(progress_in(&self.queue, self.id, beat));
         let outcome = outcome_in(decode(&key, records[0].as_ref())?);
@@ -349,7 +355,8 @@ impl JobRef {
     /// [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be decoded; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
         self.queue.store("results")?;
-        let (began, mut polling) = (Instant::now(), self.queue.polling(&outcome_key(self.id)));
+        let began = Instant::now();
+        let mut polling = self.queue.polling(&outcome_key(self.id));
         loop {
             let left = wait.saturating_sub(began.elapsed());
             match self.poll_result(left.is_zero()).await {

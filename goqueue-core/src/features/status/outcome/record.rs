@@ -96,7 +96,8 @@ pub(crate) struct JobRecord {
 
 impl JobRecord {
     pub(crate) fn output(&self) -> Option<StoredValue> {
-        let (value, encoded) = (self.output.clone(), self.encoded_output.clone());
+        let value = self.output.clone();
+        let encoded = self.encoded_output.clone();
         (value.is_some() || encoded.is_some()).then_some(StoredValue { value, encoded })
     }
 
@@ -275,7 +276,8 @@ impl Tracked {
             .clone()
             .filter(|_| outcome == Some(Outcome::Done));
         let (output, encoded_output) = output.map_or((None, None), |one| (one.value, one.encoded));
-        let (mut progress, mut encoded_text) = (report.progress.clone(), None);
+        let mut progress = report.progress.clone();
+        let mut encoded_text = None;
         // Here, since a handler may report far more often than its progress is stored.
         if let Some(Progress { text, .. }) = &mut progress
             && !text.is_empty()
@@ -317,7 +319,8 @@ mod tests {
 
     #[test]
     fn late_progress_does_not_replace_the_outcome() {
-        let (queue, id) = (QueueName::new("q").unwrap(), JobId::new());
+        let queue = QueueName::new("q").unwrap();
+        let id = JobId::new();
         let tracked = Tracked::new(
             "a",
             &[],

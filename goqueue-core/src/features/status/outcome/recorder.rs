@@ -54,7 +54,8 @@ impl BeforeRun for Outcomes {
         // the lease has expired.
         let keep = job.envelope().tracked_for?.max(shared.settings.lease * 2);
         let queue = job.running().lease().queue.clone();
-        let (reported, codecs) = (Arc::clone(&self.reported), shared.queue.codecs().clone());
+        let reported = Arc::clone(&self.reported);
+        let codecs = shared.queue.codecs().clone();
         let tracked = Tracked::new(
             job.name(),
             &job.envelope().tags,
@@ -204,7 +205,8 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
 /// Stores outcomes for as long as it takes. If the worker stops before, the jobs are released.
 async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     let mut recorded = Vec::with_capacity(group.len());
-    let (mut backoff, mut _failing) = (TransientBackoff::new(), None);
+    let mut backoff = TransientBackoff::new();
+    let mut _failing = None;
     // Repeated as they are after an error, since the first try may have taken effect.
     let mut writes: Vec<_> = group.iter().filter_map(write_of).collect();
     while !writes.is_empty() {

@@ -29,7 +29,8 @@ impl JobRef {
     /// # Errors
     /// As for [`Queue::run_now`].
     pub async fn run_now(&self) -> Result<bool> {
-        let (queue, ids) = (&self.queue, [self.id()]);
+        let queue = &self.queue;
+        let ids = [self.id()];
         let run = async {
             if queue.run_now(&self.name, &ids).await? > 0 {
                 return Ok(true);

@@ -66,7 +66,8 @@ impl Watched for Followed {
         let see = |info: &JobInfo| _ = self.is_tracked.get_or_init(|| is_tracked(info));
         match self.job.status_with(&see).await? {
             JobStatus::Gone if self.is_tracked.get() == Some(&true) => {
-                let (began, (longest, pause)) = (Instant::now(), OUTCOME_FOLLOWS);
+                let began = Instant::now();
+                let (longest, pause) = OUTCOME_FOLLOWS;
                 while began.elapsed() < longest {
                     sleep(pause).await;
                     if let Some(ended) = self.job.outcome().await? {

@@ -85,7 +85,8 @@ impl Part {
             for (at, value) in chunk.iter().zip(values) {
                 // A run that was lost before its end counted may have left an output.
                 let mark = ledger.mark_of_job(head, Role::Dependent(CALLBACKS + at));
-                let (name, has_succeeded) = (&graph.0[*at].name, mark.await? == Mark::Succeeded);
+                let name = &graph.0[*at].name;
+                let has_succeeded = mark.await? == Mark::Succeeded;
                 let value = value.filter(|_| has_succeeded).unwrap_or_default();
                 let json: Box<RawValue> =
                     value.decode(ledger.queue.codecs(), &format!("output of `{name}`"))?;
@@ -112,8 +113,10 @@ fn earlier(graph: &Graph, own: Option<usize>) -> (Vec<usize>, usize) {
     let Some(own) = own else {
         return (Vec::from_iter((0..graph.0.len()).rev()), graph.0.len());
     };
-    let (mut found, mut is_found) = (vec![own], vec![false; graph.0.len()]);
-    let (mut next, mut direct) = (0, None);
+    let mut found = vec![own];
+    let mut is_found = vec![false; graph.0.len()];
+    let mut next = 0;
+    let mut direct = None;
     while let Some(node) = found.get(next).and_then(|at| graph.0.get(*at)) {
         let before = node.after.iter().chain(&node.after_end);
         found.extend(before.filter(|at| !std::mem::replace(&mut is_found[**at], true)));
@@ -130,7 +133,8 @@ impl JobContext {
         let Some(member) = self.running().member() else {
             return Ok(Family::default());
         };
-        let (ledger, mut family) = (&*member.ledger, Family::default());
+        let ledger = &*member.ledger;
+        let mut family = Family::default();
         let mut own = Part::new(ledger.id, &member.head);
         if member.role.is_callback() {
             own.status = Some(self.batch()?.status().await?);

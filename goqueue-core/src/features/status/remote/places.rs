@@ -67,7 +67,8 @@ impl Places {
         request: JobId,
         time: Duration,
     ) -> Result<Option<Place>> {
-        let (store, request) = (queue.store(FEATURE)?, Some(request));
+        let store = queue.store(FEATURE)?;
+        let request = Some(request);
         while self.has_free(queue).await? {
             let Some(place) = self.free.lock().pop().map(|number| self.place(number)) else {
                 continue;

@@ -100,13 +100,15 @@ impl Results {
 }
 
 async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
-    let (store, prefix) = (shared.patient.store("callbacks")?, format!("{queue}/"));
+    let store = shared.patient.store("callbacks")?;
+    let prefix = format!("{queue}/");
     let mut pages = Pages::after(prefix.clone(), PAGE);
     while let Some(mut page) = pages.next(|page| store.list(NOTE, page)).await? {
         page.retain(|(key, _)| key.id.starts_with(&prefix));
         let keys = Vec::from_iter(page.iter().map(|(key, _)| key.clone()));
         // Deleting a note would succeed for each worker that has read it, but only one can change it.
-        let (mut notes, mut claims) = (Vec::new(), Vec::new());
+        let mut notes = Vec::new();
+        let mut claims = Vec::new();
         for (key, record) in &page {
             let note = Versioned::<Note>::decode_or_warn(key, record).map(|note| note.value);
             if let Some(note) = note.filter(|note| note.tries != TAKEN) {

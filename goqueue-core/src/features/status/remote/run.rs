@@ -68,7 +68,8 @@ impl JobContext {
     #[doc(hidden)]
     #[must_use]
     pub fn leave_for_endpoint(&self, least: Duration) -> JobError {
-        let (worker, queue) = (Shared::of(self), &self.running().lease().queue);
+        let worker = Shared::of(self);
+        let queue = &self.running().lease().queue;
         self.put_back(match self.state::<Arc<Endpoints>>() {
             Ok(endpoints) if worker.is_some_and(|worker| worker.serves(queue)) => {
                 endpoints.next_delay().max(least)

@@ -149,12 +149,13 @@ impl Ticket {
 
     async fn standing(&self, queue: &Queue) -> Result<Standing> {
         // The job first: if it ends with its result in between, that is found.
-        let found = match queue.can_look_up() {
-            true => queue
+        let found = if queue.can_look_up() {
+            queue
                 .follow(&self.queue, self.job)
                 .await?
-                .map(|(_, job)| Some(job)),
-            false => Some(None),
+                .map(|(_, job)| Some(job))
+        } else {
+            Some(None)
         };
         let job = (found.as_ref()).and_then(|info| Envelope::decode(&info.as_ref()?.body).ok());
         let keys = [
@@ -191,7 +192,8 @@ impl Ticket {
     /// # Errors
     /// The error of the backend.
     pub async fn beat(&self, queue: &Queue, progress: Option<Progress>) -> Result<Answer> {
-        let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
+        let store = queue.store(FEATURE)?;
+        let standing = self.standing(queue).await?;
         let last = standing.heartbeat;
         // Ids of requests sort by time.
         if standing.has_result
@@ -237,7 +239,8 @@ impl Ticket {
         result: impl Serialize,
         may_retry: bool,
     ) -> Result<Answer> {
-        let (store, standing) = (queue.store(FEATURE)?, self.standing(queue).await?);
+        let store = queue.store(FEATURE)?;
+        let standing = self.standing(queue).await?;
         if !standing.has_step && !standing.has_result && standing.tags.is_some() {
             self.note_heard(queue, step::KEEP).await?;
         }
@@ -334,10 +337,8 @@ impl JobContext {
             heartbeat_key(self.id()),
             signal_key(&Ticket::signal(request)),
         ];
-        let (store, records) = (
-            queue.store(FEATURE)?,
-            queue.store(FEATURE)?.read(&keys).await?,
-        );
+        let store = queue.store(FEATURE)?;
+        let records = queue.store(FEATURE)?.read(&keys).await?;
         let beat: Option<Heartbeat> = decode(&keys[0], records[0].as_ref())?;
         let Some(beat) = beat.filter(|beat| beat.request == request && records[1].is_none()) else {
             return Ok(None);
@@ -363,7 +364,8 @@ impl JobContext {
     /// Returns why the last invalid callback of a request was refused.
     #[doc(hidden)]
     pub async fn refusal_for(&self, request: JobId) -> Result<Option<String>> {
-        let (store, key) = (self.queue_handle().store(FEATURE)?, refusal_key(request));
+        let store = self.queue_handle().store(FEATURE)?;
+        let key = refusal_key(request);
         Ok(store.get(&key).await?.map(|Refusal { why }| why))
     }
 }

@@ -56,7 +56,8 @@ impl Endpoints {
 
     /// Returns the delay for the next job that is put back. It grows with their number, which bounds the calls for them.
     pub(super) fn next_delay(&self) -> Duration {
-        let (now, mut last) = (Instant::now(), self.last_due.lock());
+        let now = Instant::now();
+        let mut last = self.last_due.lock();
         *last = (*last + SPACING).clamp(now + DELAYS.0, now + DELAYS.1);
         *last - now
     }

@@ -18,7 +18,8 @@ pub(super) fn limit_of_suspect(shared: &Shared, job: &RunningJob) -> Option<u32>
         return None;
     }
     *job.delivery_limit.get_or_init(|| {
-        let (most, workers) = (max_attempts(shared, job)?, shared.settings.max_lost_workers);
+        let most = max_attempts(shared, job)?;
+        let workers = shared.settings.max_lost_workers;
         let (ordinary, limit) = if !shared.queue.capabilities().release_without_attempt {
             // One delivery for each time that the wait has doubled.
             let spare = GIVEN_BACK.max(job.lease().id.age().as_secs().max(1).ilog2() + 3);
@@ -35,7 +36,8 @@ pub(super) fn limit_of_suspect(shared: &Shared, job: &RunningJob) -> Option<u32>
 
 /// `None` if this worker cannot run the job.
 fn max_attempts(shared: &Shared, job: &RunningJob) -> Option<u32> {
-    let (queue, job) = (&job.lease().queue, job.envelope().ok());
+    let queue = &job.lease().queue;
+    let job = job.envelope().ok();
     let job = job.filter(|job| job.not_understood().is_none())?;
     shared.run.handler_of(&job.name, queue)?;
     let json = shared.queue.codecs().open(&job).ok()?;

@@ -253,7 +253,8 @@ impl Ledger {
             .numbering
             .submit(new.len() as u64, |counts| self.take_numbers(counts))
             .await?;
-        let (mut copies, mut prepared) = (Vec::new(), Vec::new());
+        let mut copies = Vec::new();
+        let mut prepared = Vec::new();
         for (token, (at, (key, job))) in (first..).zip(new) {
             let copy = JobCopy { key, token };
             let membership = Membership {
@@ -266,7 +267,9 @@ impl Ledger {
             copies.push((at, copy, job.job.queue.clone()));
             prepared.push(job);
         }
-        let (mut places, mut stored, mut duplicates) = (Vec::new(), Vec::new(), Vec::new());
+        let mut places = Vec::new();
+        let mut stored = Vec::new();
+        let mut duplicates = Vec::new();
         let pushed = self.push(prepared).await?;
         for ((at, copy, queue), pushed) in copies.into_iter().zip(pushed) {
             let copy = match pushed {

@@ -108,7 +108,8 @@ impl BatchBuilder {
         let options = self.options.finish(true);
         let _span = options.span().entered();
         let (ledger, mut definition) = options.define()?;
-        let (mut members, mut fingerprints) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut fingerprints = Vec::new();
         for (number, job) in (0..).zip(jobs) {
             let job = job
                 .into_enqueue(&ledger.queue)
@@ -137,10 +138,8 @@ async fn enqueue_with_key(
     mut next_chunk: Chunks<'_>,
 ) -> Result<Batch> {
     let (ledger, head) = own.claim(key, definition).await?;
-    let (mut is_open, added) = (
-        !head.is_sealed && head.cancelled_at.is_none(),
-        Added::default(),
-    );
+    let mut is_open = !head.is_sealed && head.cancelled_at.is_none();
+    let added = Added::default();
     while is_open {
         let chunk = next_chunk(&ledger.queue);
         if chunk.is_empty() {
@@ -164,7 +163,8 @@ pub(crate) fn next_chunk(
     queue: &Queue,
     jobs: &mut impl Iterator<Item: IntoEnqueue>,
 ) -> Vec<Enqueue> {
-    let (mut chunk, mut bytes) = (Vec::new(), 0);
+    let mut chunk = Vec::new();
+    let mut bytes = 0;
     while chunk.len() < CHUNK_JOBS
         && bytes < CHUNK_BYTES
         && let Some(job) = jobs.next()

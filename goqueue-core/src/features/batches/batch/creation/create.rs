@@ -105,7 +105,8 @@ impl Ledger {
     ) -> Result<()> {
         let mut guard = CancelOnDrop(Some(self));
         let launch = async {
-            let (began, mut steps) = (Instant::now(), self.records(&mut definition).await?);
+            let began = Instant::now();
+            let mut steps = self.records(&mut definition).await?;
             let soon = definition.head.created_at + TAKE_OVER;
             let (timer, write) = self.timer(soon, None, None).await?;
             steps[1].push(write);
@@ -145,7 +146,8 @@ impl Ledger {
         } = definition;
         head.is_sealed = true;
         graph.map(|graph| Shape::of(&graph).release(&mut head));
-        let (token, released) = (random_number(), head.dependents.positions(Mark::Released));
+        let token = random_number();
+        let released = head.dependents.positions(Mark::Released);
         if released.is_empty() {
             self.store_new(steps, &head).await?;
             return self.start(timer, false).await;

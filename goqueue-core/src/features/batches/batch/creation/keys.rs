@@ -68,8 +68,10 @@ impl Ledger {
         key: &str,
         definition: Definition,
     ) -> Result<(Self, Arc<Head>)> {
-        let (kind, dependents) = (definition.head.kind, definition.dependents.len());
-        let (store, key) = (self.store()?, &record_key(kind, key));
+        let kind = definition.head.kind;
+        let dependents = definition.dependents.len();
+        let store = self.store()?;
+        let key = &record_key(kind, key);
         // The definition is gone once it is stored.
         let claim = |definition: Option<Definition>| async move {
             let stored = store.read_one(key).await?;

@@ -120,7 +120,8 @@ impl BatchStart {
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
-        let (head, lease) = (&mut self.definition.head, context.running().lease());
+        let head = &mut self.definition.head;
+        let lease = context.running().lease();
         // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the batch.
         head.note_job(&lease.queue, false);
         head.unpacked_by = Some((lease.queue.clone(), lease.id));
@@ -153,7 +154,8 @@ impl BatchStart {
         // Nothing is released before the check for a cancellation.
         (head.is_sealed, head.is_accepted) = (false, true);
         self.members.iter().for_each(|job| head.note_stored(job));
-        let (key, mut is_new) = (head.key.clone(), false);
+        let key = head.key.clone();
+        let mut is_new = false;
         let holder = match &key {
             Some(key) => Some(own.claim(key, self.definition).await?.0),
             None => {
@@ -224,9 +226,10 @@ fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result
 impl Ledger {
     /// Pushes the members of a batch without a key, and records the duplicates.
     async fn push_members(&self, members: Vec<StoredJob>, is_new: bool) -> Result<()> {
-        let before = match is_new {
-            true => Marks::default(),
-            false => self.first_marks(members.len()).await?,
+        let before = if is_new {
+            Marks::default()
+        } else {
+            self.first_marks(members.len()).await?
         };
         // The batch no longer waits for a member that was a duplicate, although its key may be free by now.
         let (roles, members): (Vec<_>, Vec<_>) = (members.into_iter().enumerate())

@@ -137,15 +137,16 @@ impl Ledger {
         self.end_unpushed(head).await?;
         let parent = self.workflow_of(head).await?;
         let is_cancelled = |job: &Found| {
-            job.envelope
-                .batch
-                .as_ref()
-                .is_some_and(|of| match of.id == self.id {
-                    true => head.cancels(of.role),
-                    false => parent.as_ref().is_some_and(|head| head.cancels(of.role)),
-                })
+            job.envelope.batch.as_ref().is_some_and(|of| {
+                if of.id == self.id {
+                    head.cancels(of.role)
+                } else {
+                    parent.as_ref().is_some_and(|head| head.cancels(of.role))
+                }
+            })
         };
-        let (mut found, mut removed) = (0, 0);
+        let mut found = 0;
+        let mut removed = 0;
         while found < most
             && let Some(jobs) = self.next_jobs(head, Which::Pending, search).await?
         {
@@ -384,7 +385,8 @@ impl WorkflowJob {
             Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
         );
         let intention = Intention::store(&ledger.queue, ends).await?;
-        let (timer, is_cancelled) = (ledger.take_over_soon().await?, AtomicBool::new(false));
+        let timer = ledger.take_over_soon().await?;
+        let is_cancelled = AtomicBool::new(false);
         let cancel = |head: &mut Head| {
             if is_unpushed(head) {
                 // Its push may be under way, and only the head then keeps it from running.
@@ -405,7 +407,8 @@ impl WorkflowJob {
 
 /// Returns the workflows of an earlier release to which a job may belong.
 async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
-    let (kind, own) = (Kind::Workflow, BatchId(job.as_uuid()));
+    let kind = Kind::Workflow;
+    let own = BatchId(job.as_uuid());
     let next_millisecond = BatchId(uuid::Uuid::from_u64_pair((own.time() + 1) << 16, 0));
     let page = PageRequest {
         limit: SEARCHED,

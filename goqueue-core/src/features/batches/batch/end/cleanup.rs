@@ -23,15 +23,13 @@ impl Ledger {
         situation: &Situation<'_>,
         search: &mut Search,
     ) -> Result<Next> {
-        let (
-            Situation {
-                head,
-                progress,
-                now,
-                ..
-            },
-            mut answers,
-        ) = (situation, Answers::default());
+        let Situation {
+            head,
+            progress,
+            now,
+            ..
+        } = situation;
+        let mut answers = Answers::default();
         loop {
             match situation.next(&answers) {
                 Ok(next) => return Ok(next),

@@ -120,9 +120,10 @@ impl Head {
 impl Ledger {
     /// Returns the waiting or running job with this id, if the backend can tell.
     pub(crate) async fn look_up(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        match self.queue.can_look_up() {
-            true => Ok(self.queue.follow(queue, id).await?.map(|(_, job)| job)),
-            false => Ok(None),
+        if self.queue.can_look_up() {
+            Ok(self.queue.follow(queue, id).await?.map(|(_, job)| job))
+        } else {
+            Ok(None)
         }
     }
 
@@ -214,7 +215,8 @@ impl Ledger {
         head: &Head,
         most: usize,
     ) -> Result<Vec<(QueueName, JobId)>> {
-        let (mut search, mut roles) = (Search::from(0, SHORT_SEARCH), Vec::new());
+        let mut search = Search::from(0, SHORT_SEARCH);
+        let mut roles = Vec::new();
         let can_find = head.has_failure && self.queue.can_look_up() && self.has_known_ids(head);
         while can_find && roles.len() < most && search.position < head.size() && search.goes_on() {
             roles.extend(
@@ -238,7 +240,8 @@ impl Ledger {
 
     /// Returns the id of the job with each role, and the queues that it may be in.
     async fn places(&self, head: &Head, roles: Vec<Role>) -> Result<Vec<(JobId, Vec<QueueName>)>> {
-        let (mut places, mut queues) = (Vec::new(), None);
+        let mut places = Vec::new();
+        let mut queues = None;
         let mut targets = BTreeMap::new();
         for role in roles {
             let node = match (role, head.parent) {
@@ -359,7 +362,8 @@ impl Ledger {
         let Some((left, pages)) = search.listing.as_mut().filter(|_| has_more) else {
             return Ok(None);
         };
-        let ((state, queue), inspect) = (left[0].clone(), self.queue.inspect()?);
+        let (state, queue) = left[0].clone();
+        let inspect = self.queue.inspect()?;
         let peek = |page| {
             self.queue
                 .within_deadline("list jobs", inspect.peek(&queue, state, page))

@@ -133,7 +133,8 @@ impl Situation<'_> {
     }
 
     fn until_deadline(&self, answers: &Answers) -> Result<Next, Question> {
-        let (now, patience) = (self.now, self.head.patience());
+        let now = self.now;
+        let patience = self.head.patience();
         // The batch of a job that has fanned out has its own deadline.
         let has_fan = self.head.dependents.0.contains(&Mark::FannedOut);
         let mut since = if has_fan { now } else { self.after_waits() };
@@ -205,7 +206,8 @@ impl Situation<'_> {
 
     /// Jobs in queues still need the head: to be dropped, or to read the status.
     fn with_pending_jobs(&self, answers: &Answers) -> Result<Option<u64>, Question> {
-        let (head, mut until) = (self.head, self.after_waits());
+        let head = self.head;
+        let mut until = self.after_waits();
         if head.phase() == Phase::Cancelled {
             return Ok(self.kept_until(until.saturating_add(head.keep.max(KEEP_CANCELLED))));
         }
@@ -218,7 +220,8 @@ impl Situation<'_> {
 
     /// Returns when to check a batch again whose time is over, if a job or a workflow would go wrong without it.
     fn while_needed(&self, answers: &Answers) -> Result<Option<u64>, Question> {
-        let (head, age) = (self.head, self.now.saturating_sub(self.progress));
+        let head = self.head;
+        let age = self.now.saturating_sub(self.progress);
         // A job whose worker was lost before it had settled the job would run again.
         if age < KEEP_RESERVED && !self.is_erased {
             let is_reserved = match answers.reserved_jobs.ok_or(Question::ReservedJobs)? {
@@ -271,7 +274,8 @@ mod tests {
 
     #[test]
     fn a_batch_expires_only_after_a_search_for_waits() {
-        let (none, running) = (Answers::default(), BatchState::Running);
+        let none = Answers::default();
+        let running = BatchState::Running;
         let waits = |until| Answers {
             waits_until: Some(until),
             ..none
@@ -290,7 +294,8 @@ mod tests {
 
     #[test]
     fn a_cancelled_batch_stays_while_a_job_of_it_may_be_in_a_queue() {
-        let (none, cancelled) = (Answers::default(), BatchState::Cancelled);
+        let none = Answers::default();
+        let cancelled = BatchState::Cancelled;
         let jobs = |found| Answers {
             jobs: Some(found),
             ..none

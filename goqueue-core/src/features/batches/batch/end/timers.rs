@@ -60,7 +60,8 @@ pub(crate) struct Owned {
 
 /// Runs until aborted.
 pub(crate) async fn run(shared: &Shared) {
-    let (what, fire) = ("the deadlines of batches", || fire_due(&shared.patient));
+    let what = "the deadlines of batches";
+    let fire = || fire_due(&shared.patient);
     let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
     timers.await;
 }
@@ -72,7 +73,8 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     };
     let mut pages = Pages::of(AT_ONCE);
     while let Some(due) = store.next_due::<Timer>(TIMER, &mut pages, HOLD).await? {
-        let (clock, mut fires) = (Clock::starting_with(due.clock), Vec::new());
+        let clock = Clock::starting_with(due.clock);
+        let mut fires = Vec::new();
         for (key, timer) in due.timers {
             let ledger = Ledger::with_clock(queue, timer.value.batch, &clock);
             fires.push(async move {
@@ -125,7 +127,8 @@ impl Ledger {
         from: Option<Resume>,
     ) -> Result<(RecordKey, Write)> {
         let key = TIMER.key(format!("{time:015}-{:x}", random_number()));
-        let (batch, wait) = (self.id, time.saturating_sub(self.now().await?));
+        let batch = self.id;
+        let wait = time.saturating_sub(self.now().await?);
         let timer = Timer {
             batch,
             owns,
@@ -137,7 +140,8 @@ impl Ledger {
     }
 
     async fn fire(&self, key: &RecordKey, timer: Timer) -> Result<()> {
-        let (now, owns) = (self.now().await?, timer.owns);
+        let now = self.now().await?;
+        let owns = timer.owns;
         if let Some(removing) = &timer.removing {
             self.record_removal(removing).await?;
         }

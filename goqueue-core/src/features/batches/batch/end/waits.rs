@@ -93,8 +93,11 @@ impl Ledger {
         now: u64,
         search: &mut Search,
     ) -> Result<u64> {
-        let (mut until, mut queues) = (head.waits_until, BTreeSet::new());
-        let (mut groups, mut ordering, mut is_held) = (BTreeSet::new(), BTreeMap::new(), false);
+        let mut until = head.waits_until;
+        let mut queues = BTreeSet::new();
+        let mut groups = BTreeSet::new();
+        let mut ordering = BTreeMap::new();
+        let mut is_held = false;
         let mut with_ready = BTreeSet::new();
         let mut see = |info: &JobInfo, job: &Envelope| {
             with_ready.extend((info.state == JobState::Ready).then(|| job.queue.clone()));
@@ -150,9 +153,10 @@ impl Ledger {
             is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
         }
         // Without lookups, no job was seen.
-        let with_ready = match self.queue.can_look_up() {
-            true => &with_ready,
-            false => &queues,
+        let with_ready = if self.queue.can_look_up() {
+            &with_ready
+        } else {
+            &queues
         };
         let is_paused =
             is_held || self.is_any_paused(&queues).await? || self.is_any_slowed(with_ready).await?;
@@ -177,7 +181,8 @@ impl Ledger {
         jobs: BTreeMap<(QueueName, String), JobId>,
         now: u64,
     ) -> Result<u64> {
-        let (mut blockers, mut unknown) = (Vec::new(), BTreeSet::new());
+        let mut blockers = Vec::new();
+        let mut unknown = BTreeSet::new();
         for ((queue, key), id) in jobs {
             let standing = match self.queue.inspect()?.blocking() {
                 Some(blocking) => {
@@ -205,7 +210,8 @@ impl Ledger {
             };
             blockers.extend(jobs.into_iter().filter(has_key).map(|job| job.info));
         }
-        let (mut until, mut due) = (if search.is_cut { now } else { 0 }, Vec::new());
+        let mut until = if search.is_cut { now } else { 0 };
+        let mut due = Vec::new();
         for info in blockers {
             if let Ok(job) = Envelope::decode(&info.body)
                 && job.batch.as_ref().is_none_or(|of| of.id != self.id)

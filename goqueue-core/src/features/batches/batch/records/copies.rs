@@ -88,7 +88,9 @@ impl Ledger {
         keep: Duration,
         copies: &[(JobCopy, JobId)],
     ) -> Result<Vec<Chosen>> {
-        let (mut chosen, mut writes, mut is_first) = (Vec::new(), Vec::new(), Vec::new());
+        let mut chosen = Vec::new();
+        let mut writes = Vec::new();
+        let mut is_first = Vec::new();
         let mut seen = BTreeSet::new();
         for (copy, job) in copies {
             let own = Chosen {
@@ -101,9 +103,12 @@ impl Ledger {
             let is_new = seen.insert(&copy.key);
             is_first.push(is_new);
             let write = Write::insert(self.copy_key(&copy.key), &own);
-            writes.extend(is_new.then(|| match copy.is_added() {
-                true => write.listed(),
-                false => write.expires_in(keep),
+            writes.extend(is_new.then(|| {
+                if copy.is_added() {
+                    write.listed()
+                } else {
+                    write.expires_in(keep)
+                }
             }));
         }
         let mut written = self.store()?.write(writes).await?.into_iter();
@@ -127,7 +132,8 @@ impl Ledger {
         copies: Vec<(JobCopy, JobId)>,
     ) -> Result<BTreeSet<JobId>> {
         let keys = Vec::from_iter(copies.iter().map(|(copy, _)| copy.key.clone()));
-        let (mut decided, mut open) = (Vec::new(), Vec::new());
+        let mut decided = Vec::new();
+        let mut open = Vec::new();
         for (copy, chosen) in iter::zip(copies, self.chosen(&keys).await?) {
             match chosen {
                 Some(chosen) => decided.push((copy, chosen)),
@@ -148,7 +154,8 @@ impl Ledger {
 
     /// Deletes the choices. Returns false if some are left.
     pub(crate) async fn delete_copies(&self, head: &Head) -> Result<bool> {
-        let (store, prefix) = (self.store()?, self.copy_key("").id);
+        let store = self.store()?;
+        let prefix = self.copy_key("").id;
         let mut pages = Pages::after(prefix.clone(), CHUNK);
         while head.added > 0 && pages.position().is_some_and(|id| id.starts_with(&prefix)) {
             if pages.read == MAX_LISTS {

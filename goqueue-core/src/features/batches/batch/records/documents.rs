@@ -31,9 +31,8 @@ fn part_key(key: &RecordKey, part: usize) -> RecordKey {
 /// Returns the writes of a document. The types of documents have nothing that cannot be encoded.
 pub(crate) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<Write> {
     let json = serde_json::to_string(value).unwrap_or_default();
-    let (parts, start) = (json.len().div_ceil(PART), |part| {
-        json.floor_char_boundary(part * PART)
-    });
+    let parts = json.len().div_ceil(PART);
+    let start = |part| json.floor_char_boundary(part * PART);
     let write = |part| {
         let text = json[start(part)..start(part + 1)].into();
         Write::insert(part_key(key, part), &Part { parts, text })
@@ -69,7 +68,8 @@ impl Ledger {
 
     pub(crate) async fn delete_documents(&self, keys: &[RecordKey]) -> Result<()> {
         for keys in keys.chunks(CHUNK) {
-            let (firsts, mut all) = (self.store()?.get_all::<Part>(keys).await?, Vec::new());
+            let firsts = self.store()?.get_all::<Part>(keys).await?;
+            let mut all = Vec::new();
             for (key, first) in keys.iter().zip(firsts) {
                 // The first part goes last, since it tells of the others.
                 let parts = first.map_or(0, |first| first.parts);

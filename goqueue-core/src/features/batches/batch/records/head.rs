@@ -145,7 +145,8 @@ impl Head {
     pub(crate) fn wait_until(&mut self, time: u64) {
         let time = time.min(self.changed_at + LONGEST_WAIT);
         if time > self.waits_until {
-            let (patience, wait) = (self.patience(), time.saturating_sub(self.changed_at));
+            let patience = self.patience();
+            let wait = time.saturating_sub(self.changed_at);
             (self.patience, self.waits_until) = (Some(patience), time);
             self.deadline = self.deadline.max(patience.saturating_add(wait));
         }

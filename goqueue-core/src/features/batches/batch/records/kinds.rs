@@ -11,9 +11,10 @@ pub(crate) const HEAD: RecordKind = RecordKind {
     labels: Labels::In(|json| {
         let head: Head = serde_json::from_slice(json)?;
         // Only a creator that completes the batch hashes payloads with these codecs.
-        Ok(match head.is_sealed {
-            true => String::new(),
-            false => head.hashed_with,
+        Ok(if head.is_sealed {
+            String::new()
+        } else {
+            head.hashed_with
         })
     }),
 };

@@ -23,7 +23,8 @@ pub(crate) fn labels_of_packed(job: &Envelope) -> Option<Vec<String>> {
 
 /// Returns the labels of each callback or job of a workflow whose document begins with one of these parts.
 pub(crate) async fn labels_of_waiting(queue: &Queue, parts: &[RecordKey]) -> Result<Vec<String>> {
-    let (mut keys, mut any) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut any = None;
     for key in parts {
         if let Some((id, at)) = key.id.split_once('/')
             && let (Ok(id), Ok(_)) = (id.parse::<BatchId>(), at.parse::<usize>())

@@ -211,7 +211,8 @@ impl Ledger {
             change(&mut head.value);
             Ok(((head.value != before).then(|| head.write()), head.value))
         };
-        let (key, known) = (self.head_key(), self.take_known());
+        let key = self.head_key();
+        let known = self.take_known();
         let head = self.store()?.update_from(key, known, update).await?;
         self.remember(&head);
         Ok(head)

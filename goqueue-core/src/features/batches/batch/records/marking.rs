@@ -154,7 +154,8 @@ impl Ledger {
         change: &Change<'_>,
         basis: Basis,
     ) -> Result<Attempt<(Page, bool), Basis>> {
-        let (store, key) = (self.store()?, self.page_key(change.number));
+        let store = self.store()?;
+        let key = self.page_key(change.number);
         let entry: Option<Entry<Page>> = match basis {
             Basis::Usual => None,
             Basis::Read => Some(store.entry(key.clone()).await?),

@@ -176,7 +176,8 @@ impl Ledger {
     }
 
     async fn scan(&self, head: &Head, stops_at_pending: bool) -> Result<(Counts, u64)> {
-        let (mut counts, mut changed_at) = (Counts::default(), head.changed_at);
+        let mut counts = Counts::default();
+        let mut changed_at = head.changed_at;
         let mut pages = pages(head);
         if stops_at_pending {
             pages.retain(|number| {

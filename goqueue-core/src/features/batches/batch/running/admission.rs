@@ -132,12 +132,16 @@ impl Ledger {
             let keys = Vec::from_iter(unknown.iter().map(|(copy, _)| self.copy_key(&copy.key)));
             self.store()?.forget(&keys).await?;
         }
-        let (mut proposed, mut known) = (proposed.into_iter(), known.into_iter());
+        let mut proposed = proposed.into_iter();
+        let mut known = known.into_iter();
         let mut found = Vec::with_capacity(asks.len());
         for ask in asks {
-            let chosen = ask.copy.and_then(|copy| match copy.is_added() {
-                true => known.next().flatten().or_else(|| late.next()),
-                false => proposed.next(),
+            let chosen = ask.copy.and_then(|copy| {
+                if copy.is_added() {
+                    known.next().flatten().or_else(|| late.next())
+                } else {
+                    proposed.next()
+                }
             });
             let mark = match ask.role {
                 Role::Member(number) => marks[&number],

@@ -57,7 +57,8 @@ pub(crate) struct Decided {
 impl Ledger {
     /// Records the ends of jobs, and enqueues what they release.
     pub(crate) async fn record(&self, ends: &[(Role, Mark)], repairs: bool) -> Result<()> {
-        let (mut members, mut dependents) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut dependents = Vec::new();
         for (role, mark) in ends {
             match *role {
                 Role::Member(number) => members.push((number, *mark)),
@@ -177,7 +178,9 @@ impl Ledger {
         token: u64,
         mut last: Decided,
     ) -> Result<Option<Head>> {
-        let (mut open, mut jobs, mut has_ended) = (last.released, last.jobs, last.has_ended);
+        let mut open = last.released;
+        let mut jobs = last.jobs;
+        let mut has_ended = last.has_ended;
         while !open.is_empty() {
             let rest = open.split_off(open.len().min(NOTED_AT_ONCE));
             let marks = match self.push_dependents(&open, &mut jobs).await {
@@ -238,9 +241,10 @@ impl Ledger {
             let (is_written, jobs) = join(store.write_one(write), self.read_jobs(ahead)).await;
             // After an error they are read again.
             decided.jobs = jobs.unwrap_or_default();
-            Ok(match is_written? {
-                true => Attempt::Done(Some(decided)),
-                false => Attempt::Conflict(None),
+            Ok(if is_written? {
+                Attempt::Done(Some(decided))
+            } else {
+                Attempt::Conflict(None)
             })
         };
         let Some(decided) = until_written(self.take_known(), attempt).await? else {
@@ -264,7 +268,8 @@ impl Ledger {
         if !entry.exists() {
             return Ok((None, None));
         }
-        let (before, mut head) = (&entry.value, entry.value.clone());
+        let before = &entry.value;
+        let mut head = entry.value.clone();
         // A driver that repeats a write reports a conflict if another write has followed the first try.
         let repairs = change(&mut head) || head.senders.contains(&token);
         let ended = match head.kind {

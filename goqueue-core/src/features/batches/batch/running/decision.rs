@@ -99,7 +99,8 @@ impl Head {
 
     /// Returns what `job` does about its key, which `holder` has. This is the head of the holder.
     pub(super) fn claim(&self, holder: (BatchId, Role), job: (BatchId, Role)) -> Claim {
-        let ((holders_batch, holder), (batch, job)) = (holder, job);
+        let (holders_batch, holder) = holder;
+        let (batch, job) = job;
         let is_member = matches!(job, Role::Member(_));
         if holders_batch == batch || self.parent.is_some_and(|(parent, _)| parent == batch) {
             return match is_member {
@@ -134,7 +135,8 @@ mod tests {
         };
         head.dependents.0[ON_SUCCESS] = Mark::Unset;
         let mut follow = |token, repairs| {
-            let (before, caller) = (head.clone(), Caller { token, repairs });
+            let before = head.clone();
+            let caller = Caller { token, repairs };
             let effects = head.follow(&before, Some(Counts::default()), caller, 7);
             (effects.released, effects.needs_timer, effects.has_ended)
         };

@@ -125,7 +125,8 @@ impl Batches {
     }
 
     async fn admit(&self, context: &JobContext, of: &Membership) -> Result<Admission> {
-        let (ledger, running) = (self.ledger(of.id), context.running());
+        let ledger = self.ledger(of.id);
+        let running = context.running();
         if of.role == Role::Start {
             return Ok(Ok(()));
         }

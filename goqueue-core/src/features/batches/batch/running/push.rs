@@ -87,7 +87,8 @@ impl Ledger {
             // An earlier copy may hold the key.
             let holder = Some(results[at].id()).filter(|holder| *holder != new.id)?;
             let job = Envelope::decode(&new.body).ok()?;
-            let (role, delay) = (job.batch.as_ref()?.role, new.delay);
+            let role = job.batch.as_ref()?.role;
+            let delay = new.delay;
             Some(Duplicate {
                 at,
                 job,
@@ -97,10 +98,13 @@ impl Ledger {
             })
         });
         let mut duplicates: Vec<_> = duplicates.collect();
-        let (mut holders, began) = (Holders::default(), Instant::now());
+        let mut holders = Holders::default();
+        let began = Instant::now();
         while !duplicates.is_empty() {
             self.read_heads(&duplicates, &mut holders).await?;
-            let (mut again, mut prepared, mut waits) = (Vec::new(), Vec::new(), false);
+            let mut again = Vec::new();
+            let mut prepared = Vec::new();
+            let mut waits = false;
             for mut one in duplicates {
                 match self.judge(&one, &mut holders).await? {
                     Next::StayDuplicate => continue,
@@ -215,7 +219,8 @@ impl Ledger {
 
     /// Pushes a new copy of each job, and returns whether it is queued or void.
     pub(crate) async fn push_stored(&self, jobs: Vec<StoredJob>) -> Result<Vec<Mark>> {
-        let (mut own, mut prepared) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut prepared = Vec::new();
         for mut job in jobs {
             let of = job.envelope.batch.as_mut();
             if let Some(copy) = of.and_then(|of| of.copy.as_mut()) {

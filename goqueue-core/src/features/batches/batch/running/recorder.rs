@@ -122,7 +122,9 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
         (ledger, count)
     };
     let mut waiting = BTreeMap::<BatchId, Waiting>::new();
-    let (mut writes, mut received, mut held) = (FuturesUnordered::new(), Vec::new(), 0);
+    let mut writes = FuturesUnordered::new();
+    let mut received = Vec::new();
+    let mut held = 0;
     loop {
         let mut idle = Vec::new();
         tokio::select! {
@@ -168,7 +170,8 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
 
 /// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run again later.
 async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
-    let (mut backoff, mut has_failed) = (TransientBackoff::new(), false);
+    let mut backoff = TransientBackoff::new();
+    let mut has_failed = false;
     let mut _failing = None;
     while let Err(error) = record(ledger, runs, has_failed).await {
         if !error.is_transient() || shared.may_warn_of_store() {
@@ -189,7 +192,8 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
 }
 
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
-    let (mut ends, mut outputs) = (Vec::with_capacity(runs.len()), BTreeMap::new());
+    let mut ends = Vec::with_capacity(runs.len());
+    let mut outputs = BTreeMap::new();
     for run in runs {
         let Some(member) = run.running.member() else {
             continue;
@@ -204,7 +208,8 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
         if let (Role::Dependent(at), Mark::Succeeded) = (member.role, mark)
             && member.keeps_output()
         {
-            let (key, value) = (ledger.output_key(at), member.output.lock().clone());
+            let key = ledger.output_key(at);
+            let value = member.output.lock().clone();
             if !member.is_repeated {
                 outputs
                     .extend(value.map(|value| (key.clone(), tagged(Write::insert(key, &value)))));
@@ -230,7 +235,8 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     }
     if !outputs.is_empty() {
         // The head is only written after the outputs, but it can be read meanwhile.
-        let (store, key) = (ledger.store()?, ledger.head_key());
+        let store = ledger.store()?;
+        let key = ledger.head_key();
         let (keys, writes): (Vec<_>, Vec<_>) = outputs.into_iter().unzip();
         let (_, head, _) =
             try_join3(store.write(writes), store.read_one(&key), ledger.now()).await?;

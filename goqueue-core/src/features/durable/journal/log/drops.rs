@@ -67,7 +67,8 @@ impl Log {
         if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
             self.drops.lost.insert(leaf.id);
         }
-        let (now, was_held_up) = (Instant::now(), self.has_held_up(name, leaf));
+        let now = Instant::now();
+        let was_held_up = self.has_held_up(name, leaf);
         let is_following = self.next().is_some();
         let listed = self.repeat(leaf.id, Event::is_drop);
         let repeated = listed.filter(|event| event.is_drop());

@@ -347,9 +347,10 @@ impl Log {
                 Event::Outrun => is_beside,
                 _ => is_firm,
             };
-            entry.standing = match stays {
-                true => Standing::Firm,
-                false => Standing::Tentative,
+            entry.standing = if stays {
+                Standing::Firm
+            } else {
+                Standing::Tentative
             };
         }
         self.forget_recent_drops(|_| true);

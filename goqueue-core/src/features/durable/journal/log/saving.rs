@@ -46,7 +46,8 @@ impl Log {
 
     /// Returns the events of this run that a later one can repeat, and the records of its failures that are still to be written.
     fn own_events(&self) -> (Vec<(Event, Id)>, Failures) {
-        let (mut events, mut failures) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut failures = Vec::new();
         // The steps that have ended, and whether one may run again.
         let mut closed = BTreeMap::<&String, bool>::new();
         for entry in self.entries.iter().rev() {
@@ -88,9 +89,10 @@ impl Log {
         catch_up: Option<CatchUp>,
         restarts: u32,
     ) -> Changes {
-        let (mut events, failures) = match self.is_needed {
-            true => self.own_events(),
-            false => Default::default(),
+        let (mut events, failures) = if self.is_needed {
+            self.own_events()
+        } else {
+            Default::default()
         };
         let mut drops = map_of(pending.iter().map(|id| (*id, 0)));
         events.retain(|(event, id)| {

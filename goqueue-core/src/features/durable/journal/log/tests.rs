@@ -38,7 +38,8 @@ impl Run {
     }
 
     fn fails(&mut self, name: &str) -> JobError {
-        let (leaf, error) = (self.step(name), JobError::from(format!("{name} failed")));
+        let leaf = self.step(name);
+        let error = JobError::from(format!("{name} failed"));
         self.log
             .note_failure(name, &leaf, &error, Place::default(), false);
         error
@@ -77,9 +78,10 @@ fn only_the_handlers_own_error_asks_for_another_try_of_a_dropped_step() {
         let mut run = Run::default();
         run.times_out("a");
         run.succeeds("b");
-        let error = match is_own {
-            true => JobError::from("one of two has timed out"),
-            false => run.fails("mail"),
+        let error = if is_own {
+            JobError::from("one of two has timed out")
+        } else {
+            run.fails("mail")
         };
         run.log.note_returned(&error, false, 3);
         assert_eq!(run.next_run().has_given_up("a"), !is_own);
@@ -102,7 +104,8 @@ fn a_drop_outlasts_a_divergence_and_each_round_of_a_loop() {
 
 #[test]
 fn as_many_calls_of_has_step_get_false_as_before() {
-    let (mut run, id) = (Run::default(), Id::of("charge"));
+    let mut run = Run::default();
+    let id = Id::of("charge");
     assert!(!run.log.has_step(id, false, None));
     run.step("charge");
     assert!(!run.log.is_saved(run.log.revision()));
