@@ -44,7 +44,7 @@ pub use features::{
 };
 
 use features::{
-    admin::{erase, inspect},
+    admin::erase,
     durable::{attempts, journal, once},
     flow::{group_hold, group_rate, unique},
     status::{control, outcome},

@@ -32,7 +32,7 @@ async fn by_ids(backend: &Backend, queue: &str, ids: &[JobId]) -> Result {
         if backend.queue().job(queue, *id).stop_run().await? {
             stopping += 1;
         } else {
-            say!("note: job `{id}` is not running")
+            say!("note: job `{id}` is not running");
         }
     }
     report(stopping)?;

@@ -101,9 +101,9 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
     }
     for job in client.take(2).await {
         if job.lease.id == grouped[0].id() {
-            client.release(&job.lease.with_place(), FAR).await
+            client.release(&job.lease.with_place(), FAR).await;
         } else {
-            client.retry(&job.lease, FAR).await
+            client.retry(&job.lease, FAR).await;
         }
     }
     let mut found = Vec::new();

@@ -44,9 +44,9 @@ pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &
 /// Plays the scripts of a real clock on a virtual one, where the stalls of a busy machine can be repeated.
 pub(crate) async fn generated_handlers_agree_although_calls_stall(h: &dyn Harness) {
     if h.timing().is_virtual {
-        compare(h, true).await
+        compare(h, true).await;
     } else {
-        not_applicable("the clock is real")
+        not_applicable("the clock is real");
     }
 }
 

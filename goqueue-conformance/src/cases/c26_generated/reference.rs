@@ -167,9 +167,9 @@ impl State {
             self.active.push((path.into(), leaf));
         }
         if has_result {
-            waker.wake_by_ref()
+            waker.wake_by_ref();
         } else {
-            drop(self.open.insert(path.into(), (leaf, waker.clone())))
+            drop(self.open.insert(path.into(), (leaf, waker.clone())));
         }
     }
 

@@ -247,9 +247,9 @@ impl Row<'_> {
                 continue;
             }
             if self.follow(cell).await {
-                followed.push(kind)
+                followed.push(kind);
             } else {
-                failures.push((kind, "does not free its unique key at once"))
+                failures.push((kind, "does not free its unique key at once"));
             }
         }
         followed

@@ -83,7 +83,7 @@ impl Queue {
                 if ledger.erase(head).await? {
                     erased += 1;
                 } else {
-                    live.push(ledger.id)
+                    live.push(ledger.id);
                 }
             }
         }

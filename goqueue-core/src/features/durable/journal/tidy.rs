@@ -146,9 +146,9 @@ pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
     }
     let leave = delete_waiters(cx.queue_handle().clone(), cx.id(), waits);
     if is_closing {
-        Box::pin(leave).await
+        Box::pin(leave).await;
     } else {
-        work::spawn(cx, leave)
+        work::spawn(cx, leave);
     }
 }
 

@@ -383,7 +383,7 @@ impl<'a> Work<'a> {
                         let phase = Phase::Ready(Ok(Box::new(ending)), rank);
                         state.leaves.set_phase(name, phase);
                     } else {
-                        state.refresh(name)
+                        state.refresh(name);
                     }
                 }
             }
@@ -464,7 +464,7 @@ impl<'a> Work<'a> {
     ) -> Result<Vec<Ending>> {
         let mut all = Vec::with_capacity(endings.len());
         for ((name, ending), is_done) in endings.iter().zip(done) {
-            let first = if is_done {
+            let first = if *is_done {
                 None
             } else {
                 Box::pin(self.store.get(&self.key(name))).await?

@@ -217,7 +217,7 @@ impl Signal {
                 let early = early.ok().flatten().unwrap_or_default();
                 deliver(queue, &sent.key, &sent.ending(), early).await?;
             } else {
-                deliver_late(queue, sent).await?
+                deliver_late(queue, sent).await?;
             }
             store.forget(&[timer]).await
         };
