@@ -66,6 +66,7 @@ mod admin;
 mod allowance;
 mod backlog;
 mod catalog;
+mod exchange;
 mod permit;
 mod pool;
 mod reserve;

@@ -60,7 +60,9 @@ pub(crate) struct Limits {
 
 #[derive(Debug, Default)]
 struct Known {
+    /// The version of the catalog that was last applied.
     version: Option<u64>,
+    /// Whether this worker or the catalog has limits from a configuration.
     has_declared: bool,
     /// The limits on the worker's queues.
     limits: BTreeMap<String, Limit>,
@@ -102,6 +104,7 @@ impl Limits {
         if std::mem::replace(&mut known.version, version) == version {
             return false;
         }
+
         match record.map(|record| Versioned::decode_or_warn(&catalog_key(), record)) {
             None => self.adopt(&mut known, &Catalog::default()),
             Some(Some(catalog)) => self.adopt(&mut known, &catalog.value),
@@ -109,9 +112,11 @@ impl Limits {
         }
     }
 
+    /// Applies a catalog. Returns whether the limits of the worker's queues have changed.
     fn adopt(&self, known: &mut Known, catalog: &Catalog) -> bool {
         let own = &self.owner.queue.config().limits;
         let served = &self.owner.served;
+
         let has_declared = !catalog.declared.is_empty() || !own.is_empty();
         if (has_declared && !known.has_declared)
             || own.keys().any(|name| !catalog.declared.contains_key(name))
@@ -119,24 +124,15 @@ impl Limits {
             self.outdated.notify_one();
         }
         known.has_declared = has_declared;
+
         let mut limits = catalog.for_worker(own);
         limits.retain(|_, limit| served.iter().any(|queue| limit.covers(queue)));
         if limits == known.limits {
             return false;
         }
-        for name in limits.keys() {
-            if !known.pools.iter().any(|pool| pool.name == *name) {
-                known.pools.push(Arc::new(Pool::new(name, &self.owner)));
-            }
-        }
-        for pool in &known.pools {
-            let limit = limits.get(&pool.name);
-            if limit != known.limits.get(&pool.name) {
-                let set_at_run_time = catalog.set.contains_key(&pool.name);
-                tracing::info!(name = pool.name, ?limit, set_at_run_time, "applying limit");
-                pool.set_limit(limit.cloned().unwrap_or_default());
-            }
-        }
+
+        self.update_pools(known, &limits, catalog);
+
         let limited = |queue: &QueueName| {
             let covering = limits.iter().filter(|(_, limit)| limit.covers(queue));
             let pools =
@@ -148,19 +144,42 @@ impl Limits {
                 backlog: Mutex::new(Backlog::new(&self.owner.queue)),
             })
         };
+
         self.queues
             .send_replace(served.iter().filter_map(limited).collect());
+
         known.limits = limits;
         true
     }
 
+    /// Creates the pools of new limits, and passes changed numbers to the others.
+    fn update_pools(&self, known: &mut Known, limits: &BTreeMap<String, Limit>, catalog: &Catalog) {
+        for name in limits.keys() {
+            if !known.pools.iter().any(|pool| pool.name == *name) {
+                known.pools.push(Arc::new(Pool::new(name, &self.owner)));
+            }
+        }
+
+        for pool in &known.pools {
+            let limit = limits.get(&pool.name);
+            if limit != known.limits.get(&pool.name) {
+                let set_at_run_time = catalog.set.contains_key(&pool.name);
+                tracing::info!(name = pool.name, ?limit, set_at_run_time, "applying limit");
+                pool.set_limit(limit.cloned().unwrap_or_default());
+            }
+        }
+    }
+
+    /// Runs all pools, including those that are added later, and listens for jobs in the limited queues.
     async fn run_pools(&self, running: &RunningSet) {
         let mut changes = self.queues.subscribe();
         let mut pools = FuturesUnordered::new();
+
         loop {
             let queues = Arc::clone(&changes.borrow_and_update());
             let new = self.known.lock().pools[pools.len()..].to_vec();
             pools.extend(new.into_iter().map(|pool| pool.run(running)));
+
             let listeners = join_all(queues.iter().map(|queue| self.listen(queue)));
             tokio::select! {
                 biased;
@@ -176,6 +195,7 @@ impl Limits {
             queue.backlog.lock().wake();
             self.owner.changed.notify_waiters();
         };
+
         self.owner
             .queue
             .driver()
@@ -184,8 +204,10 @@ impl Limits {
             .await;
     }
 
+    /// Stores the configured limits in the catalog, and renews them there.
     async fn keep_declared(&self, shared: &Shared) {
         let queue = &self.owner.queue;
+
         let mut is_start = true;
         loop {
             let has_declared = self.known.lock().has_declared;
@@ -194,6 +216,7 @@ impl Limits {
                 () = self.outdated.notified() => {}
                 () = shared.rest(RENEWAL), if has_declared => {}
             }
+
             match timeout(RENEWAL, declare(queue, is_start)).await {
                 Ok(Ok(())) => is_start = false,
                 Err(_) => self.outdated.notify_one(),
@@ -216,6 +239,7 @@ impl Limits {
             let own = pool.lock();
             own.error.is_some() || !(own.is_busy || own.request.is_some() || own.holds_any())
         };
+
         loop {
             let changed = self.owner.changed.notified();
             if pools.iter().all(is_done) {
@@ -244,6 +268,7 @@ impl Watch for Limits {
         if self.apply(records.first().and_then(Option::as_ref)) {
             shared.interrupt_claim();
         }
+
         let pools = self.known.lock().pools.clone();
         for (key, record) in iter::zip(keys, records).skip(1) {
             let pool = pools.iter().find(|pool| pool.name == key.id);
