@@ -88,6 +88,14 @@ enum Source {
     Done,
 }
 
+/// What an action has done to one chunk. Its other jobs count as unchanged.
+struct Applied {
+    /// The jobs that were changed.
+    done: u64,
+    /// The running jobs that were told to stop, and the dead letters that were set aside.
+    deferred: u64,
+}
+
 /// What the command, the dashboard and the HTTP API set and read.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -118,6 +126,7 @@ impl Change {
             is_whole: selection.backend.can_look_up(),
             ..Pass::default()
         };
+
         Self {
             at: Position {
                 began: selection.backend.now_millis(),
@@ -200,6 +209,7 @@ impl Change {
         Ok(!self.is_done())
     }
 
+    /// Reads one page, and adds its selected jobs to the chosen ones.
     async fn choose(&mut self, also: Also<'_>) -> Result<()> {
         if let Source::Closed(cursor) = &self.source {
             let selection = self.action.narrow(&self.selection).await?;
@@ -215,6 +225,7 @@ impl Change {
             pass,
             chosen,
         } = &mut self.at;
+
         let backend = &self.selection.backend;
         let later = began.saturating_add(1)..backend.now_millis().saturating_add(WRONG_TIME);
         // A job that dies again keeps its place in the list, and the clock of the backend may be ahead.
@@ -223,6 +234,7 @@ impl Change {
             let is_later = job.since().is_some_and(|since| later.contains(&since));
             (!is_later || (takes_later_deaths && job.dead().is_some())) && also(job)
         };
+
         for job in reader.next(usize::MAX, &mut is_meant).await? {
             let (stage, entry) = self.action.place(&job);
             if !pass.is_whole && stage > pass.stage && !self.details.is_dry {
@@ -231,10 +243,13 @@ impl Change {
                 self.details.summary.add(&job);
             }
         }
+
         pass.repeats &= !self.details.is_dry;
         self.details.checked += std::mem::take(&mut reader.checked);
         let unreadable = std::mem::take(&mut reader.unreadable);
+        // A pass that is repeated would count these jobs twice.
         self.details.summary.unreadable += if pass.repeats { 0 } else { unreadable };
+
         if reader.is_done() {
             if pass.is_whole && pass.repeats {
                 pass.repeats = false;
@@ -253,8 +268,10 @@ impl Change {
         if pass.phase != Phase::Reading {
             return;
         }
+
         pass.phase = Phase::Changing;
         pass.is_whole = false;
+
         let before = chosen.len();
         if !self.details.is_dry
             && let Some(stage) = chosen.keep_until(pass.stage)
@@ -265,74 +282,57 @@ impl Change {
         }
     }
 
+    /// Changes the next chunk of the chosen jobs, all of one stage and one queue.
     async fn change_chunk(&mut self) -> Result<()> {
         if self.details.is_dry {
             self.examine_chosen().await?;
             self.at.chosen = Chosen::default();
         }
+
         let Some((part, jobs)) = self.at.chosen.first() else {
             return Ok(());
         };
         let part = part.clone();
+        let (stage, queue) = &part;
         let backend = &self.selection.backend;
+
+        // Removing whole pages takes fewer calls, as long as they contain enough of the chosen jobs.
         let mut cancelled = BTreeSet::new();
         if self.action == Action::Cancel && self.by_id.as_ref() != Some(&part) {
             let is_chosen = |id: JobId| jobs.contains(&(0, id));
-            let ids = backend.cancel_pages(&part.1, (part.0, jobs.len()), &is_chosen);
+            let ids = backend.cancel_pages(queue, (*stage, jobs.len()), &is_chosen);
             cancelled.extend(ids.await?.into_iter().map(|id| (0, id)));
             self.by_id = (cancelled.len() < FEW_JOBS).then(|| part.clone());
         }
-        let (jobs, (done, others)) = if cancelled.is_empty() {
-            let jobs = self.action.next_chunk(backend, part.0, jobs);
-            let counts = self.apply(&part.1, &jobs).await?;
-            (jobs, counts)
+
+        let (jobs, Applied { done, deferred }) = if cancelled.is_empty() {
+            let jobs = self.action.next_chunk(backend, *stage, jobs);
+            let applied = self.apply(queue, &jobs).await?;
+            (jobs, applied)
         } else {
             let done = cancelled.len() as u64;
-            (Vec::from_iter(cancelled), (done, 0))
+            (Vec::from_iter(cancelled), Applied { done, deferred: 0 })
         };
+
         self.at.chosen.take_out(&part, &jobs);
         let changed = &mut self.details.changed;
         changed.done += done;
-        changed.unchanged += (jobs.len() as u64).saturating_sub(done + others);
+        changed.unchanged += (jobs.len() as u64).saturating_sub(done + deferred);
+
         let reads_again = self.action.reads_again() || !self.selection.backend.can_look_up();
         self.at.pass.repeats |= done > 0 && reads_again && !self.at.pass.is_whole;
         Ok(())
     }
 
-    /// Returns how many jobs have changed, and how many were told to stop or set aside.
-    async fn apply(&mut self, queue: &QueueName, jobs: &[Entry]) -> Result<(u64, u64)> {
+    /// Applies the action to these jobs, by their ids.
+    async fn apply(&mut self, queue: &QueueName, jobs: &[Entry]) -> Result<Applied> {
         let backend = &self.selection.backend;
-        let mut ids = Vec::from_iter(jobs.iter().map(|(_, id)| *id));
+        let ids = Vec::from_iter(jobs.iter().map(|(_, id)| *id));
+
         let done = match &self.action {
-            Action::Cancel => {
-                ids.retain(|id| !self.stopping.contains(id));
-                let mut done = 0;
-                let mut stopping = (jobs.len() - ids.len()) as u64;
-                let were_live = self.details.checked > 0;
-                for (id, result) in backend.cancel_each(queue, &ids, were_live).await? {
-                    done += u64::from(result == Cancelled::Cancelled);
-                    if result == Cancelled::Stopping && self.stopping.insert(id) {
-                        stopping += 1;
-                        self.details.changed.stopping += 1;
-                    }
-                }
-                return Ok((done, stopping));
-            }
+            Action::Cancel => return self.cancel(queue, ids).await,
+            Action::Retry => return self.retry(queue, ids).await,
             Action::RunNow => backend.run_now(queue.as_str(), &ids).await?,
-            Action::Retry => {
-                self.details
-                    .followed
-                    .examine(backend, queue, &mut ids)
-                    .await?;
-                let set_aside = (jobs.len() - ids.len()) as u64;
-                let which = Selection::Ids(ids);
-                let done = match backend.inspect()?.requeue_dead(queue, which).await {
-                    // Only a caller that has named one dead letter needs the reason why it stays.
-                    Err(Error::CancelledBatch(_) | Error::Expired(_)) if !self.is_of_one_job() => 0,
-                    requeued => requeued?,
-                };
-                return Ok((done, set_aside));
-            }
             Action::Delete => {
                 backend
                     .inspect()?
@@ -347,7 +347,44 @@ impl Change {
                 transfer.set_priority(queue, &ids, *to).await?
             }
         };
-        Ok((done, 0))
+        Ok(Applied { done, deferred: 0 })
+    }
+
+    async fn cancel(&mut self, queue: &QueueName, mut ids: Vec<JobId>) -> Result<Applied> {
+        let chosen = ids.len();
+        ids.retain(|id| !self.stopping.contains(id));
+        let mut deferred = (chosen - ids.len()) as u64;
+        let mut done = 0;
+
+        let backend = &self.selection.backend;
+        let were_live = self.details.checked > 0;
+        for (id, result) in backend.cancel_each(queue, &ids, were_live).await? {
+            done += u64::from(result == Cancelled::Cancelled);
+            if result == Cancelled::Stopping && self.stopping.insert(id) {
+                deferred += 1;
+                self.details.changed.stopping += 1;
+            }
+        }
+
+        Ok(Applied { done, deferred })
+    }
+
+    async fn retry(&mut self, queue: &QueueName, mut ids: Vec<JobId>) -> Result<Applied> {
+        let backend = &self.selection.backend;
+        let chosen = ids.len();
+        self.details
+            .followed
+            .examine(backend, queue, &mut ids)
+            .await?;
+        let deferred = (chosen - ids.len()) as u64;
+
+        let which = Selection::Ids(ids);
+        let done = match backend.inspect()?.requeue_dead(queue, which).await {
+            // Only a caller that has named one dead letter needs the reason why it stays.
+            Err(Error::CancelledBatch(_) | Error::Expired(_)) if !self.is_of_one_job() => 0,
+            requeued => requeued?,
+        };
+        Ok(Applied { done, deferred })
     }
 
     fn is_of_one_job(&self) -> bool {
@@ -361,6 +398,7 @@ impl Change {
             self.at.pass.phase = Phase::Reading;
             return Ok(());
         }
+
         let stage = match (pass.repeats, pass.next_stage) {
             (true, _) => pass.stage,
             (false, Some(stage)) => stage,
@@ -371,6 +409,7 @@ impl Change {
             stage,
             ..Pass::default()
         };
+
         // The next pass finds the jobs again that have stayed.
         let unchanged = std::mem::take(&mut self.details.changed.unchanged);
         self.details.summary.matched = self.details.summary.matched.saturating_sub(unchanged);
@@ -388,6 +427,7 @@ impl Change {
             );
             self.details.changed.workflows = cancel.await?;
         }
+
         self.source = Source::Done;
         Ok(())
     }

@@ -1,10 +1,11 @@
-//! How far a change has come, and that as a text.
+//! The progress of a change, and the text with which another request continues it.
 
 use super::chosen::Chosen;
 
 /// What a change does next within a pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// It reads the lists and chooses jobs.
     #[default]
     Reading,
     /// It changes the chosen jobs, and then reads on.
@@ -51,6 +52,7 @@ impl Position {
             pass,
             chosen,
         } = self;
+
         let digits = [
             pass.repeats.into(),
             pass.is_whole.into(),
@@ -59,13 +61,15 @@ impl Position {
             pass.next_stage.unwrap_or(0),
         ];
         let digits = String::from_iter(digits.map(|digit| char::from(b'0' + digit)));
+
         format!("{began}/{digits}{chosen}/{cursor}")
     }
 
-    /// Also returns the cursor of the reader. Positions of 0.1.4 have only the first digit.
+    /// Parses a text from [`encode`](Self::encode) into the position and the cursor of the reader. Positions of 0.1.4 have only the first digit.
     pub(super) fn decode(text: &str) -> Option<(Self, Option<&str>)> {
         let (began, rest) = text.split_once('/')?;
         let (state, cursor) = rest.split_once('/')?;
+
         let digits = state.split(',').next()?;
         let digit = |at| match digits.chars().nth(at) {
             Some(digit) => u8::try_from(digit.to_digit(10)?).ok(),
@@ -78,6 +82,7 @@ impl Position {
             stage: digit(3)?,
             next_stage: Some(digit(4)?).filter(|stage| *stage > 0),
         };
+
         let position = Self {
             began: began.parse().ok()?,
             pass,
