@@ -28,6 +28,7 @@ use crate::{
 
 pub(crate) use overdraft::Overdraft;
 pub(crate) use quota::Quota;
+pub(crate) use reserve::ClaimOptions;
 pub use reserve::ReserveRequest;
 pub(crate) use weights::Weights;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{
-    Dispatcher, Quota, ReserveRequest, Weights,
+    ClaimOptions, Dispatcher, Quota, ReserveRequest, Weights,
     peers::Notice,
     queues::{Empty, Question},
     reserve::Found,
@@ -26,6 +26,7 @@ impl dyn Driver {
         polling: &dyn Polling,
         request: &ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
         idle: Duration,
         wait: Duration,
     ) -> Result<Found> {
@@ -48,7 +49,14 @@ impl dyn Driver {
             ..*request
         };
         // Not idle, since these queues most likely have jobs.
-        let found = self.claim_round(&request_now, weights, Duration::ZERO, wait, &mut pass);
+        let found = self.claim_round(
+            &request_now,
+            weights,
+            options,
+            Duration::ZERO,
+            wait,
+            &mut pass,
+        );
         let jobs = found.await?.jobs;
         let next = pass.dispatcher.queues.lock().next(&request.queues);
         Ok(Found { jobs, next })

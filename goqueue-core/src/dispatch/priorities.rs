@@ -37,6 +37,7 @@ struct State {
     is_refilling: bool,
     /// The credits of split shares, and those of whole ones. They are apart, since a whole share may be hundreds of jobs.
     credits: [[i32; 3]; 2],
+    /// The number of workers that always take the highest priority first.
     strict_workers: usize,
 }
 
@@ -45,11 +46,13 @@ impl Priorities {
         change(self.0.lock().entry(queue.clone()).or_default())
     }
 
+    /// Asks the driver which priorities of a queue have ready jobs.
     async fn poll(&self, routing: &dyn Routing, queue: &QueueName) -> Result<()> {
         let began = Instant::now();
         let found = routing.ready_priorities(queue).await;
         // Not asked again before a claim has succeeded, so that a silent server costs one timeout.
         let found = found.inspect_err(|_| self.with(queue, |state| state.is_drained = true))?;
+
         let interval = (began.elapsed() * 100).clamp(INTERVAL.0, INTERVAL.1);
         self.with(queue, |state| {
             state.ready = found.priorities;
@@ -73,12 +76,14 @@ impl State {
             [highest, ..] if self.strict_workers > 0 => return vec![(Some(highest), share)],
             _ => {}
         }
+
         let ready = || self.ready.iter().map(|priority| *priority as usize);
         let mut shares = [0; 3];
         // The rest of a larger share is claimed next.
         let share = share.min(10_000);
         let total: i32 = ready().map(|at| WEIGHTS[at]).sum();
         let step = if is_whole { share.max(1) } else { 1 };
+
         let credits = &mut self.credits[usize::from(is_whole)];
         for _ in 0..share / step {
             ready().for_each(|at| credits[at] += WEIGHTS[at] * step as i32);
@@ -86,10 +91,12 @@ impl State {
             credits[best] -= total * step as i32;
             shares[best] += step;
         }
+
         let all = Priority::ALL.iter().copied().map(Some).zip(shares);
         all.filter(|(_, share)| *share > 0).collect()
     }
 
+    /// Records what a claim of up to `share` jobs says about the ready priorities.
     fn note(&mut self, priority: Option<Priority>, share: usize, claim: &Claim) {
         if let Some(priority) = priority {
             if claim.jobs.len() < share && !claim.has_more {
@@ -98,7 +105,11 @@ impl State {
             }
             return;
         }
-        (self.is_drained, self.is_refilling) = (!claim.has_more, false);
+
+        self.is_drained = !claim.has_more;
+        self.is_refilling = false;
+
+        // A job of another priority shows that the last poll is outdated.
         let expected = self.ready.first().copied().unwrap_or_default();
         let first = claim.jobs.first();
         if first.is_some_and(|job| Route::of(&job.body).priority != expected) {
@@ -122,6 +133,7 @@ impl dyn Driver {
         };
         let all = &self.dispatcher().priorities;
         let queues = || request.queues.iter().map(|from| &from.queue);
+
         let mut polls = Vec::new();
         for queue in queues() {
             if all.with(queue, |state| state.needs_poll()) {
@@ -129,10 +141,12 @@ impl dyn Driver {
             }
         }
         let mut polls = concurrent::join_all(polls).await;
+
         // One queue that fails must not stop the others.
         if polls.len() == request.queues.len() && polls.iter().all(Result::is_err) {
             polls.pop().transpose()?;
         }
+
         if queues().any(|queue| all.with(queue, |state| state.ready.len() > 1)) {
             let each = request
                 .queues
@@ -143,6 +157,7 @@ impl dyn Driver {
         self.claim_and_note(request).await
     }
 
+    /// Claims the share of one queue with a call for each priority, and merges the results.
     async fn claim_split(
         &self,
         from: &QueueShare,
@@ -153,6 +168,7 @@ impl dyn Driver {
         let parts = all.with(&from.queue, |state| state.split(from.share, is_whole));
         // In the end, a claim without a priority tells whether the queue is empty.
         let has_more = parts.iter().any(|(priority, _)| priority.is_some());
+
         let claims = parts.into_iter().map(|(priority, share)| async move {
             let queues = vec![QueueShare::new(from.queue.clone(), share)];
             let claims = self.claim_and_note(ClaimRequest {
@@ -164,6 +180,7 @@ impl dyn Driver {
         });
         let mut claims =
             Claim::all(concurrent::join_all(Vec::from_iter(claims)).await)?.into_iter();
+
         let mut first = claims.next().unwrap_or_default();
         first.jobs.extend(claims.flat_map(|claim| claim.jobs));
         first.has_more |= has_more;

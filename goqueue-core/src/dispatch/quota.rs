@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Dispatcher, ReserveRequest, Weights};
+use super::{ClaimOptions, Dispatcher, ReserveRequest, Weights};
 use crate::{
     driver::{Claim, Driver, QueueShare, Reserved},
     error::Result,
@@ -35,9 +35,10 @@ impl dyn Driver {
         &self,
         request: &ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
         quota: &mut dyn Quota,
     ) -> Result<Vec<Reserved>> {
-        let found = self.claim_round(request, weights, request.idle, request.wait, quota);
+        let found = self.claim_round(request, weights, options, request.idle, request.wait, quota);
         Ok(found.await?.jobs)
     }
 }

@@ -1,3 +1,5 @@
+//! A reservation: it claims from its queues until it has no room left, and waits if they are empty.
+
 use std::{borrow::Cow, time::Duration};
 
 use tokio::time::{Instant, sleep};
@@ -56,6 +58,17 @@ impl ReserveRequest {
     }
 }
 
+/// What a worker asks of the claims of one reservation, beyond the public [`ReserveRequest`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ClaimOptions {
+    /// Whether the next reservation follows within a few round trips.
+    pub(crate) is_rapid: bool,
+    /// The reservation takes no further job once its bodies have this size.
+    pub(crate) max_bytes: Option<usize>,
+    /// Set by a drain for the reservation that may end it, and passed on to the driver's claims.
+    pub(crate) is_exhaustive: bool,
+}
+
 /// The jobs of one pass over all queues.
 #[derive(Default)]
 pub(super) struct Found {
@@ -79,7 +92,10 @@ impl dyn Driver {
     pub async fn reserve(&self, request: ReserveRequest) -> Result<Vec<Reserved>> {
         let mut weights = Weights::in_order(&request.queues);
         let waiting = self.dispatcher().waiters.wait(&request);
-        let found = self.claim_or_wait(&request, &mut weights, &waiting).await;
+        let found = self
+            .claim_or_wait(&request, &mut weights, ClaimOptions::default(), &waiting)
+            .await;
+
         let (found, unwanted) = waiting.end(found, request.max);
         if let Some(job) = unwanted
             && let Err(error) = self.release(job.lease.clone()).await
@@ -95,21 +111,27 @@ impl dyn Driver {
         &self,
         request: ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
     ) -> Result<Vec<Reserved>> {
         let waiting = self.dispatcher().waiters.wait(&request);
-        let found = self.claim_or_wait(&request, weights, &waiting).await;
+        let found = self
+            .claim_or_wait(&request, weights, options, &waiting)
+            .await;
         waiting.end(found, usize::MAX).0
     }
 
+    /// Claims until there is a job, the wait is over, or the request is cancelled.
     async fn claim_or_wait(
         &self,
         request: &ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
         waiting: &Waiting<'_>,
     ) -> Result<Vec<Reserved>> {
         let began = Instant::now();
         let ends = began.checked_add(request.wait);
         let waits = !request.wait.is_zero() && request.max > 0;
+
         let polling = self.polling().filter(|_| waits);
         if let (Some(polling), Some(first)) = (polling, request.queues.first()) {
             // Lets the driver notice that its subscription has ended, such as with a runtime.
@@ -117,15 +139,17 @@ impl dyn Driver {
             let mut queues = self.dispatcher().queues.lock();
             queues.begin(&request.queues, is_notified);
         }
+
         loop {
             if let Some(job) = waiting.dispatched() {
                 return Ok(vec![job]);
             }
+
             let left = ends.map_or(Duration::MAX, |ends| ends - Instant::now());
             let idle = request.idle + began.elapsed();
             let found = match polling {
                 Some(polling) => {
-                    self.poll_and_claim(polling, request, weights, idle, left)
+                    self.poll_and_claim(polling, request, weights, options, idle, left)
                         .await?
                 }
                 None => {
@@ -133,10 +157,11 @@ impl dyn Driver {
                     if let Some(long_poll) = self.long_poll().filter(|_| waits) {
                         request.to_mut().max = long_poll.room(&request);
                     }
-                    self.claim_round(&request, weights, idle, left, &mut Unlimited)
+                    self.claim_round(&request, weights, options, idle, left, &mut Unlimited)
                         .await?
                 }
             };
+
             if found.jobs.is_empty() && self.must_claim_again(request).await? {
                 if began.elapsed() >= LONGEST_LOCK {
                     return Err(Error::Timeout {
@@ -148,9 +173,11 @@ impl dyn Driver {
                 sleep(began.elapsed().clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
                 continue;
             }
+
             if !found.jobs.is_empty() || left.is_zero() || request.cancel.is_cancelled() {
                 return Ok(found.jobs);
             }
+
             if let Some(long_poll) = self.long_poll() {
                 let mut request = request.clone();
                 request.wait = left;
@@ -159,6 +186,7 @@ impl dyn Driver {
                 }
                 return long_poll.wait_for_jobs(request).await;
             }
+
             let pause = found.next.map_or(left, |next| next.max(SHORTEST_PAUSE));
             waiting.open();
             tokio::select! {
@@ -191,6 +219,7 @@ impl dyn Driver {
         &self,
         request: &ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
         idle: Duration,
         wait: Duration,
         quota: &mut dyn Quota,
@@ -198,13 +227,16 @@ impl dyn Driver {
         let mut found = Found::default();
         let mut shares = Shares(request.queues.clone());
         let began = Instant::now();
-        let mut bytes_left = weights.max_bytes;
+        let mut bytes_left = options.max_bytes;
+
         while !request.cancel.is_cancelled() && bytes_left != Some(0) {
             let before = found.jobs.len();
             let mut asked = shares.next(request.max.saturating_sub(found.jobs.len()), weights);
             if asked.is_empty() {
                 break;
             }
+
+            // A queue whose quota is used up drops out of this round.
             asked.retain_mut(|share| {
                 share.share = quota.take(share);
                 shares.took(&share.queue, 0, share.share > 0);
@@ -213,6 +245,7 @@ impl dyn Driver {
             if asked.is_empty() {
                 continue;
             }
+
             let claim = ClaimRequest {
                 idle,
                 wait: if found.jobs.is_empty() {
@@ -221,16 +254,17 @@ impl dyn Driver {
                     Duration::ZERO
                 },
                 max_bytes: bytes_left.map(|left| left.div_ceil(asked.len())),
-                is_exhaustive: weights.is_exhaustive && found.jobs.is_empty(),
+                is_exhaustive: options.is_exhaustive && found.jobs.is_empty(),
                 ..ClaimRequest::new(asked.clone(), request.lease)
             };
-            let claims = self.claim_by_priority(claim, weights.is_rapid);
+            let claims = self.claim_by_priority(claim, options.is_rapid);
             let claims = match claims.await {
                 Ok(claims) => claims,
                 // The jobs must be delivered. The next reservation finds the error again.
                 Err(_) if !found.jobs.is_empty() => break,
                 Err(error) => return Err(error),
             };
+
             for (share, claim) in asked.into_iter().zip(claims) {
                 quota.claimed(&share.queue, &claim);
                 shares.took(&share.queue, claim.jobs.len(), claim.has_more);
@@ -240,10 +274,12 @@ impl dyn Driver {
                 bytes_left = bytes_left.map(|left| left.saturating_sub(bytes()));
                 found.jobs.extend(claim.jobs);
             }
+
             if before > 0 && found.jobs.len() == before && began.elapsed() > LONGEST_SEARCH {
                 break;
             }
         }
+
         Ok(found)
     }
 
@@ -275,6 +311,7 @@ impl Shares {
         if room > 0 && self.0.iter().all(|from| from.share == 0) {
             weights.divide(room, &mut self.0);
         }
+
         let mut next = Vec::new();
         for from in &self.0 {
             let share = from.share.min(room);

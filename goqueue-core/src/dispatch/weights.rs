@@ -23,12 +23,6 @@ pub(crate) struct Weights {
     queues: Vec<Entry>,
     positions: BTreeMap<QueueName, usize>,
     strict: bool,
-    /// Whether the next reservation follows within a few round trips.
-    pub(crate) is_rapid: bool,
-    /// The reservation takes no further job once its bodies have this size.
-    pub(crate) max_bytes: Option<usize>,
-    /// Set by a drain for the reservation that may end it, and passed on to the driver's claims.
-    pub(crate) is_exhaustive: bool,
 }
 
 #[derive(Debug)]
@@ -53,14 +47,12 @@ impl Weights {
         if strict {
             queues.order_by_key(|queue| Reverse(queue.weight));
         }
+
         let names = queues.iter().map(|queue| queue.name.clone());
         Self {
             positions: names.zip(0..).collect(),
             queues,
             strict,
-            is_rapid: false,
-            max_bytes: None,
-            is_exhaustive: false,
         }
     }
 
@@ -80,9 +72,11 @@ impl Weights {
         for queue in &mut self.queues {
             queue.room = room(&queue.name);
         }
+
         let is_open = |queue: &&Entry| queue.room > 0 && is_served(&queue.name);
         let mut open = Vec::from_iter(self.queues.iter().filter(is_open));
         open.order_by(|one, other| other.credit.total_cmp(&one.credit));
+
         let empty_share = |queue: &Entry| QueueShare::new(queue.name.clone(), 0);
         let mut shares = Vec::from_iter(open.into_iter().map(empty_share));
         self.divide(free, &mut shares);
@@ -99,10 +93,12 @@ impl Weights {
             }
             return;
         }
+
         let mut by_position = Vec::from_iter(self.queues.iter().map(|_| None));
         for from in shares {
             by_position[self.positions[&from.queue]] = Some(&mut from.share);
         }
+
         while slots > 0 && self.give_slot(&mut by_position) {
             slots -= 1;
         }
@@ -115,9 +111,11 @@ impl Weights {
         let earns = |at: usize, queue: &Entry| {
             may_win(at, queue) || (is_full(at, queue) && queue.credit < MAX_SAVINGS)
         };
+
         let all = || self.queues.iter().enumerate();
         let earners = all().filter(|(at, queue)| earns(*at, queue));
         let total: f64 = earners.map(|(_, queue)| f64::from(queue.weight)).sum();
+
         // All credits add up to zero, so the savings of a full queue are debts of its rivals. The comparison spreads these debts
         // by weight. Equal parts would give extra slots to a queue of low weight.
         let rivals = || all().filter(|(at, queue)| may_win(*at, queue));
@@ -130,12 +128,14 @@ impl Weights {
         else {
             return false;
         };
+
         for (at, queue) in self.queues.iter_mut().enumerate() {
             if earns(at, queue) {
                 queue.credit += f64::from(queue.weight) / total;
             }
         }
         self.queues[winner].credit -= 1.0;
+
         if let Some(share) = &mut shares[winner] {
             **share += 1;
         }
@@ -152,12 +152,15 @@ impl Weights {
         if self.strict || self.queues.len() == 1 {
             return;
         }
+
         let mut counts = vec![0_u32; self.queues.len()];
         let mut turn = |job: &Reserved| {
+            // The jobs of a queue are spaced evenly, at distances of 1 / weight.
             let at = *self.positions.get(&job.lease.queue)?;
             counts[at] += 1;
             Some((f64::from(counts[at]) - 0.5) / f64::from(self.queues[at].weight))
         };
+
         let turns = jobs.drain(..).map(|job| (turn(&job).unwrap_or(0.0), job));
         let mut turns = Vec::from_iter(turns);
         turns.order_by(|(a, _), (b, _)| a.total_cmp(b));

@@ -31,7 +31,7 @@ use tokio::{sync::mpsc, time::Instant};
 use super::{Decision, Mode, Run, Shared, settle::Onward};
 use crate::{
     context::{Attachment, JobContext, RunningJob},
-    dispatch::Weights,
+    dispatch::{ClaimOptions, Weights},
     driver::{Record, RecordKey, ReserveRequest, Reserved},
     error::Result,
     job::QueueName,
@@ -75,6 +75,7 @@ pub(crate) trait Rationing: Send + Sync {
         shared: &'a Arc<Shared>,
         request: ReserveRequest,
         weights: &'a mut Weights,
+        options: ClaimOptions,
         grants: &'a mut Grants,
     ) -> BoxFuture<'a, Result<Vec<Reserved>>>;
 

@@ -339,7 +339,7 @@ impl WorkerBuilder {
         hooks: Hooks,
     ) -> Worker {
         let mut settings = self.settings.clone();
-        settings.reserve_ahead &= super::fetch::pace::is_harmless(&self.queue, &settings);
+        settings.reserve_ahead &= super::fetch::plan::is_harmless(&self.queue, &settings);
         let (settle, receivers) = settle::Stage::new(
             &settings,
             &hooks,

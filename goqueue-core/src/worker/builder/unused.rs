@@ -7,7 +7,7 @@ use crate::{
     registry::{Handled, Registry},
     sorted::map_of,
     telemetry::{warn_if_misspelt, warn_once},
-    worker::fetch::pace::may_prefetch,
+    worker::fetch::plan::may_prefetch,
 };
 
 fn warn(option: &str, reason: &str) {

@@ -11,15 +11,18 @@ pub(super) async fn may_have_more(
     was_idle: bool,
 ) -> Result<bool> {
     let has_more = async {
+        // Waits for jobs that a limit or the rate of a group holds back, if there are any.
         let withheld = async {
             if shared.settings.skips_time {
                 return Ok(false);
             }
+
             if let Some(rationing) = rationing(shared)
                 && rationing.withholds_jobs(shared, was_idle).await?
             {
                 return Ok(true);
             }
+
             let hooks = &shared.hooks.before_own_run;
             let Some(turn) = hooks.iter().find_map(|hook| hook.next_turn()) else {
                 return Ok(false);
@@ -27,6 +30,7 @@ pub(super) async fn may_have_more(
             turn.await;
             Result::<bool>::Ok(true)
         };
+
         if was_idle {
             return withheld.await;
         }
@@ -38,6 +42,7 @@ pub(super) async fn may_have_more(
             Ok(true) = withheld => Ok(true),
         }
     };
+
     let has_more = shared.stop.run_until_cancelled(has_more).await;
     has_more.unwrap_or(Ok(false))
 }

@@ -4,8 +4,8 @@
 //! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
 
 mod drain;
-pub(super) mod pace;
-mod plan;
+mod pace;
+pub(super) mod plan;
 mod prefetch;
 pub(super) mod queue_slots;
 mod reservation;
@@ -22,8 +22,8 @@ use tokio_util::task::TaskTracker;
 
 pub(super) use self::plan::longest_wait;
 use self::{
-    pace::{Ahead, Pace},
-    plan::{Last, Plan, Situation},
+    pace::Sample,
+    plan::{Ahead, Last, Occupancy, Plan, Planner, Policy, Situation, Step},
     prefetch::Prefetch,
     queue_slots::{FreeQueueSlots, FullQueues},
     reservation::{reserve, reserve_last},
@@ -35,7 +35,7 @@ use super::{
     hooks::{Grants, Rationing},
 };
 use crate::{
-    dispatch::Weights,
+    dispatch::{ClaimOptions, Weights},
     driver::{ReserveRequest, Reserved},
     error::{Error, Result},
     retry::TransientBackoff,
@@ -63,10 +63,9 @@ struct Fetcher<'a> {
     /// Gets the tasks that release prefetched jobs, so that a stopping worker waits for them.
     callers: &'a TaskTracker,
     weights: Weights,
-    pace: Pace,
+    planner: Planner,
     prefetch: Prefetch,
     backoff: TransientBackoff,
-    last: Last,
     began: Instant,
     /// When a claim has last returned a job.
     last_job: Option<Instant>,
@@ -93,24 +92,26 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
         let dispatcher = shared.driver().dispatcher();
         dispatcher.strict_priorities(shared.settings.queue_names())
     });
+
     if mode == Mode::Drain {
         for hook in &shared.hooks.background {
             hook.before_drain(&shared).await?;
         }
     }
+
     let mut fetcher = Fetcher {
         shared: &shared,
         mode,
         callers: &callers,
         weights: Weights::new(&shared.settings.queues, shared.settings.strict),
-        pace: Pace::default(),
+        planner: Planner::new(Policy::of(&shared.settings), mode, shared.settings.lease),
         prefetch: Prefetch::default(),
         backoff: TransientBackoff::new(),
-        last: Last::Partial,
         began: Instant::now(),
         last_job: None,
     };
     let ended = fetcher.fetch().await;
+
     // In a task of its own, so that an error is reported even if the release hangs.
     fetcher.prefetch.release_in(&callers, &shared);
     ended
@@ -129,8 +130,10 @@ impl<'a> Fetcher<'a> {
                     continue;
                 }
             };
+
             self.note(&claimed, plan, &room);
             let started = start_all(self.shared, claimed, room, &mut self.prefetch).await;
+
             if self.follow_up(started).await == Started::Nothing
                 && self.mode == Mode::Drain
                 && !drain::may_have_more(self.shared, &full_queues, plan.may_end_drain).await?
@@ -141,6 +144,7 @@ impl<'a> Fetcher<'a> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -151,41 +155,15 @@ impl<'a> Fetcher<'a> {
             self.wait_until_open().await;
         }
 
-        let (mut slots, ahead) = loop {
-            let size = shared.slots.size();
-            let ahead = self.pace.ahead(shared, size, self.prefetch.len());
-            debug_assert!(size > 1 || ahead.jobs == 0, "worker rule 3");
-            // How many jobs may still wait when the claim begins. If there are more free slots than waiting jobs, all those jobs start
-            // first, so that the claim can take the remaining slots.
-            let left = if shared.slots.free() > self.prefetch.len() {
-                0
-            } else {
-                ahead.jobs / 2
-            };
-            let slots = match (self.prefetch.len(), ahead.jobs) {
-                _ if shared.stop.is_cancelled() => return None,
-                (0, 0) => tokio::select! {
-                    biased;
-                    () = shared.stop.cancelled() => return None,
-                    slots = shared.slots.take_free() => slots,
-                },
-                (0, _) => shared.slots.take_free_now(),
-                // The next free slots are for the jobs that wait.
-                (waiting, _) if waiting <= left => shared.slots.take_none(),
-                _ => {
-                    if self.prefetch.feed_or_release(shared, left).await {
-                        self.pace.reset();
-                    }
-                    continue;
-                }
-            };
-            break (slots, ahead);
-        };
+        let (mut slots, ahead) = self.take_slots().await?;
+
+        // A backend that bills each call should get full ones while there is a backlog.
         let full_call = shared.queue.capabilities().batch.full_call;
-        if self.last == Last::Full && full_call > 1 {
+        if self.planner.last() == Last::Full && full_call > 1 {
             let enough = full_call.min(shared.slots.size());
             slots.gather(enough, GATHER).await;
         }
+
         shared.stats.load.now(false);
         let (queue_slots, full_queues) = shared.queue_slots.take_free();
         let room = Room {
@@ -196,10 +174,44 @@ impl<'a> Fetcher<'a> {
         Some((room, full_queues))
     }
 
+    /// Follows the planner's steps until it has the slots for a claim. Returns `None` if the worker stops.
+    async fn take_slots(&mut self) -> Option<(FreeSlots, Ahead)> {
+        let shared = self.shared;
+
+        while !shared.stop.is_cancelled() {
+            let worker = Occupancy {
+                slots: shared.slots.size(),
+                free_slots: shared.slots.free(),
+                waiting_jobs: self.prefetch.len(),
+                is_rationed: rationing(shared).is_some(),
+            };
+            let (step, ahead) = self.planner.next_step(worker, Instant::now());
+
+            let slots = match step {
+                Step::WaitForSlot => tokio::select! {
+                    biased;
+                    () = shared.stop.cancelled() => return None,
+                    slots = shared.slots.take_free() => slots,
+                },
+                Step::TakeFreeSlots => shared.slots.take_free_now(),
+                Step::TakeNoSlots => shared.slots.take_none(),
+                Step::StartWaiting { left } => {
+                    if self.prefetch.feed_or_release(shared, left).await {
+                        self.planner.forget_backlog();
+                    }
+                    continue;
+                }
+            };
+            return Some((slots, ahead));
+        }
+
+        None
+    }
+
     /// Waits while a suspect has the worker to itself.
     async fn wait_until_open(&mut self) {
         let shared = self.shared;
-        self.pace.reset();
+        self.planner.forget_backlog();
         self.prefetch.feed_or_release(shared, 0).await;
 
         let opened = shared.running.isolation.opened();
@@ -207,10 +219,7 @@ impl<'a> Fetcher<'a> {
     }
 
     fn plan(&self, room: &Room<'_>, full_queues: &FullQueues<'_>) -> Plan {
-        Plan::of(Situation {
-            mode: self.mode,
-            last: self.last,
-            lease: self.shared.settings.lease,
+        self.planner.plan(Situation {
             free_slots: room.slots.len(),
             ahead: room.ahead,
             waiting_jobs: self.prefetch.len(),
@@ -238,17 +247,22 @@ impl<'a> Fetcher<'a> {
             wait: plan.wait,
             ..ReserveRequest::new(Vec::new(), plan.jobs, shared.settings.lease)
         };
+        let options = ClaimOptions {
+            is_rapid: plan.is_rapid,
+            max_bytes: plan.bytes,
+            is_exhaustive: false,
+        };
+
         let weights = &mut self.weights;
         let queue_slots = &room.queue_slots;
-        weights.is_rapid = room.ahead.jobs > 0;
-        weights.max_bytes = plan.bytes;
         let reservation = async {
             if plan.may_end_drain {
-                reserve_last(shared, request, weights, queue_slots, &mut grants).await
+                reserve_last(shared, request, weights, options, queue_slots, &mut grants).await
             } else {
-                reserve(shared, request, weights, queue_slots, &mut grants).await
+                reserve(shared, request, weights, options, queue_slots, &mut grants).await
             }
         };
+
         let feed = async {
             self.prefetch.feed(shared, 0).await;
             if self.prefetch.len() > 0 {
@@ -257,12 +271,15 @@ impl<'a> Fetcher<'a> {
             }
             pending().await
         };
+
         let mut jobs = tokio::select! {
             biased;
             jobs = reservation => jobs?,
             never = interrupt_on_change(shared, full_queues) => never,
             never = feed => never,
         };
+
+        // The first jobs get the free slots, so they must not all be of one queue.
         if jobs.len() > room.slots.len() {
             self.weights.interleave(&mut jobs);
         }
@@ -279,22 +296,26 @@ impl<'a> Fetcher<'a> {
         record_load(shared, jobs.len(), room.slots.len(), *asked);
         shared.health.good();
         self.backoff.reset();
+
         // Only after a failed claim: if claiming works and settling does not, the settler must keep its backoff.
-        if self.last == Last::Failed {
+        if self.planner.last() == Last::Failed {
             shared.settle.reached.notify_waiters();
         }
-        self.last = plan.outcome(jobs);
-        let waiting = (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len());
-        let slots = shared.slots.size();
-        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog. So it also counts as a backlog if
-        // a job waits for each slot. Fewer jobs may have just arrived, and another worker could start the next ones sooner.
-        if self.last == Last::Full || (!jobs.is_empty() && waiting >= slots) {
-            self.pace.note(jobs, *asked, slots, waiting)
-        } else {
-            self.pace.reset()
-        }
+
+        let sizes = || jobs.iter().map(|job| job.body.len());
+        let sample = Sample {
+            asked: *asked,
+            answered: Instant::now(),
+            jobs: jobs.len(),
+            bytes: sizes().sum(),
+            largest_job: sizes().max().unwrap_or(0),
+            slots: shared.slots.size(),
+            waiting_jobs: (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len()),
+        };
+        self.planner.note_claim(plan, sample);
+
         if !jobs.is_empty() {
-            self.last_job = Some(Instant::now());
+            self.last_job = Some(sample.answered);
         }
     }
 
@@ -303,9 +324,9 @@ impl<'a> Fetcher<'a> {
         let shared = self.shared;
         match started {
             // Lets short jobs finish, to make room for a larger claim.
-            Started::Jobs if self.last == Last::Full => yield_now().await,
+            Started::Jobs if self.planner.last() == Last::Full => yield_now().await,
             Started::Jobs => {}
-            Started::Suspect => self.last = Last::Suspect,
+            Started::Suspect => self.planner.note_suspect(),
             // Jobs that are released now are ready again.
             Started::Nothing if self.prefetch.feed_or_release(shared, 0).await => {
                 return Started::Jobs;
@@ -317,10 +338,10 @@ impl<'a> Fetcher<'a> {
 
     /// Pauses after a failed claim.
     async fn back_off(&mut self, error: &Error) {
-        self.last = Last::Failed;
+        self.planner.note_failure();
         self.shared.health.bad(error);
-        self.pace.reset();
         self.prefetch.feed_or_release(self.shared, 0).await;
+
         let pause = sleep(self.backoff.next_pause());
         self.shared.stop.run_until_cancelled(pause).await;
     }
@@ -337,6 +358,7 @@ async fn interrupt_on_change<Never>(shared: &Shared, full_queues: &FullQueues<'_
     pending().await
 }
 
+/// Returns the hook that reserves in the worker's place while one of its queues has a limit.
 pub(super) fn rationing(shared: &Shared) -> Option<&dyn Rationing> {
     shared
         .hooks
@@ -350,6 +372,7 @@ fn record_load(shared: &Shared, taken: usize, asked_for: usize, asked: Instant) 
     if taken < asked_for {
         return;
     }
+
     if asked_for == 1 {
         // The reservation may have waited for its job.
         shared.stats.load.now(true);

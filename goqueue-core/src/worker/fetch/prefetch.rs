@@ -52,6 +52,7 @@ impl Prefetch {
         let may_start = |Waiting { job, .. }: &&Waiting| {
             job.interruption().is_none() && Instant::now() < job.expires_at()
         };
+
         while self.jobs.len() > left
             && let Some(&Waiting { until, .. }) = self.jobs.front().filter(may_start)
         {
@@ -61,6 +62,7 @@ impl Prefetch {
             let Some(Ok(mut free)) = shared.stop.run_until_cancelled(free).await else {
                 return;
             };
+
             let mut jobs = Vec::new();
             while self.jobs.front().filter(may_start).is_some()
                 && let Some(slot) = free.fill_one()
@@ -78,6 +80,7 @@ impl Prefetch {
     /// Like [`feed`](Self::feed), but releases all jobs if that ends early. Returns whether it did.
     pub(super) async fn feed_or_release(&mut self, shared: &Shared, left: usize) -> bool {
         self.feed(shared, left).await;
+
         let is_stuck = self.jobs.len() > left;
         if is_stuck {
             mem::take(self).release(shared).await;

@@ -37,11 +37,13 @@ impl QueueSlots {
     pub(super) fn take_free(&self) -> (FreeQueueSlots<'_>, FullQueues<'_>) {
         let mut free = BTreeMap::new();
         let mut full = Vec::new();
+
         for (queue, slots) in &self.0 {
             let taken = slots.take_free_now();
             full.extend((taken.len() == 0).then_some(slots));
             free.insert(queue, taken);
         }
+
         (FreeQueueSlots(free), FullQueues(full))
     }
 }

@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{queue_slots::FreeQueueSlots, rationing};
 use crate::{
-    dispatch::Weights,
+    dispatch::{ClaimOptions, Weights},
     driver::{ReserveRequest, Reserved},
     error::Result,
     worker::{Shared, hooks::Grants},
@@ -17,6 +17,7 @@ pub(super) async fn reserve_last(
     shared: &Arc<Shared>,
     request: ReserveRequest,
     weights: &mut Weights,
+    options: ClaimOptions,
     queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
@@ -26,17 +27,26 @@ pub(super) async fn reserve_last(
         let change = shared.claim_token();
         rationing(shared).inspect(|rationing| rationing.expect_jobs());
 
-        weights.is_exhaustive = is_maintained;
-        let reserved = reserve(shared, request.clone(), weights, queue_slots, grants).await;
-        weights.is_exhaustive = false;
-
-        let jobs = reserved?;
+        let options = ClaimOptions {
+            is_exhaustive: is_maintained,
+            ..options
+        };
+        let jobs = reserve(
+            shared,
+            request.clone(),
+            weights,
+            options,
+            queue_slots,
+            grants,
+        )
+        .await?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
         {
             return Ok(jobs);
         }
+
         // A driver may leave due jobs and expired leases to its maintenance.
         let done = shared
             .driver()
@@ -51,6 +61,7 @@ pub(super) async fn reserve(
     shared: &Arc<Shared>,
     mut request: ReserveRequest,
     weights: &mut Weights,
+    options: ClaimOptions,
     queue_slots: &FreeQueueSlots<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
@@ -59,6 +70,7 @@ pub(super) async fn reserve(
     if !shared.has_read_watched() {
         shared.read_watched().await?;
     }
+
     request.cancel = change.clone();
     request.queues = weights.shares(
         request.max,
@@ -70,17 +82,31 @@ pub(super) async fn reserve(
         let _ = timeout(request.wait, request.cancel.cancelled()).await;
         return Ok(Vec::new());
     }
+
     let most = request.max;
     let mut jobs = match rationing(shared) {
-        Some(rationing) => rationing.reserve(shared, request, weights, grants).await?,
-        None => shared.driver().reserve_by(request, weights).await?,
+        Some(rationing) => {
+            rationing
+                .reserve(shared, request, weights, options, grants)
+                .await?
+        }
+        None => {
+            shared
+                .driver()
+                .reserve_by(request, weights, options)
+                .await?
+        }
     };
+
+    // A job may have arrived by direct dispatch during the claim.
     if jobs.len() > most && shared.queue.capabilities().direct_dispatch {
         shared.give_back(jobs.split_off(most), asked).await;
     }
+
     if !jobs.is_empty() && shared.catch_up().await && change.is_cancelled() {
         // A queue was paused or got a limit while the worker was dormant.
         shared.give_back(mem::take(&mut jobs), asked).await;
     }
+
     Ok(jobs)
 }

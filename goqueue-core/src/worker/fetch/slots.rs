@@ -1,3 +1,5 @@
+//! The slots that bound how many jobs run at once. Their number can change while jobs run.
+
 use std::{
     sync::{
         Arc,
@@ -128,6 +130,7 @@ impl FreeSlots {
             sleep(patience / 20).await;
             self.take_more();
         }
+
         let odd = self.count % enough.max(1);
         if self.count > enough && odd > 0 {
             self.count -= odd;

@@ -14,7 +14,7 @@ use crate::{
 pub(super) enum Started {
     Nothing,
     Jobs,
-    /// A suspect that has got the turn. The others were released.
+    /// A job that may have killed its workers, and that now runs alone. The others were released.
     Suspect,
 }
 
@@ -29,6 +29,7 @@ pub(super) async fn start_all(
     if claimed.jobs.is_empty() {
         return Started::Nothing;
     }
+
     let may_start = !is_late(shared, &claimed) && !shared.stop.is_cancelled();
     let held = hold(shared, claimed);
     let mut ready = Vec::with_capacity(held.len());
@@ -46,6 +47,7 @@ pub(super) async fn start_all(
             && suspect.is_none_or(|suspect| suspect == at)
             && room.queue_slots.admit(&running);
         let lease = running.lease();
+
         if shared.running.has_succeeded(lease.id) {
             tracing::info!(
                 job = %lease.id, queue = %lease.queue,
@@ -66,6 +68,7 @@ pub(super) async fn start_all(
             released.push(running);
         }
     }
+
     shared.start(ready);
     drop(room);
     settle::release_all(shared, released).await;
@@ -92,6 +95,7 @@ fn is_late(shared: &Shared, claimed: &Claimed) -> bool {
 fn hold(shared: &Shared, mut claimed: Claimed) -> Vec<Arc<RunningJob>> {
     let add = |reserved: Reserved| {
         let job = shared.running.add(reserved, claimed.asked);
+
         let grants = claimed.grants.iter_mut();
         let mut of_queue = grants.filter(|(queue, _)| *queue == job.lease().queue);
         if let Some(grant) = of_queue.find_map(|(_, grants)| grants.pop()) {
@@ -99,5 +103,6 @@ fn hold(shared: &Shared, mut claimed: Claimed) -> Vec<Arc<RunningJob>> {
         }
         job
     };
+
     claimed.jobs.into_iter().map(add).collect()
 }

@@ -35,7 +35,7 @@ pub(crate) use self::{
 };
 use super::{
     Settings, Shared,
-    fetch::{GATHER, pace::MOST_JOBS},
+    fetch::{GATHER, plan::MOST_JOBS},
     hooks::Hooks,
     in_place, pass_panic_on,
 };

@@ -19,7 +19,7 @@ use crate::{
     driver::Verdict,
     retry::TransientBackoff,
     telemetry::JobOutcome,
-    worker::{Decision, Shared, fetch::pace::MOST_BYTES},
+    worker::{Decision, Shared, fetch::plan::MOST_BYTES},
 };
 
 /// How long the recorders of a stopping worker try, and the maximum pause between two tries. Together shorter than it

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     concurrent,
     context::Attachment,
-    dispatch::{Quota, Weights},
+    dispatch::{ClaimOptions, Quota, Weights},
     driver::{Claim, QueueShare, ReserveRequest, Reserved},
     error::{Error, Result},
     job::QueueName,
@@ -101,6 +101,7 @@ impl Rationing for Limits {
         shared: &'a Arc<Shared>,
         mut request: ReserveRequest,
         weights: &'a mut Weights,
+        options: ClaimOptions,
         permits: &'a mut Grants,
     ) -> BoxFuture<'a, Result<Vec<Reserved>>> {
         Box::pin(async move {
@@ -110,12 +111,12 @@ impl Rationing for Limits {
                 |queue: &&Limited| request.queues.iter().any(|share| share.queue == queue.name);
             let limited: Vec<_> = all.iter().filter(is_asked).collect();
             if limited.is_empty() {
-                return driver.reserve_by(request, weights).await;
+                return driver.reserve_by(request, weights, options).await;
             }
             let now = Instant::now();
             if limited.iter().any(|queue| queue.is_ready(now)) {
                 let jobs = self
-                    .claim(shared, &limited, &mut request, weights, permits)
+                    .claim(shared, &limited, &mut request, weights, options, permits)
                     .await?;
                 if !jobs.is_empty() {
                     return Ok(jobs);
@@ -146,7 +147,7 @@ impl Rationing for Limits {
             tokio::select! {
                 biased;
                 never = interrupt, if waits => never,
-                jobs = driver.reserve_by(request, weights) => jobs,
+                jobs = driver.reserve_by(request, weights, options) => jobs,
             }
         })
     }
@@ -204,6 +205,7 @@ impl Limits {
         limited: &[&Limited],
         request: &mut ReserveRequest,
         weights: &mut Weights,
+        options: ClaimOptions,
         permits: &mut Grants,
     ) -> Result<Vec<Reserved>> {
         let driver = self.owner.queue.driver();
@@ -222,7 +224,9 @@ impl Limits {
         if limited.len() > 1 {
             self.shuffle(&mut request.queues);
         }
-        let mut jobs = driver.claim_within(request, weights, &mut round).await?;
+        let mut jobs = driver
+            .claim_within(request, weights, options, &mut round)
+            .await?;
         let probed = (round.0.iter_mut()).filter(|entry| entry.probe == Probe::Found);
         let refused = concurrent::join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {
