@@ -132,8 +132,7 @@ pub struct Config {
     tables: DriverTables,
     sources: settings::Sources,
     passwords: password::Passwords,
-    /// Set by `goqueue doctor`. Drivers then accept a server that is unsafe for new jobs.
-    #[doc(hidden)]
+    /// Whether the connection only serves to examine the backend, as that of `goqueue doctor` does. Drivers then accept a server that is unsafe for new jobs, such as a Redis that evicts keys. False by default; no file or variable sets it.
     pub is_for_diagnosis: bool,
 }
 

@@ -182,8 +182,7 @@ impl Sampler {
         }
     }
 
-    /// Sets the gauge of the problems. A search that fails or takes longer than `limit` is one.
-    #[doc(hidden)]
+    /// Searches for problems, and sets only the gauge `goqueue_problems`. A search that fails or takes longer than `limit` counts as a problem itself.
     pub async fn sample_problems(&self, limit: Duration) {
         let names = self.names.as_deref();
         let read = self

@@ -52,7 +52,9 @@ fn skipping_for(schedule: &ScheduleInfo, now: u64) -> Option<u64> {
 impl Queue {
     /// Returns the schedules that have missed a time. None is held up if the backend cannot look
     /// up jobs.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// As for [`schedules_page`](Self::schedules_page).
     pub async fn late_schedules(&self) -> Result<LateSchedules> {
         let page = self.schedules_page("", PageRequest::first(SCHEDULES));
         let page = page.await?;

@@ -54,7 +54,6 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-#[doc(hidden)]
 pub use self::late::{HeldUp, LateSchedules};
 use crate::{
     error::{Error, Result},

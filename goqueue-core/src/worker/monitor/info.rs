@@ -1,6 +1,8 @@
+//! The report that each worker stores about itself, and how others read it.
+
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 use tokio::{sync::Mutex, time::Instant};
 
 use super::runs::ReportedRun;
@@ -54,34 +56,44 @@ pub struct WorkerInfo {
     /// How many milliseconds late its next report may be. Only present while `worker.idle_poll` slows down an idle worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
-    /// The job names and patterns that it has handlers for. Only other workers read them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    // Hidden from the generated reference of the JSON, since `Queue::workers` returns it empty.
+    #[serde(flatten)]
     #[doc(hidden)]
+    pub(super) internal: Internal,
+}
+
+/// The part of a report that only other workers and [`Queue::fleet`] read.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Internal {
+    /// The job names and patterns that the worker has handlers for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) handles: Vec<String>,
     /// The names of jobs that it keeps releasing, since it knows of no worker with their handler.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub(super) lacks: Vec<String>,
     /// The names of jobs that it keeps releasing since it cannot read their payloads, with an error.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[doc(hidden)]
     pub(super) unreadable: BTreeMap<String, String>,
     /// The names of which it has recently failed to read any payload. Only other workers read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub(super) cannot_read: Vec<String>,
     /// The options that its job types declare, by job name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    #[doc(hidden)]
+    #[serde(deserialize_with = "deserialize_types")]
     pub(super) types: BTreeMap<String, RunOptions>,
     /// The jobs that it had run longest. Selections read them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub(super) jobs: Vec<ReportedRun>,
     /// The suspects that it has recently put off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub(super) suspects: Vec<JobId>,
+}
+
+/// Reads the options through a JSON value. Otherwise their floats could not be read inside a flattened struct if the program enables `arbitrary_precision` of `serde_json`.
+fn deserialize_types<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<BTreeMap<String, RunOptions>, D::Error> {
+    serde_json::from_value(serde_json::Value::deserialize(from)?).map_err(D::Error::custom)
 }
 
 impl WorkerInfo {
@@ -96,7 +108,12 @@ impl WorkerInfo {
 
     fn has_handler(&self, name: &str, queue: &QueueName) -> bool {
         self.queues.contains(queue)
-            && choose(&self.handles, |pattern| (pattern, &[]), (name, queue)).is_some()
+            && choose(
+                &self.internal.handles,
+                |pattern| (pattern, &[]),
+                (name, queue),
+            )
+            .is_some()
     }
 
     pub(super) fn is_lost(&self, now: u64) -> bool {
@@ -117,18 +134,19 @@ impl Queue {
         Ok(self.fleet().await?.workers)
     }
 
-    /// Also returns the time of the store.
+    /// Returns the reports of the live workers, and the time of the store.
     pub(super) async fn worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let (mut workers, now) = self.all_worker_reports().await?;
         workers.retain(|worker| !worker.is_lost(now));
         Ok((workers, now))
     }
 
-    /// The same, with the last reports of lost workers.
+    /// Like [`worker_reports`](Self::worker_reports), with the last reports of lost workers.
     pub(super) async fn all_worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let store = self.store("listing workers")?;
         let reports = store.list_all::<WorkerInfo>(WORKER).await?;
         let now = store.now().await?;
+
         let mut workers: Vec<_> = reports
             .into_iter()
             .map(|(_, report)| report.value)
@@ -165,14 +183,17 @@ impl OtherWorkers {
         queue: &QueueName,
     ) -> bool {
         let may_read = |worker: &WorkerInfo| {
-            worker.has_handler(name, queue) && worker.cannot_read.iter().all(|own| own != name)
+            worker.has_handler(name, queue)
+                && worker.internal.cannot_read.iter().all(|own| own != name)
         };
         self.any(shared, &may_read).await
     }
 
     async fn any(&self, shared: &Shared, is_meant: &(dyn Fn(&WorkerInfo) -> bool + Sync)) -> bool {
+        // The lock is held during the read, so that concurrent callers share it.
         let mut last = self.0.lock().await;
         last.take_if(|(read_at, _)| read_at.elapsed() >= Self::FRESH);
+
         if last.is_none() && !shared.is_store_away() {
             let reports = shared
                 .stop
@@ -183,6 +204,7 @@ impl OtherWorkers {
                 reports.and_then(Result::ok).unwrap_or_default().0,
             ));
         }
+
         last.iter().flat_map(|(_, workers)| workers).any(is_meant)
     }
 }

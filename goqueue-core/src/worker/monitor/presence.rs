@@ -1,10 +1,12 @@
+//! Stores the report of a worker at intervals, and deletes it when the worker ends.
+
 use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    info::{REPORT_INTERVAL, WorkerInfo},
+    info::{Internal, REPORT_INTERVAL, WorkerInfo},
     runs,
 };
 use crate::{
@@ -39,7 +41,7 @@ struct Place {
 #[derive(Default)]
 struct Places {
     held: Option<Place>,
-    /// That of the last write, if its reply has not come.
+    /// The place of the last write while its reply is missing. The write may have succeeded.
     unanswered: Option<Place>,
 }
 
@@ -52,10 +54,12 @@ impl Background for Presence {
             let Some(store) = shared.patient.optional_store() else {
                 return;
             };
+
             let began = Instant::now();
             let id = crate::system::random_uuid().to_string();
             let mut places = Places::default();
             let clock = Clock::default();
+
             let reports = async {
                 let _ = timeout(FIRST_AFTER, shared.has_news.notified()).await;
                 loop {
@@ -64,6 +68,7 @@ impl Background for Presence {
                         tracing::debug!(%error, "failed to report the worker");
                         false
                     });
+
                     let news = async {
                         shared.has_news.notified().await;
                         sleep(NEWS_AFTER).await;
@@ -77,6 +82,7 @@ impl Background for Presence {
                 }
             };
             shared.until_settled(reports).await;
+
             // If this fails, the worker is listed for another minute.
             for Place { number, version } in places.held.into_iter().chain(places.unanswered) {
                 let remove = Write::delete_if(WORKER.key(number), version);
@@ -86,7 +92,7 @@ impl Background for Presence {
     }
 }
 
-/// Returns whether the report says that the worker is dormant.
+/// Stores one report. Returns whether it says that the worker is dormant.
 async fn report(
     shared: &Shared,
     store: Store<'_>,
@@ -116,37 +122,47 @@ async fn report(
         started_at: now.saturating_sub(age),
         reported_at: now,
         endpoints: shared.endpoints(),
-        handles: reported_names(shared, &mut room),
-        types: reported_options(shared, room),
-        lacks: shared.run.unknown.stranded(),
-        unreadable: shared.run.unreadable.stranded(),
-        cannot_read: shared.run.unreadable.recent(),
-        jobs: runs::longest(shared),
-        suspects: shared.running.isolation.waiting(),
         rests_for: is_dormant.then(|| millis(shared.longest_rest())),
+        internal: Internal {
+            handles: reported_names(shared, &mut room),
+            types: reported_options(shared, room),
+            lacks: shared.run.unknown.stranded(),
+            unreadable: shared.run.unreadable.stranded(),
+            cannot_read: shared.run.unreadable.recent(),
+            jobs: runs::longest(shared),
+            suspects: shared.running.isolation.waiting(),
+        },
     };
+
+    store_report(places, store, &info).await?;
+    Ok(is_dormant)
+}
+
+/// Writes a report to the worker's place, or to another one if it has none.
+async fn store_report(places: &mut Places, store: Store<'_>, info: &WorkerInfo) -> Result<()> {
     if let Some(Place { number, version }) = places.held.clone()
         && write(
             places,
             store,
-            &info,
+            info,
             number,
             WriteCondition::Version(version),
         )
         .await?
     {
-        return Ok(is_dormant);
+        return Ok(());
     }
+
     // The first report, or the place has changed: another worker took it while this one was away, or the reply to the
     // last write was lost.
     for conflicts in 0.. {
         let reports = store.list_all::<WorkerInfo>(WORKER).await?;
-        let (number, condition) = choose(&reports, &info, conflicts);
-        if write(places, store, &info, number, condition).await? {
+        let (number, condition) = choose(&reports, info, conflicts);
+        if write(places, store, info, number, condition).await? {
             break;
         }
     }
-    Ok(is_dormant)
+    Ok(())
 }
 
 /// Returns the job names of a worker that fit into `room`, and subtracts their bytes.
@@ -191,6 +207,7 @@ fn choose(
         .iter()
         .filter(|(_, other)| other.value.is_lost(own.reported_at));
     let lost = Vec::from_iter(lost);
+
     let known = reports.iter().find(|(_, other)| other.value.id == own.id);
     if let Some((number, other)) = known.or_else(|| lost.get(any_below(lost.len())).copied()) {
         return (
@@ -198,6 +215,7 @@ fn choose(
             WriteCondition::Version(other.stored.version),
         );
     }
+
     let taken = set_of(reports.iter().map(|(number, _)| number));
     let numbers = (1_u64..).map(|number| number.to_string());
     let mut free = numbers.filter(|number| !taken.contains(number));
@@ -216,8 +234,10 @@ async fn write(
     let record = encode(info);
     let version = record.version;
     let write = Write::raw(WORKER.key(&number), condition, Some(record));
+
     places.unanswered = Some(Place { number, version });
     let is_done = store.write_one(write.listed()).await?;
+
     let written = places.unanswered.take();
     if is_done {
         places.held = written;

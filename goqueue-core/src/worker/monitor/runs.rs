@@ -56,6 +56,7 @@ pub(super) fn longest(shared: &Shared) -> Vec<ReportedRun> {
     let mut jobs = shared.running.matching(|_| true);
     let now = Instant::now();
     jobs.order_by_key(|job| job.started);
+
     let reported = jobs.iter().take(MOST).map(|job| {
         let lasted = millis(now.saturating_duration_since(job.started));
         ReportedRun(job.lease().id, job.attempt(), lasted)
@@ -86,7 +87,6 @@ pub struct Fleet {
     pub unreadable: BTreeMap<String, String>,
     /// The last reports of workers that have ended without a shutdown. Each stays until a new worker
     /// takes its place.
-    #[doc(hidden)]
     pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
     suspects: BTreeSet<JobId>,
@@ -144,27 +144,35 @@ impl Queue {
 
         let lacking = workers
             .iter_mut()
-            .flat_map(|worker| mem::take(&mut worker.lacks));
+            .flat_map(|worker| mem::take(&mut worker.internal.lacks));
         let mut without_handler = set_of(lacking);
-        without_handler.retain(|name| workers.iter().all(|worker| !worker.handles.contains(name)));
+        without_handler.retain(|name| {
+            workers
+                .iter()
+                .all(|worker| !worker.internal.handles.contains(name))
+        });
+
         // A job that was released keeps its attempt, so the newest report counts.
         let mut by_report = Vec::from_iter(&mut workers);
         by_report.order_by_key(|worker| worker.reported_at);
+
         let mut runs = BTreeMap::new();
         let mut suspects = BTreeSet::new();
         let mut unreadable = BTreeMap::new();
         let mut builds = Vec::new();
+
         for worker in by_report {
-            worker.handles.clear();
-            worker.cannot_read.clear();
+            // Taken out, so that it is not printed with the worker.
+            let mut internal = mem::take(&mut worker.internal);
             builds.push(Build {
                 started_at: worker.started_at,
                 queues: worker.queues.clone(),
-                types: mem::take(&mut worker.types),
+                types: internal.types,
             });
-            unreadable.append(&mut worker.unreadable);
-            suspects.extend(mem::take(&mut worker.suspects));
-            for ReportedRun(id, attempt, lasted) in mem::take(&mut worker.jobs) {
+            unreadable.append(&mut internal.unreadable);
+            suspects.extend(internal.suspects);
+
+            for ReportedRun(id, attempt, lasted) in internal.jobs {
                 let started_at = worker.reported_at.saturating_sub(lasted);
                 let run = JobRun {
                     worker: worker.id.clone(),
@@ -176,6 +184,7 @@ impl Queue {
                 runs.insert((id, attempt), run);
             }
         }
+
         Ok(Fleet {
             workers,
             read_at: now,

@@ -24,7 +24,6 @@ pub struct History {
     pub jobs: Vec<JobRuns>,
     /// The number of ready jobs by queue and [step](Point::at). Only an hour has them, and only
     /// for the minutes in which workers of the queue were behind.
-    #[doc(hidden)]
     pub ready: BTreeMap<String, BTreeMap<u64, u64>>,
 }
 

@@ -24,13 +24,15 @@ impl Attachment for Throttled {}
 
 impl JobContext {
     /// Makes the history count this run as [throttled](super::Runs::throttled) if it is snoozed.
-    #[doc(hidden)]
+    ///
+    /// Call it in a layer that snoozes jobs to keep to a rate or a concurrency.
     pub fn note_throttling(&self) {
         self.running().attachments.add(Box::new(Throttled));
     }
 
     /// Makes the history count this run as [refused](super::Runs::refused) if its job is put back.
-    #[doc(hidden)]
+    ///
+    /// Call it when a job is turned away because a service that it needs is unavailable. The history [keeps the reason](super::JobRuns::refusal), such as "its circuit breaker is open".
     pub fn note_refusal(&self, reason: &'static str) {
         self.running().attachments.add(Box::new(Refused(reason)));
     }
