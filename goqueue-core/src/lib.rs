@@ -53,13 +53,13 @@ use features::{
 #[doc(hidden)]
 pub use features::status::remote;
 
+/// Needed to implement the traits of this crate with async methods.
 pub use async_trait::async_trait;
 pub use batch::{Batch, BatchId, BatchState, BatchStatus};
 pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
 pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
-/// Needed to implement the traits of this crate with async methods.
 #[doc(hidden)]
 pub use ending::Cause as EndCause;
 pub use erase::Erased;

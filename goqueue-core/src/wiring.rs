@@ -40,7 +40,7 @@ use crate::{
         Children, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
     },
-    worker::{Presence, UnservedQueues, Worker, WorkerBuilder, hooks::Hooks},
+    worker::{Presence, TestMode, UnservedQueues, Worker, WorkerBuilder, hooks::Hooks},
 };
 
 impl RecordKind {
@@ -116,6 +116,7 @@ impl Queue {
             &RemovedWaits,
             &EarlierErrors,
         ];
+
         let has_store = self.optional_store().is_some();
         ALL.into_iter()
             .filter(move |one| has_store || one.is_optional())
@@ -139,7 +140,7 @@ impl WorkerBuilder {
     /// For `goqueue::testing`; not part of the public API.
     #[doc(hidden)]
     pub fn build_for_test(mut self) -> Result<Worker> {
-        self.settings.waits_for_groups = false;
+        self.settings.test_mode = TestMode::LeavesGroups;
         self.build()
     }
 
@@ -147,14 +148,16 @@ impl WorkerBuilder {
     /// for limits. For `TestQueue`, which moves the clock between the drains; not part of the public API.
     #[doc(hidden)]
     pub fn into_factory(mut self) -> Result<impl FnMut() -> Result<Worker>> {
-        self.settings.skips_time = true;
+        self.settings.test_mode = TestMode::SkipsTime;
         // What a test sees must not depend on the speed of the machine.
         self.settings.reserve_ahead = false;
+
         let registry = Arc::new(self.validate()?);
         let service = self.service(&registry);
         Ok(move || self.wire(Arc::clone(&registry), service.clone()))
     }
 
+    /// Creates the features of one worker, and lists their hooks in the order in which they are called.
     fn wire(&mut self, registry: Arc<Registry>, service: JobService) -> Result<Worker> {
         let scheduler = Arc::new(Scheduler::new(self, &registry)?);
         let limits = Arc::new(Limits::new(&self.queue, &self.settings)?);
@@ -164,13 +167,15 @@ impl WorkerBuilder {
         let controls = Arc::new(Controls::default());
         let outcomes = Arc::new(Outcomes::default());
         let held_groups = Arc::new(HeldGroups::default());
-        self.state.insert_unlisted(held_groups.clone());
         let group_rates = Arc::new(GroupRates::default());
         let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
         let replaced = Arc::new(Replaced);
         let journals = Arc::new(Journals::default());
-        self.state.insert_unlisted(journals.clone());
         let children = Arc::new(Children(journals.clock.clone()));
+
+        // A running job finds these in the worker's state.
+        self.state.insert_unlisted(held_groups.clone());
+        self.state.insert_unlisted(journals.clone());
         self.state.insert_unlisted(Gatherer::new(&self.settings));
 
         let mut hooks = Hooks {
@@ -227,6 +232,7 @@ impl WorkerBuilder {
                 history,
             ],
         };
+
         if let Some(endpoints) = Endpoints::of(&registry, &self.settings).map(Arc::new) {
             self.state.insert_unlisted(endpoints.clone());
             hooks.before_claim.push(endpoints.clone());
@@ -234,6 +240,7 @@ impl WorkerBuilder {
             hooks.background.push(endpoints);
         }
         FinishedJobs::add_to(&mut hooks, &self.queue)?;
+
         Ok(self.assemble(registry, service, hooks))
     }
 }

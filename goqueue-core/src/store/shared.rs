@@ -6,7 +6,7 @@
 
 use std::{iter, mem, sync::Arc};
 
-use futures_util::future::BoxFuture;
+use futures_util::{TryFutureExt, future::BoxFuture};
 use tokio::{runtime::Handle, time::timeout};
 
 use super::{Combiner, READ, Reading, Store, WRITE};
@@ -112,10 +112,11 @@ impl<'a> Store<'a> {
         let serve = |requests: Vec<()>| {
             Box::pin(async move { Ok(vec![self.read_clock().await?; requests.len()]) })
         };
-        let reading = timeout(self.deadline, self.combiners.calls.clock.submit((), serve)).await;
-        reading.unwrap_or_else(|_| Err(self.timed_out(READ)))
+        self.wait_for_shared(READ, self.combiners.calls.clock.submit((), serve))
+            .await?
     }
 
+    /// Sends a request together with those of other callers. After a permanent error it repeats the request alone, with a new deadline.
     async fn share<T, R: Default, const CALLS: usize>(
         self,
         operation: &'static str,
@@ -129,30 +130,37 @@ impl<'a> Store<'a> {
         if Handle::try_current().is_err() {
             return Err(Error::NoRuntime);
         }
-        match timeout(
-            self.deadline,
-            combiner.submit(Arc::clone(&request), |requests| serve(self, requests)),
-        )
-        .await
-        {
+
+        let shared = combiner.submit(Arc::clone(&request), |requests| serve(self, requests));
+        match self.wait_for_shared(operation, shared).await? {
             // The cause may be the record of another caller.
-            Ok(Err(error)) if !error.is_transient() => {}
-            Ok(result) => return result,
-            Err(_) => return Err(self.timed_out(operation)),
+            Err(error) if !error.is_transient() => {}
+            result => return result,
         }
+
         Ok(serve(self, vec![request]).await?.pop().unwrap_or_default())
     }
 
-    fn timed_out(self, operation: &'static str) -> Error {
-        Error::Timeout {
-            driver: self.driver.capabilities().driver,
+    /// Applies this caller's deadline to a shared call, including the wait for its turn. The caller that makes the call may have a longer one.
+    ///
+    /// Unlike [`within`](Self::within), this is no `async fn`, whose future would have room for `call` twice.
+    fn wait_for_shared<F: Future>(
+        self,
+        operation: &'static str,
+        call: F,
+    ) -> impl Future<Output = Result<F::Output>> {
+        let Self {
+            driver, deadline, ..
+        } = self;
+        timeout(deadline, call).map_err(move |_| Error::Timeout {
+            driver: driver.capabilities().driver,
             operation,
-            after: self.deadline,
-        }
+            after: deadline,
+        })
     }
 }
 
-/// Returns the keys of all requests in their order, since no call may contain a key twice.
+/// Returns the keys of all requests sorted and without duplicates, since no call may contain a key twice.
 fn distinct(requests: &[Arc<[RecordKey]>]) -> Vec<&RecordKey> {
     let mut keys = Vec::from_iter(requests.iter().flat_map(|keys| &**keys));
     keys.sort_unstable();
@@ -169,6 +177,7 @@ fn serve_reads(
         let records = store
             .read_alone(&Vec::from_iter(keys.iter().copied().cloned()))
             .await?;
+
         let find = |key: &RecordKey| records.get(keys.binary_search(&key).ok()?)?.clone();
         Ok(Vec::from_iter(
             requests.iter().map(|keys| keys.iter().map(find).collect()),
@@ -194,6 +203,8 @@ fn serve_writes(
 ) -> BoxFuture<'_, Result<Vec<Vec<bool>>>> {
     Box::pin(async move {
         let mut done = Vec::from_iter(requests.iter().map(|writes| vec![false; writes.len()]));
+
+        // Each write keeps its place in its request, where its result belongs.
         let mut rest = Vec::new();
         for (request, writes) in requests.iter().enumerate() {
             rest.extend(
@@ -204,6 +215,7 @@ fn serve_writes(
             );
         }
         rest.order_by_key(|(_, write)| &write.key);
+
         // A second write of a key waits for another call.
         while !rest.is_empty() {
             let mut places = Vec::new();
@@ -216,10 +228,12 @@ fn serve_writes(
                     call.push(write.clone());
                 }
             }
+
             for ((request, at), is_done) in iter::zip(places, store.write_alone(call).await?) {
                 done[request][at] = is_done;
             }
         }
+
         Ok(done)
     })
 }

@@ -100,7 +100,7 @@ pub(crate) use self::{
         decision::Decision,
         suspects::is_suspect,
     },
-    settings::Settings,
+    settings::{Settings, TestMode},
     settle::{Onward, Run, add_simultaneous},
     shared::Shared,
 };
@@ -140,9 +140,9 @@ const ABORT_GRACE: Duration = Duration::from_millis(500);
 /// | level | events |
 /// | --- | --- |
 /// | `ERROR` | a dead letter; the worker stops with an error; the result of a run cannot be stored |
-/// | `WARN` | a lost lease; a backend that does not respond |
+/// | `WARN` | a failed run that is retried, unless a layer has logged it; a lost lease; a backend that does not respond |
 /// | `INFO` | the worker starts, with its job types and queues, or stops; a job is discarded; the backend is back |
-/// | `DEBUG` | a run has failed or was snoozed |
+/// | `DEBUG` | any other failed run; a snoozed run |
 #[derive(Debug)]
 pub struct Worker {
     shared: Arc<Shared>,

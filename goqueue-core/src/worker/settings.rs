@@ -1,3 +1,5 @@
+//! The settings of a worker, as its builder has validated them.
+
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
@@ -28,16 +30,30 @@ pub(crate) struct Settings {
     pub(crate) dead_letter: DeadLetterMode,
     /// Whether a feature needs the timing of each run.
     pub(crate) times_runs: bool,
-    /// Whether this is one of many drains between which a test moves the clock. It then waits for no limit, and judges the waiting
-    /// time of a job by its age.
-    pub(crate) skips_time: bool,
+    pub(crate) test_mode: TestMode,
     /// Whether the queue is that of a `TestQueue`, whose test expects exact delays.
     pub(crate) has_test_clock: bool,
-    /// Whether a drain waits for the jobs that it has put off for the rate of their group.
-    pub(crate) waits_for_groups: bool,
+}
+
+/// Which waits a drain leaves to a test that moves the clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TestMode {
+    /// None: a drain waits for limits and for the rates of groups.
+    Off,
+    /// A drain waits for limits, but leaves the jobs that it has put off for the rate of their group.
+    LeavesGroups,
+    /// The test moves the clock between many drains. They wait for neither, and judge the waiting time of a job by its age.
+    SkipsTime,
 }
 
 impl Settings {
+    pub(crate) fn skips_time(&self) -> bool {
+        self.test_mode == TestMode::SkipsTime
+    }
+
+    pub(crate) fn leaves_groups(&self) -> bool {
+        self.test_mode == TestMode::LeavesGroups
+    }
     /// Returns the retry policy and the maximum attempts of a job, given its own options.
     pub(crate) fn retry_of(
         &self,

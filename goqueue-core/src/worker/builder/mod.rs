@@ -8,7 +8,7 @@ use super::{
     Shared, Worker,
     hooks::Hooks,
     run,
-    settings::Settings,
+    settings::{Settings, TestMode},
     settle::{self, OnComplete},
 };
 use crate::{
@@ -76,9 +76,8 @@ impl WorkerBuilder {
             retry: config.retry,
             dead_letter: config.dead_letter.mode,
             times_runs: false,
-            skips_time: false,
+            test_mode: TestMode::Off,
             has_test_clock: queue.driver().test_time().is_some(),
-            waits_for_groups: true,
         };
         Self {
             queue,

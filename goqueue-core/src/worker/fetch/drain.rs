@@ -13,7 +13,7 @@ pub(super) async fn may_have_more(
     let has_more = async {
         // Waits for jobs that a limit or the rate of a group holds back, if there are any.
         let withheld = async {
-            if shared.settings.skips_time {
+            if shared.settings.skips_time() {
                 return Ok(false);
             }
 

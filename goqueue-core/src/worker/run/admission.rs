@@ -197,7 +197,7 @@ fn without_key(shared: &Shared, running: &RunningJob, label: &str) -> Refusal {
 /// Returns for how long to release a job that this worker has seen waiting for this long.
 fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration {
     if !spends_attempt(shared) {
-        return pause(waited, shared.settings.skips_time);
+        return pause(waited, shared.settings.skips_time());
     }
     // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
     let waited = waited.max(doubled(running.attempt()).min(running.lease().id.age()));
@@ -240,7 +240,7 @@ impl Wait {
         };
         let mut seen = names.see(context.name(), context.id(), age, away);
         let mut unhandled = seen.waited.min(names.unhandled_for(context.name()));
-        if shared.settings.skips_time {
+        if shared.settings.skips_time() {
             seen.waited = due_for;
             unhandled = due_for;
         }

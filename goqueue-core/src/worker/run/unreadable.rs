@@ -71,7 +71,7 @@ impl JobContext {
 /// Returns whether this worker leaves unreadable jobs to others. A drain and a test expect none.
 pub(super) fn may_leave(shared: &Shared) -> bool {
     let settings = &shared.settings;
-    !shared.is_draining() && !settings.skips_time && !settings.unknown_job_timeout.is_zero()
+    !shared.is_draining() && !settings.skips_time() && !settings.unknown_job_timeout.is_zero()
 }
 
 pub(super) fn was_met(context: &JobContext) -> bool {

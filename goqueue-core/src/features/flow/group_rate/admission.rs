@@ -40,7 +40,7 @@ impl Attachment for PutOff {}
 impl AtEnd for GroupRates {
     /// The wait counts from now, so the job is certainly due at its end, however long the release has taken.
     fn settled(&self, shared: &Shared, runs: &[Run]) {
-        if !(shared.is_draining() && shared.settings.waits_for_groups) {
+        if !shared.is_draining() || shared.settings.leaves_groups() {
             return;
         }
         for run in runs {
