@@ -126,10 +126,10 @@ async fn look_around(
 fn reachable(took: Duration) -> Finding {
     let found = format!("responded in {took:.1?}");
     if took < Duration::from_secs(1) {
-        return Finding::good("reachable", found);
+        return Finding::good(Finding::REACHABLE, found);
     }
     Finding::warning(
-        "reachable",
+        Finding::REACHABLE,
         found,
         "find out what slows the server down: `SHOW PROCESSLIST`",
     )
@@ -155,7 +155,7 @@ fn unreachable(fault: Fault) -> Finding {
         _ => "check that a server is running there and that this host can connect to it",
     };
     let error = fault.during("connect");
-    Finding::problem("reachable", error.to_string(), fix)
+    Finding::problem(Finding::REACHABLE, error.to_string(), fix)
 }
 
 /// Leases are extended after a quarter of their duration. One slow response must not cost the

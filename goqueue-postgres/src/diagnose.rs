@@ -31,7 +31,7 @@ pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
         if let Err(error) = check(&config, &mut findings).await {
             let fix = "follow the advice in the message; `psql` with the same URL shows whether \
                        the server is reachable";
-            findings.push(Finding::problem("reachable", error.to_string(), fix));
+            findings.push(Finding::problem(Finding::REACHABLE, error.to_string(), fix));
         }
         findings
     })
@@ -71,7 +71,7 @@ async fn check_server(
     let asked = Instant::now();
     connection.ping().await?;
     findings.push(Finding::good(
-        "reachable",
+        Finding::REACHABLE,
         format!("responded in {:.1?}", asked.elapsed()),
     ));
     match migrate::check_server(connection).await {

@@ -60,7 +60,7 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 .is_ok_and(|infos| infos.iter().any(Info::is_sentinel))
         {
             return vec![Finding::problem(
-                "reachable",
+                Finding::REACHABLE,
                 IS_SENTINEL,
                 "correct the URL",
             )];
@@ -135,7 +135,7 @@ fn unreachable(settings: &Settings, error: &Error) -> Finding {
              that both or neither use TLS (`rediss://`)"
         ),
     };
-    Finding::problem("reachable", text, fix)
+    Finding::problem(Finding::REACHABLE, text, fix)
 }
 
 async fn reachable(connection: &Connection, settings: &Settings) -> Finding {
@@ -147,12 +147,12 @@ async fn reachable(connection: &Connection, settings: &Settings) -> Finding {
     let timeout = settings.response_timeout;
     let found = format!("responded in {took:.1?}");
     if took < timeout / 5 {
-        return Finding::good("reachable", found);
+        return Finding::good(Finding::REACHABLE, found);
     }
     let found = format!("{found}; `redis.response_timeout` is {timeout:?}");
     let fix = "find out what slows the server down (`redis-cli --latency`, `SLOWLOG GET`), or raise \
                `redis.response_timeout`";
-    Finding::warning("reachable", found, fix)
+    Finding::warning(Finding::REACHABLE, found, fix)
 }
 
 /// Checks that all slots are served. Returns nothing for a single server, as the URL says.

@@ -37,7 +37,7 @@ async fn diagnose_service(config: &Config, settings: &Settings) -> Vec<Finding> 
         // The only cause is a missing region.
         Err(error) => {
             let fix = "add the region to the URL, `sqs://REGION/PREFIX`, or set `AWS_REGION`";
-            return vec![Finding::problem("reachable", error.to_string(), fix)];
+            return vec![Finding::problem(Finding::REACHABLE, error.to_string(), fix)];
         }
     };
     let reachable = match connection::check(&client, settings, &region).await {

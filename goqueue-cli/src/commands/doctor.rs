@@ -1,3 +1,5 @@
+//! `goqueue doctor`: checks the configuration, the backend and its jobs, and prints the findings.
+
 use goqueue::{
     Config, Queue,
     driver::{Finding, FindingStatus},
@@ -21,14 +23,15 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
     let mut findings = findings(&config).await;
     findings.extend(check_jobs(&config, &findings).await);
 
-    let driver = config.driver.to_string();
-    if driver.starts_with("memory:") {
+    if config.driver.scheme() == "memory" {
         findings.push(Finding::warning(
             "backend",
             "jobs are kept in the memory of each process: no other process sees them, and they are lost when it ends",
             "set a server as `driver` in goqueue.toml, or as GOQUEUE_DRIVER",
         ));
     }
+
+    let driver = config.driver.to_string();
     let printed = if output.json {
         let lines = findings.iter().map(json::FindingLine::new).collect();
         output::json(&json::Doctor {
@@ -38,6 +41,7 @@ pub(super) async fn run(global: &Global, output: Output) -> Result {
     } else {
         output::verbatim(&report(&plain(&driver), &findings))
     };
+
     if findings
         .iter()
         .any(|finding| finding.status == FindingStatus::Problem)
@@ -60,17 +64,18 @@ async fn check_jobs(config: &Config, so_far: &[Finding]) -> Vec<Finding> {
         let fix = "run `goqueue migrate`, and then this again";
         return not_checked("the database has to be created or updated first", fix);
     }
+
     // A second try would only wait for the same timeout.
     if so_far
         .iter()
-        .any(|one| one.check == "reachable" && one.status == FindingStatus::Problem)
+        .any(|one| one.check == Finding::REACHABLE && one.status == FindingStatus::Problem)
     {
         return not_checked("the backend cannot be reached", again);
     }
 
     let mut config = config.clone();
     config.is_for_diagnosis = true;
-    let queue = match Queue::connect(&crate::backend::with_explicit_driver(config.clone())).await {
+    let queue = match Queue::connect(&crate::backend::with_explicit_driver(config)).await {
         Ok(queue) => queue,
         Err(error) => return not_checked(&error.to_string(), again),
     };
@@ -84,10 +89,12 @@ async fn check_jobs(config: &Config, so_far: &[Finding]) -> Vec<Finding> {
     findings
 }
 
+/// Formats the findings as a table, with the totals below it.
 fn report(driver: &str, findings: &[Finding]) -> String {
     let has_colour = style::has_colour(&std::io::stdout());
     let widest = findings.iter().map(|finding| finding.check.len()).max();
     let widest = widest.unwrap_or_default();
+
     let mut text = format!("{driver}\n\n");
     for finding in findings {
         let (on, off) = match finding.status {
@@ -99,6 +106,7 @@ fn report(driver: &str, findings: &[Finding]) -> String {
             FindingStatus::Good => "ok",
             status => status.as_str(),
         };
+
         let check = finding.check;
         let found = plain(&finding.found);
         text += &format!("{on}{status:<7}{off}  {check:<widest$}  {found}\n");
@@ -106,11 +114,17 @@ fn report(driver: &str, findings: &[Finding]) -> String {
             text += &format!("{:<7}  {:<widest$}  -> {}\n", "", "", plain(fix));
         }
     }
+
+    text + &totals(findings)
+}
+
+fn totals(findings: &[Finding]) -> String {
     let count = |status| {
         let found = findings.iter().filter(|finding| finding.status == status);
         found.count() as u64
     };
-    text += &format!(
+
+    let mut text = format!(
         "\n{} ok, {}, {}",
         count(FindingStatus::Good),
         counted(count(FindingStatus::Warning), "warning"),

@@ -59,6 +59,9 @@ impl fmt::Display for FindingStatus {
 }
 
 impl Finding {
+    /// The [`check`](Self::check) of whether the backend answers. If it finds a problem, `goqueue doctor` does not try to connect again.
+    pub const REACHABLE: &'static str = "reachable";
+
     /// Creates a finding without a problem.
     pub fn good(check: &'static str, found: impl Into<String>) -> Self {
         Self {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Page, PageRequest, RecordPatch, random_token, transaction::Connection};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, capability};
 
 /// The maximum size of a record's value in bytes: 64 KiB.
 pub const MAX_RECORD: usize = 64 * 1024;
@@ -61,7 +61,7 @@ pub trait StateStore: Send + Sync {
         let _ = (connection, key, record, lifetime);
         Err(Error::Unsupported {
             driver: std::any::type_name::<Self>(),
-            capability: "once_in",
+            capability: capability::ONCE_IN,
         })
     }
 

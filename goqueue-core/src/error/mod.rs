@@ -18,13 +18,14 @@
 //! Guide: `docs/src/troubleshooting.md`.
 
 pub(crate) mod bulk;
+pub(crate) mod capability;
 pub(crate) mod chain;
 pub(crate) mod config;
 pub(crate) mod secrets;
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use self::{bulk::BulkError, chain::describe, config::ConfigError};
+use self::{bulk::BulkError, capability::advice, chain::describe, config::ConfigError};
 use crate::job::{JobId, batch_status::BatchStatus, membership::BatchId, status::JobStatus};
 
 /// Any boxed error, as used by tower and many other libraries.
@@ -357,34 +358,6 @@ impl Error {
             Error::Config(_) | Error::Unsupported { .. } | Error::Closed { .. }
         )
     }
-}
-
-/// The features that any backend supports if it is given a store.
-const NEED_STATE: &[&str] = &[
-    "history",
-    "batches and workflows",
-    "steps",
-    "waits",
-    "signals",
-    "messages",
-    "limits",
-    "pause",
-    "cancel",
-    "results",
-    "tracked",
-    "schedules",
-    "listing workers",
-];
-
-fn advice(capability: &str) -> &'static str {
-    if NEED_STATE.contains(&capability) {
-        return " (set `state.url` to the URL of a Redis server or an SQL database)";
-    }
-    if capability == "once_in" {
-        return " with this transaction (the queue or `state.url` has to be the PostgreSQL, MySQL or SQLite \
-                database of the transaction)";
-    }
-    ""
 }
 
 fn why_no_result(status: &JobStatus) -> &'static str {

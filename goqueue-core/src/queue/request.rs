@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 use super::{EnqueuedJob, IncomingJob, Queue};
 use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{
         BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
         QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
@@ -276,7 +276,7 @@ fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result
     check_whole_millis("unique_for", options.unique_for)?;
     check_whole_millis("tracked", options.tracked_for)?;
     if options.tracked_for.is_some() {
-        queue.store("tracked")?;
+        queue.store(capability::TRACKED)?;
     }
     match can.delay.max {
         Some(limit) if delay > limit => Err(Error::DelayTooLong {

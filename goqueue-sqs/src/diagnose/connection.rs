@@ -13,7 +13,7 @@ use crate::{
     error::{Fault, Meaning},
 };
 
-const CHECK: &str = "reachable";
+const CHECK: &str = Finding::REACHABLE;
 
 /// What an error contains, and how to fix it, in the order to check them. `REGION`, `ROLE` and
 /// `ADDRESS` are replaced.

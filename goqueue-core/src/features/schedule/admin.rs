@@ -4,7 +4,7 @@ use super::{Schedule, record::Record, renames, run_time::Editor, schedule_key};
 use crate::{
     codec::DecodeError,
     driver,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{JobId, QueueName, check_job_name},
     queue::Queue,
     store::{Versioned, Write},
@@ -174,14 +174,14 @@ impl Queue {
             return changed;
         }
 
-        match renames::find(self.store("schedules")?, name).await? {
+        match renames::find(self.store(capability::SCHEDULES)?, name).await? {
             Some((former, _)) => self.change_record(&former, change).await,
             None => changed,
         }
     }
 
     async fn change_record(&self, name: &str, change: Change) -> Result<()> {
-        let store = self.store("schedules")?;
+        let store = self.store(capability::SCHEDULES)?;
         let unknown = || Error::Invalid {
             what: "schedule",
             given: name.into(),

@@ -4,7 +4,7 @@ use super::{Overlap, ScheduleInfo};
 use crate::{
     backlog::few_at_a_time,
     driver::{JobInfo, PageRequest},
-    error::Result,
+    error::{Result, capability},
     job::QueueName,
     queue::Queue,
     sorted::Order,
@@ -72,7 +72,7 @@ impl Queue {
             all.retain(|one| one.job.is_some());
             all.extend(self.declared_schedules().await?);
         }
-        let now = self.store("schedules")?.now().await?;
+        let now = self.store(capability::SCHEDULES)?.now().await?;
 
         all.order_by_key(|one| one.next);
         let overdue = |one: &ScheduleInfo| {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Record, ScheduleInfo, record::DECLARED, renames, run_time, schedule_key};
 use crate::{
     driver::{Page, PageRequest},
-    error::Result,
+    error::{Result, capability},
     job::check_job_name,
     queue::Queue,
     sorted::Order,
@@ -55,7 +55,7 @@ impl Queue {
         prefix: &str,
         page: PageRequest,
     ) -> Result<Page<ScheduleInfo>> {
-        let store = self.store("schedules")?;
+        let store = self.store(capability::SCHEDULES)?;
         let limit = page.limit.clamp(1, MAX_PAGE);
         if !prefix.is_empty() && check_job_name(prefix).is_err() {
             let items = Vec::new();
@@ -95,7 +95,10 @@ impl Queue {
     /// # Errors
     /// As for [`schedules`](Queue::schedules).
     pub async fn declared_schedules(&self) -> Result<Vec<ScheduleInfo>> {
-        let records = self.store("schedules")?.list_all(DECLARED).await?;
+        let records = self
+            .store(capability::SCHEDULES)?
+            .list_all(DECLARED)
+            .await?;
         let info =
             |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(self, name, &record.value);
         let mut all = Vec::from_iter(records.into_iter().map(info));
@@ -108,7 +111,7 @@ impl Queue {
     /// # Errors
     /// As for [`schedules`](Queue::schedules), and [`Error::Record`](crate::Error::Record) if this program cannot read it.
     pub async fn schedule(&self, name: &str) -> Result<Option<ScheduleInfo>> {
-        let store = self.store("schedules")?;
+        let store = self.store(capability::SCHEDULES)?;
         if check_job_name(name).is_err() {
             return Ok(None);
         }

@@ -56,7 +56,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::late::{HeldUp, LateSchedules};
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::Job,
     queue::{Enqueue, Queue},
     retry::{millis, whole_millis},
@@ -312,7 +312,7 @@ impl Schedule {
             let allowed = "`Overlap::Skip` or `Overlap::Allow` for a job type with a group";
             return Err(invalid(name, "`Overlap::Queue`", allowed));
         }
-        queue.store("schedules")?;
+        queue.store(capability::SCHEDULES)?;
         if let Rule::Cron(cron) = &self.rule
             && let Some(warning) = expression::warning(cron)
         {

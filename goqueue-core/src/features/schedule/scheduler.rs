@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     concurrent,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::Job,
     queue::Queue,
     registry::Registry,
@@ -76,7 +76,7 @@ impl Scheduler {
         if self.0.is_empty() {
             return Ok(Vec::new());
         }
-        renames::resolve(shared.patient.store("schedules")?, &self.0).await
+        renames::resolve(shared.patient.store(capability::SCHEDULES)?, &self.0).await
     }
 
     /// The same, but tries until the store answers.
@@ -184,7 +184,7 @@ async fn pass(
     known: &mut Declarations,
     single_calls: &Semaphore,
 ) -> Result<Option<Duration>> {
-    let store = queue.store("schedules")?.patient();
+    let store = queue.store(capability::SCHEDULES)?.patient();
     let schedules = known.readable(chunk);
     let keys = schedules.iter().map(|one| schedule_key(&one.name));
     let due = store.due(keys.collect(), HOLD).await?;

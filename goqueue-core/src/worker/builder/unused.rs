@@ -4,6 +4,7 @@ use super::WorkerBuilder;
 use crate::{
     dead_letter::DeadLetterMode,
     driver::Feature,
+    error::capability,
     registry::{Handled, Registry},
     sorted::map_of,
     telemetry::{warn_if_misspelt, warn_once},
@@ -133,7 +134,7 @@ impl WorkerBuilder {
         }
 
         // The build then fails, with an error that cannot name the type.
-        if let Err(error) = self.queue.store("schedules") {
+        if let Err(error) = self.queue.store(capability::SCHEDULES) {
             for schedule in registry.schedules() {
                 let message = format!("job type `{}` has `cron`: {error}", schedule.name);
                 warn_once(&[&message], &message);

@@ -7,7 +7,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::runs::ReportedRun;
 use crate::{
-    error::Result,
+    error::{Result, capability},
     job::{JobId, QueueName, RunOptions},
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
@@ -143,7 +143,7 @@ impl Queue {
 
     /// Like [`worker_reports`](Self::worker_reports), with the last reports of lost workers.
     pub(super) async fn all_worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
-        let store = self.store("listing workers")?;
+        let store = self.store(capability::WORKERS)?;
         let reports = store.list_all::<WorkerInfo>(WORKER).await?;
         let now = store.now().await?;
 

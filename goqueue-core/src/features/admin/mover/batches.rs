@@ -18,11 +18,11 @@ use super::{
 use crate::{
     batch::records::kinds::HEAD,
     driver::{Export, RecordKey, RecordWrite, WriteCondition},
-    error::Result,
+    error::{Result, capability},
     store::{Store, Write},
 };
 
-const BATCHES: &str = "batches and workflows";
+const BATCHES: &str = capability::BATCHES;
 
 /// Why a job of a batch stays.
 pub(super) const BATCH_STAYS: &str = "its batch or workflow stays in the source";

@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::{Mode, Mover};
 use crate::{
     driver::{ExportedJob, Feature, KeyHolder, NewJob, UniqueCapability, UniqueKey},
+    error::capability,
     job::{
         BATCH, CHILD, CODEC, Envelope, GROUP, Route, TRACKED, UNTIL_STARTED, check_key, reserved,
     },
@@ -156,7 +157,7 @@ impl Mover {
             _ if self.target.optional_store().is_none()
                 && !Needs::of(&job.body).requires.is_empty() =>
             {
-                unsupported("tracked")
+                unsupported(capability::TRACKED)
             }
             _ => Ok(()),
         }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     driver::{Record, RecordWrite, WriteCondition},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{QueueName, hash_key},
     limit::LimitInfo,
     remote::kinds::CALLBACK_KEY,
@@ -230,7 +230,7 @@ impl Mover {
     /// Carries the hold of a limit, and the starts that count towards its rate.
     async fn carry_usage(&self, write: RecordWrite, usage: &Value) -> Result<()> {
         let name = write.key.id.clone();
-        let now = self.source.store("limits")?.now().await?;
+        let now = self.source.store(capability::LIMITS)?.now().await?;
         let Some(until) = usage["held_until"].as_u64().filter(|until| *until > now) else {
             if self.target.optional_store().is_some() {
                 self.copy(vec![write]).await?;
@@ -259,7 +259,7 @@ impl Mover {
     async fn carry_schedule(&self, mut write: RecordWrite, state: &Value) -> Result<Carried> {
         let name = write.key.id.clone();
         let is_paused = state["is_paused"] == true;
-        let store = self.target.store("schedules")?;
+        let store = self.target.store(capability::SCHEDULES)?;
         if let Some(own) = store.read_one(&write.key).await?
             && let Ok(declared) = serde_json::from_slice::<Value>(&own.value)
             && declared["schedule"] == state["schedule"]

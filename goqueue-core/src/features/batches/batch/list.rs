@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     driver::{Page, PageRequest, Record, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     queue::Queue,
     store::{Pages, Versioned},
 };
@@ -114,7 +114,7 @@ impl Queue {
         kind: Kind,
         pages: &mut Pages,
     ) -> Result<Vec<(Ledger, Head)>> {
-        let store = self.store("batches and workflows")?;
+        let store = self.store(capability::BATCHES)?;
         let listed = pages.next(|page| store.list(kind.listed(), page)).await?;
         let id = |(key, record): &(RecordKey, Record)| {
             Some(Versioned::<Listed>::decode_or_warn(key, record)?.value.id)

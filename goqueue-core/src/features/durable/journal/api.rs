@@ -18,7 +18,7 @@ use super::{
 use crate::{
     codec::StoredValue,
     context::JobContext,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{HasOutput, JobError},
     queue::IntoEnqueue,
     step::{
@@ -119,7 +119,8 @@ impl JobContext {
         // In a task, since a future that the handler stops polling would hold up the jobs that share its call.
         let queue = self.queue_handle().clone();
         let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
-        let read = runtime.spawn(async move { queue.store("steps")?.read_all_shared(keys).await });
+        let read = runtime
+            .spawn(async move { queue.store(capability::STEPS)?.read_all_shared(keys).await });
         let records = read.await.map_err(|_| Error::NoRuntime)??;
         let history = decode::<History>(&history_key, records.get(1).and_then(Option::as_ref))?;
         let history = history.filter(|history| history.restarts == self.envelope().restarts);
@@ -130,7 +131,7 @@ impl JobContext {
     #[doc(hidden)]
     pub async fn is_step_stored(&self, name: &str) -> Result<bool> {
         let name = step::stored_name(self.envelope().restarts, name);
-        let store = self.queue_handle().store("steps")?;
+        let store = self.queue_handle().store(capability::STEPS)?;
         let record = store.read_shared(&step::key(self.id(), &name)).await?;
         if record.is_some() {
             Journal::of(self).lock().leaves.note_seen(&name);

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     context::{JobContext, RunningJob},
-    error::Result,
+    error::{Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     step::{
@@ -136,7 +136,8 @@ impl AtEnd for Journals {
             };
             let queue = &shared.queue;
             let id = job.lease().id;
-            let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
+            let edit =
+                async { history::edit(queue.store(capability::STEPS)?, &[id], delete).await };
             if let Err(error) = Box::pin(queue.within_deadline("update steps", edit)).await {
                 tracing::debug!(%error, job = %id, "failed to forget dropped steps; the next run may hold them back");
             }
@@ -275,7 +276,7 @@ async fn wake_ended(
     queue: &Queue,
     waits: Vec<(QueueName, JobId, String, Option<String>)>,
 ) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     let keys = Vec::from_iter(waits.iter().map(|(_, job, name, _)| step::key(*job, name)));
     let endings = store.read_all_shared(keys).await?;
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();

@@ -22,7 +22,7 @@ use super::{
 use crate::{
     codec::StoredValue,
     context::{JobContext, Polled},
-    error::Result,
+    error::{Result, capability},
     job::JobError,
     step::{MAX_STEPS, is_name, shown, stored_name},
     system::hash,
@@ -147,7 +147,11 @@ impl<'a> Open<'a> {
         if goal.is_wait() {
             check_waits(cx, &name)?;
         }
-        queue.store(if goal.is_wait() { "waits" } else { "steps" })?;
+        queue.store(if goal.is_wait() {
+            capability::WAITS
+        } else {
+            capability::STEPS
+        })?;
         let within = WITHIN.try_with(Clone::clone).unwrap_or_default();
         let number = state.begin(&name, (goal, origin), within, job.is_in_handler());
         Ok(Self {

@@ -13,7 +13,7 @@ use crate::{
     concurrent,
     context::{JobContext, RunningJob},
     driver::RecordKey,
-    error::Result,
+    error::{Result, capability},
     job::JobId,
     queue::Queue,
     step::{self, index},
@@ -127,7 +127,7 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
             .filter_map(|left| left.message.as_ref())
             .map(async |(entry, unread)| match unread {
                 Some(key) => inbox::give_back(queue, key, entry, job).await,
-                None => inbox::use_up(queue.store("messages")?, entry, job).await,
+                None => inbox::use_up(queue.store(capability::MESSAGES)?, entry, job).await,
             });
     concurrent::try_join_all(Vec::from_iter(ends))
         .await
@@ -156,7 +156,7 @@ async fn delete_waiters(queue: Queue, job: JobId, waits: Vec<Left>) {
     let delete = async {
         end_messages(&queue, job, &waits).await?;
         let waiters = Vec::from_iter(waits.iter().map(|left| left.waiter.clone()));
-        queue.store("waits")?.forget_shared(waiters).await
+        queue.store(capability::WAITS)?.forget_shared(waiters).await
     };
     if let Err(error) = delete.await {
         tracing::debug!(%error, "failed to delete waiters; a review does it");
@@ -191,7 +191,7 @@ pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -
     let lease = job.lease();
     let count = names.len();
     index::keep(
-        queue.store("steps")?,
+        queue.store(capability::STEPS)?,
         lease.id,
         lease.queue.clone(),
         names,
@@ -262,7 +262,7 @@ impl Remains {
         }
         if self.has_index.is_none() {
             self.names
-                .extend(index::names(queue.store("steps")?, self.job).await?);
+                .extend(index::names(queue.store(capability::STEPS)?, self.job).await?);
         }
         end_messages(queue, self.job, &self.waits).await?;
         delete(queue, vec![self]).await
@@ -270,7 +270,7 @@ impl Remains {
 }
 
 async fn delete(queue: &Queue, jobs: Vec<Remains>) -> Result<()> {
-    let store = queue.store("steps")?;
+    let store = queue.store(capability::STEPS)?;
     let mut keys = Vec::new();
     let mut indexes = Vec::new();
     for Remains {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::{
     context::{Attachment, JobContext},
     driver::{Lifetime, Record, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     queue::Queue,
     step::stored_name,
     store::{Labels, OnMove, Owner, RecordKind, Store},
@@ -142,7 +142,7 @@ impl JobContext {
                 }
             }
         }
-        Err(queue.unsupported("once_in"))
+        Err(queue.unsupported(capability::ONCE_IN))
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
     context::JobContext,
     dead_letter::DeadReason,
     driver::{JobState, Selection},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{CHILD, Envelope, JobId, parent::Parent},
     queue::{Enqueue, Enqueued, Queue, push},
     step,
@@ -204,7 +204,7 @@ pub(crate) async fn take_up(
     child: &Child,
     is_dead: bool,
 ) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     let (key, second) = (
         step::key(caller.job, &caller.step),
         step::key(caller.job, &second_chance_name(&caller.step)),

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     codec::StoredValue,
     context::{Attachment, JobContext, RunningJob},
-    error::Result,
+    error::{Result, capability},
     job::parent::Parent,
     queue::Queue,
     retry::TransientBackoff,
@@ -74,7 +74,7 @@ impl BeforeRun for StoredEndings {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let parent = job.envelope().parent.as_deref()?;
         let admit = move || async move {
-            let store = shared.patient.store("waits")?;
+            let store = shared.patient.store(capability::WAITS)?;
             if let Some(copy) = parent.copy
                 && !is_chosen(store, job.envelope(), copy).await?
             {
@@ -141,7 +141,7 @@ async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
 }
 
 async fn record(queue: &Queue, clock: &Clock, runs: &[Run]) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     let has_failed = |run: &&Run| {
         let called = run.running.attachments.get::<Called>();
         run.decision.outcome != JobOutcome::Succeeded
@@ -181,7 +181,7 @@ fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
 
 /// Stores the endings of children, and wakes their parents.
 pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     // A parent that is retried from a call has cancelled the former child. That end is not the result of the new call.
     let failed = ends.iter().filter(|(_, ending)| ending.failure.is_some());
     let mut keys = Vec::from_iter(failed.map(|(parent, _)| start_key(parent.id, &parent.step)));

@@ -19,7 +19,7 @@ use crate::{
     concurrent,
     driver::{JobState, Record, RecordKey},
     ending::{Cause, Ends, OnEnd, Ties, stage_of},
-    error::Result,
+    error::{Result, capability},
     job::{Envelope, JobId, parent::Parent},
     queue::Queue,
     step::{self, index},
@@ -73,7 +73,7 @@ impl OnEnd for RemovedWaits {
         Box::pin(async move {
             let ids = Vec::from_iter(ends.jobs.iter().map(|job| job.id));
             let mut indexed = Vec::new();
-            for job in index::indexed(queue.store("waits")?, &ids).await? {
+            for job in index::indexed(queue.store(capability::WAITS)?, &ids).await? {
                 // The selection may also name a live job.
                 if ends.cause != Cause::Deleted
                     || !queue
@@ -118,7 +118,7 @@ async fn for_each(work: Vec<impl Future<Output = Result<()>> + Send>) -> Result<
 
 /// Deletes the waiters of a job, the steps that its index names, and the index.
 pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     let names = index::names(store, job).await?;
     let waits = names.iter().filter_map(|name| name.strip_suffix(START));
     let waits = Vec::from_iter(waits);
@@ -234,11 +234,14 @@ async fn may_block(queue: &Queue, caller: &Waiter) -> Result<bool> {
 /// Deletes the waiter of a job that no longer waits, and cancels its child unless that has ended.
 pub(crate) async fn abandon(queue: &Queue, waiter: &Waiter) -> Result<()> {
     cancel_child(queue, waiter).await?;
-    queue.store("waits")?.forget(&[waiter.key()]).await
+    queue
+        .store(capability::WAITS)?
+        .forget(&[waiter.key()])
+        .await
 }
 
 async fn cancel_child(queue: &Queue, waiter: &Waiter) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     if let Some(child) = &waiter.child
         && store
             .read_one(&step::key(waiter.job, &waiter.step))
@@ -266,7 +269,7 @@ async fn end_calls_now(queue: &Queue, mut ends: Vec<(Parent, Ending)>) -> Result
     if ends.is_empty() {
         return Ok(());
     }
-    let now = queue.store("waits")?.now().await?;
+    let now = queue.store(capability::WAITS)?.now().await?;
     for (_, ending) in &mut ends {
         ending.at = Some(Stamp::new(now));
     }
@@ -279,7 +282,7 @@ pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
         start_key(waiter.job, &waiter.step),
         step::key(waiter.job, &waiter.step),
     ];
-    let records = queue.store("waits")?.read(&keys).await?;
+    let records = queue.store(capability::WAITS)?.read(&keys).await?;
     // Without lookups, a job is there for as long as its steps are.
     let job = queue.within_deadline(CHECK, queue.has_job(&waiter.queue, waiter.job));
     if records[0].is_none() || (queue.can_look_up() && !job.await?) {

@@ -10,7 +10,7 @@ use super::{
     wake::{fire_due, wake_copied},
 };
 use crate::{
-    error::Result,
+    error::{Result, capability},
     job::JobId,
     queue::Queue,
     step::{FIRST_REVIEW, REVIEW_INTERVAL, index},
@@ -58,7 +58,7 @@ impl AtEnd for Waits {
 /// Cleans up after cancelled jobs, each with whether it has run before. Most were dropped without a journal, which would do that.
 async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
     let ids = Vec::from_iter(jobs.iter().map(|(id, _)| *id));
-    let indexed = index::indexed(queue.store("waits")?, &ids).await?;
+    let indexed = index::indexed(queue.store(capability::WAITS)?, &ids).await?;
     let has_run = jobs
         .into_iter()
         .filter_map(|(id, has_run)| has_run.then_some(id));

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     codec::{Encoded, StoredValue, present},
     driver::{Record, RecordKey},
-    error::Result,
+    error::{Result, capability},
     job::JobId,
     queue::Queue,
     store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode, millis},
@@ -246,7 +246,7 @@ pub(crate) async fn give_back(queue: &Queue, key: &str, entry: &Entry, job: JobI
         body.receiver = None;
         Write::replace(entry.body_key(), Some(stored), &body).expires_in(MESSAGE_KEEP)
     };
-    change_claimed(queue.store("messages")?, entry, job, change).await?;
+    change_claimed(queue.store(capability::MESSAGES)?, entry, job, change).await?;
     wake_receiver(queue, key).await
 }
 
@@ -278,7 +278,7 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
         return wake(queue, &sleepers).await;
     }
     let timer = Timer::of_untaken_messages(key).write(Timer::new_key());
-    queue.store("messages")?.write_one(timer).await?;
+    queue.store(capability::MESSAGES)?.write_one(timer).await?;
     // From a random one on, since the first ones may be awake already for earlier messages.
     let first = (random_uuid().as_u128() % sleepers.len() as u128) as usize;
     let (earlier, later) = sleepers.split_at(first);
@@ -292,7 +292,7 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
 
 /// Wakes all jobs that wait for a message, if there is one that none has claimed in time.
 pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
-    let store = queue.store("messages")?;
+    let store = queue.store(capability::MESSAGES)?;
     let Some(oldest) = first(store, key, None, false).await? else {
         return Ok(());
     };
@@ -304,7 +304,7 @@ pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
 }
 
 async fn receivers(queue: &Queue, key: &str) -> Result<Vec<Sleeper>> {
-    let store = queue.store("messages")?;
+    let store = queue.store(capability::MESSAGES)?;
     let signal = signal_of(key);
     let mut waiters = <Waiters>::new(WAITER, waiter_prefix(&signal));
     let mut sleepers = Vec::new();

@@ -16,7 +16,7 @@ use crate::{
     codec::DecodeError,
     concurrent,
     driver::{JobInfo, JobState, RecordKey, Selection},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     sorted::{Order, map_of, set_of},
@@ -256,7 +256,7 @@ impl Queue {
     /// steps may be forgotten nevertheless.
     pub async fn retry_from(&self, queue: &str, job: JobId, step: &str) -> Result<bool> {
         let queue = QueueName::new(queue)?;
-        let store = self.store("steps")?;
+        let store = self.store(capability::STEPS)?;
         let inspect = self.inspect()?;
         match inspect.dead_letter(&queue, job).await? {
             None => return Ok(false),

@@ -14,7 +14,7 @@ use super::{
     wake::Timer,
 };
 use crate::{
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::to_json,
     queue::Queue,
     store::Write,
@@ -82,7 +82,7 @@ impl Message {
         let queue = &self.queue.clone();
         let key = &self.key.clone();
         let (id, body) = self.prepare()?;
-        let store = queue.store("messages")?;
+        let store = queue.store(capability::MESSAGES)?;
         let Backlog { now, last, is_full } = Backlog::of(store, key).await?;
         // Another process may have sent one in the same millisecond.
         let after_last = last.map(|sent| Stamp(sent.0, sent.1 + 1));

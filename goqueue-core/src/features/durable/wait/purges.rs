@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::{family::log, record::Child};
 use crate::{
     driver::RecordKey,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     step::KEEP,
@@ -105,7 +105,10 @@ pub(crate) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> 
         return Ok(false);
     }
     let keys = [end_key(&child.queue), beat_key(&child.queue)];
-    let records = queue.store("waits")?.read_all_shared(keys.to_vec()).await?;
+    let records = queue
+        .store(capability::WAITS)?
+        .read_all_shared(keys.to_vec())
+        .await?;
     let moment = |at: usize| decode::<Moment>(&keys[at], records[at].as_ref());
     let [end, beat] = [moment(0)?, moment(1)?].map(|moment| moment.map(|one| one.first_later));
     let lost = beat.filter(|beat| Some(*beat) > end && beat.age() > LOST);

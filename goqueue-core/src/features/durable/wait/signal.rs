@@ -16,7 +16,7 @@ use super::{
 use crate::{
     codec::{Encoded, MAX_ENCODED, MAX_OUTPUT, StoredValue, present},
     driver::RecordKey,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::to_json,
     queue::Queue,
     sorted::set_of,
@@ -148,7 +148,7 @@ impl Queue {
     /// An invalid key, or the error of the state store.
     pub async fn delete_signal(&self, key: impl AsRef<str>) -> Result<bool> {
         check_key("signal key", key.as_ref())?;
-        let store = self.store("signals")?;
+        let store = self.store(capability::SIGNALS)?;
         let key = signal_key(key.as_ref());
         match store.read_one(&key).await? {
             Some(stored) => store.write_one(Write::delete_if(key, stored.version)).await,
@@ -202,7 +202,7 @@ impl Signal {
         let queue = &self.queue.clone();
         let Outgoing { mut sent, keep } = self.prepare()?;
         let timer = Timer::new_key();
-        let store = queue.store("signals")?;
+        let store = queue.store(capability::SIGNALS)?;
         // Those that wait already are listed at the same time, to wake them sooner.
         let mut waiters = Waiters::new(WAITER, waiter_prefix(&sent.key));
         let (clock, early) = join(store.read_clock(), waiters.next(store)).await;
@@ -241,12 +241,12 @@ impl IntoFuture for Signal {
 pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
     if let Some(keep) = sent.keep {
         queue
-            .store("signals")?
+            .store(capability::SIGNALS)?
             .write_one(sent.write(Duration::from_millis(keep)))
             .await?;
     }
     let first = queue
-        .store("signals")?
+        .store(capability::SIGNALS)?
         .get::<Ending>(&signal_key(&sent.key))
         .await?;
     deliver(
@@ -260,7 +260,7 @@ pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
 
 /// Ends the waits for a signal, first those that are `known`.
 async fn deliver(queue: &Queue, key: &str, signal: &Ending, known: Vec<Waiter>) -> Result<()> {
-    let store = queue.store("signals")?;
+    let store = queue.store(capability::SIGNALS)?;
     let done = set_of(known.iter().map(Waiter::key));
     let mut waiters = Waiters::new(WAITER, waiter_prefix(key));
     let mut next = Some(known);

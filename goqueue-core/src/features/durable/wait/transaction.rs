@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     driver::{Lifetime, Record, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     queue::Queue,
     store::{Versioned, encode, millis},
     system::now_millis,
@@ -38,7 +38,7 @@ impl Signal {
         let mut sender = Sender {
             queue: self.queue.clone(),
             connection: tx.connection_to_store_in(),
-            feature: "signals",
+            feature: capability::SIGNALS,
             operation: "send a signal in a transaction",
             unsupported: "a signal in a transaction outside of its state store",
         };
@@ -75,7 +75,7 @@ impl Message {
         let mut sender = Sender {
             queue: self.queue.clone(),
             connection: tx.connection_to_store_in(),
-            feature: "messages",
+            feature: capability::MESSAGES,
             operation: "send a message in a transaction",
             unsupported: "a message in a transaction outside of its state store",
         };
@@ -151,7 +151,7 @@ impl Sender<'_> {
 }
 
 async fn fire_after_commit(queue: &Queue, key: RecordKey) -> Result<()> {
-    let Some(record) = queue.store("signals")?.committed(&key).await? else {
+    let Some(record) = queue.store(capability::SIGNALS)?.committed(&key).await? else {
         return Ok(());
     };
     let timer = Versioned::decode(&key, &record)?.value;

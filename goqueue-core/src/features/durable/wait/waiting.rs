@@ -8,7 +8,7 @@ use super::{
     signal::check_key,
 };
 use crate::{
-    error::Result,
+    error::{Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     step,
@@ -43,7 +43,7 @@ impl Queue {
         } else {
             key.into()
         };
-        let store = self.store("signals")?;
+        let store = self.store(capability::SIGNALS)?;
         let mut jobs = Vec::<WaitingJob>::new();
         let mut waiters = Waiters::<Waiter>::new(WAITER, waiter_prefix(&key));
         let now = store.now().await?;

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     concurrent,
     driver::{JobState, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     sorted::set_of,
@@ -147,7 +147,11 @@ async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
         timer.write(Timer::new_key())
     };
     let timers = Vec::from_iter(sleepers.chunks(CHUNK).map(timer));
-    queue.store("waits")?.write(timers).await.map(drop)
+    queue
+        .store(capability::WAITS)?
+        .write(timers)
+        .await
+        .map(drop)
 }
 
 /// Lets a timer wake those of these jobs whose waits have ended. A copy has the id of its job, and a backend may have found it
@@ -161,7 +165,11 @@ pub(super) async fn wake_copied(queue: &Queue, jobs: &[JobId]) -> Result<()> {
         timer.write(Timer::new_key())
     };
     let timers = Vec::from_iter(jobs.chunks(CHUNK).map(timer));
-    queue.store("waits")?.write(timers).await.map(drop)
+    queue
+        .store(capability::WAITS)?
+        .write(timers)
+        .await
+        .map(drop)
 }
 
 /// Unlike [`Queue::run_now`], this does not end the delay of a retry.
@@ -195,7 +203,7 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
 }
 
 pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<()> {
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     if let Some(sent) = timer.signal {
         deliver_late(queue, sent).await?;
     }
@@ -239,7 +247,7 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
     let mut keys = set_of(ended.filter_map(|step| step.waiter_key(job)));
     // The list of steps is not stored again after an error. Calls can be found without it.
-    let store = queue.store("waits")?;
+    let store = queue.store(capability::WAITS)?;
     let mut callers = <Waiters>::new(CALLER, format!("{job}/"));
     while let Some(page) = callers.next(store).await? {
         let endings = Vec::from_iter(page.iter().map(|caller| step::key(job, &caller.step)));

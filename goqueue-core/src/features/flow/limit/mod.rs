@@ -78,11 +78,11 @@ mod worker;
 pub use crate::config::{limit::Limit, rate::Rate};
 pub use admin::{LimitHolder, LimitInfo};
 
-use crate::config::{limit::check_all, rate};
+use crate::{
+    config::{limit::check_all, rate},
+    error::capability::LIMITS,
+};
 pub(crate) use catalog::CATALOG;
 use permit::Permit;
 pub(crate) use usage::USAGE;
 pub(crate) use worker::Limits;
-
-/// The name of this feature in errors.
-const LIMITS: &str = "limits";

@@ -3,7 +3,7 @@
 use super::{Editor, record_key};
 use crate::{
     driver::{self, MAX_RECORD},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{Envelope, check_job_name},
     queue::{EXPIRES_AT, Enqueue, IntoEnqueue, Queue},
     schedule::{Record, Schedule, invalid, schedule_key},
@@ -94,7 +94,7 @@ impl Queue {
         schedule: &Schedule,
         template: &Envelope,
     ) -> Result<()> {
-        let store = self.store("schedules")?;
+        let store = self.store(capability::SCHEDULES)?;
         if store.read_shared(&schedule_key(name)).await?.is_some() {
             return Err(Error::Invalid {
                 what: "schedule name",
@@ -132,7 +132,7 @@ impl Queue {
     ) -> Result<bool> {
         let mut moved = Versioned::<Record>::decode(&record_key(name), stored)?.value;
         (moved.timer, moved.is_changed) = (None, true);
-        let store = self.store("schedules")?;
+        let store = self.store(capability::SCHEDULES)?;
         let editor = Editor::new(store).await?;
         let adopt = |own: Option<Record>| Ok(own.is_none().then(|| moved.clone()));
         editor.change(name, adopt).await?;
@@ -145,7 +145,7 @@ impl Queue {
         if own.is_some_and(|own| own.schedule != moved.schedule || !has_same_job(&own)) {
             return Ok(false);
         }
-        let editor = Editor::new(source.store("schedules")?).await?;
+        let editor = Editor::new(source.store(capability::SCHEDULES)?).await?;
         editor.delete(name).await?;
         editor.finish().await;
         Ok(true)

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::{
     driver::{RecordKey, Removal},
     ending::Cause,
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{Envelope, JobId, QueueName, aliases, check_job_name},
     queue::Queue,
     store::{Entry, Labels, OnMove, Owner, RecordKind, Setting},
@@ -178,7 +178,7 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
 /// Adds a job if it fits into the list, with one write for all callers in this process. Returns whether it fits, and the
 /// entries that this caller is to check.
 async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<JobId>)> {
-    let store = queue.store("cancel")?;
+    let store = queue.store(capability::CANCEL)?;
     let key = cancellations_key(name);
     let serve = |ids: Vec<JobId>| {
         store.edit(key.clone(), move |list: &mut Cancellations| {
@@ -226,7 +226,7 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
         Ok(())
     };
     queue
-        .store("cancel")?
+        .store(capability::CANCEL)?
         .edit(cancellations_key(name), forget)
         .await
 }
@@ -238,7 +238,7 @@ pub(super) async fn tidy_cancellations(
     name: &QueueName,
     old: Option<&Cancellations>,
 ) -> Result<()> {
-    let store = queue.store("cancel")?;
+    let store = queue.store(capability::CANCEL)?;
     let key = cancellations_key(name);
     let Some(list) = store.get::<Cancellations>(&key).await? else {
         return Ok(());
@@ -286,16 +286,18 @@ impl Queue {
     pub async fn cancel_named(&self, queue: &str, name: &str) -> Result<()> {
         check_job_name(name)?;
         let key = cancellations_key(&QueueName::new(queue)?);
-        let cancel = self.store("cancel")?.edit(key, |list: &mut Cancellations| {
-            let now = self.now_millis();
-            list.names.retain(|_, before| *before + FORGET_NAME > now);
-            // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
-            let before = list.names.entry(name.into()).or_default();
-            *before = now.max(*before) + 1;
-            let before = *before;
-            list.cover_aliases();
-            Ok(before)
-        });
+        let cancel = self
+            .store(capability::CANCEL)?
+            .edit(key, |list: &mut Cancellations| {
+                let now = self.now_millis();
+                list.names.retain(|_, before| *before + FORGET_NAME > now);
+                // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
+                let before = list.names.entry(name.into()).or_default();
+                *before = now.max(*before) + 1;
+                let before = *before;
+                list.cover_aliases();
+                Ok(before)
+            });
         let before = self.within_deadline("cancel", cancel).await?;
         // A job that is enqueued after this call must have a later time. A larger gap comes from the clock of another machine.
         if let gap @ 1..=10 = before.saturating_sub(self.now_millis()) {

@@ -21,7 +21,7 @@ use crate::{
     concurrent,
     driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
     ending::{Cause, Ties},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
     sorted::set_of,
@@ -233,7 +233,7 @@ impl Queue {
         }
         let is_cancelled = match known.list.by_name_in(&holder.body) {
             Some(at) if known.list.has_requeued => {
-                !is_requeued(self.store("cancel")?, id, at).await?
+                !is_requeued(self.store(capability::CANCEL)?, id, at).await?
             }
             at => at.is_some(),
         };

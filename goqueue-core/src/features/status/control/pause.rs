@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     driver::{Record, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::QueueName,
     queue::Queue,
     store::{Labels, OnMove, Owner, RecordKind, Setting, Write, decode},
@@ -85,7 +85,11 @@ impl Pause {
             Some(pause) => write.expires_in(pause),
             None => write.listed(),
         };
-        self.queue.store("pause")?.write_one(write).await.map(drop)
+        self.queue
+            .store(capability::PAUSE)?
+            .write_one(write)
+            .await
+            .map(drop)
     }
 }
 
@@ -126,7 +130,7 @@ impl Queue {
     /// As for [`pause`](Queue::pause).
     pub async fn resume(&self, name: impl AsRef<str>) -> Result<()> {
         let key = pause_key(&QueueName::new(name)?);
-        self.store("pause")?
+        self.store(capability::PAUSE)?
             .write_one(Write::delete(key))
             .await
             .map(drop)
@@ -139,7 +143,7 @@ impl Queue {
     /// As for [`pause`](Queue::pause).
     pub async fn paused(&self, name: impl AsRef<str>) -> Result<Option<PauseInfo>> {
         let names = [QueueName::new(name)?];
-        self.store("pause")?;
+        self.store(capability::PAUSE)?;
         Ok(self.pauses(&names).await?.remove(0))
     }
 

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     driver::{JobInfo, JobState, Removal},
     ending::{Cause, Ties, repair::finish_due},
-    error::Result,
+    error::{Result, capability},
     job::{Envelope, JobId, QueueName},
     retry::jitter,
     store::Pages,
@@ -343,7 +343,7 @@ async fn pass_in(
             break;
         }
         if turn.as_ref() != Some(&work) {
-            let store = shared.patient.store("cancel")?;
+            let store = shared.patient.store(capability::CANCEL)?;
             if !store.may_go_on(&mut pages, 2, &work).await? {
                 break;
             }

@@ -25,7 +25,7 @@ use crate::{
     context::{Interruption, JobContext, RunningJob},
     driver::{Record, RecordKey},
     ending::repair::finish_due,
-    error::Result,
+    error::{Result, capability},
     job::{Envelope, JobId, QueueName},
     store::Versioned,
     worker::{
@@ -184,7 +184,7 @@ impl Controls {
         let incomplete = self.state.lock().incomplete.clone();
         for queue in incomplete {
             let cover = |list: &mut Cancellations| Ok(list.cover_aliases());
-            let store = shared.queue.store("cancel")?;
+            let store = shared.queue.store(capability::CANCEL)?;
             store.edit(cancellations_key(&queue), cover).await?;
         }
         Ok(())
@@ -244,7 +244,7 @@ impl Controls {
         }
         match envelope.and_then(|job| list.by_name(job)) {
             Some(at) if list.has_requeued => {
-                Ok(!is_requeued(shared.patient.store("cancel")?, id, at).await?)
+                Ok(!is_requeued(shared.patient.store(capability::CANCEL)?, id, at).await?)
             }
             at => Ok(at.is_some()),
         }

@@ -8,7 +8,13 @@ use super::{
     Percentiles, Period,
     record::{OTHER, Step, Totals},
 };
-use crate::{error::Result, job::QueueName, queue::Queue, sorted::Order, store::Versioned};
+use crate::{
+    error::{Result, capability},
+    job::QueueName,
+    queue::Queue,
+    sorted::Order,
+    store::Versioned,
+};
 
 /// The runs of a period, from [`Queue::history`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,7 +188,7 @@ impl HistoryQuery {
         self.queue.as_ref().map(QueueName::new).transpose()?;
         let backend = &self.backend;
         let period = self.period;
-        let store = backend.store("history")?;
+        let store = backend.store(capability::HISTORY)?;
         let now = store.now().await?;
         let keys: Vec<_> = period.starts(now).map(|at| period.key(at)).collect();
         let records = store.read(&keys).await?;

@@ -8,7 +8,7 @@ use super::{JobRecord, Outcome, outcome_key};
 use crate::{
     driver::Record,
     ending::{Ends, OnEnd, Ties},
-    error::Result,
+    error::{Result, capability},
     queue::Queue,
     sorted::Order,
     store::{Write, decode},
@@ -29,7 +29,7 @@ impl OnEnd for CancelledOutcomes {
             jobs.order_by_key(|job| job.id);
             jobs.dedup_by_key(|job| job.id);
             let write = |job: &&Ties, stored: Option<&Record>| write(ends, job, stored);
-            let store = queue.store("tracked")?;
+            let store = queue.store(capability::TRACKED)?;
             store
                 .update_all(&mut jobs.clone(), |job| outcome_key(job.id), write)
                 .await?;

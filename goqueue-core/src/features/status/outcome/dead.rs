@@ -17,7 +17,7 @@ use crate::{
     context::RunningJob,
     control::DeadLetters,
     driver::{DeadLetterInfo, Record, Selection},
-    error::Result,
+    error::{Result, capability},
     job::{Envelope, JobId},
     store::{Store, Versioned, Write},
     telemetry::JobOutcome,
@@ -61,8 +61,9 @@ impl AtEnd for Outcomes {
         if !jobs.is_empty() {
             let queue = shared.patient.clone();
             let task = async move {
-                let write =
-                    async { write_notes(queue.store("tracked")?, jobs, note_left_queue).await };
+                let write = async {
+                    write_notes(queue.store(capability::TRACKED)?, jobs, note_left_queue).await
+                };
                 if let Err(error) = write.await {
                     tracing::debug!(%error, "failed to note that jobs are dead letters");
                 }

@@ -17,7 +17,7 @@ use crate::{
     control::cancel_running,
     driver::{JobInfo, JobState, Removal},
     ending::{Cause, repair::finish_earlier},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{Envelope, JobId, QueueName},
     queue::Queue,
     remote::{heartbeat_key, progress_in},
@@ -354,7 +354,7 @@ impl JobRef {
     /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;
     /// [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be decoded; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
-        self.queue.store("results")?;
+        self.queue.store(capability::RESULTS)?;
         let began = Instant::now();
         let mut polling = self.queue.polling(&outcome_key(self.id));
         loop {

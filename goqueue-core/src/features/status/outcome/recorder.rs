@@ -17,7 +17,7 @@ use crate::{
     batch::creation::start::Unpacked,
     context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{RecordWrite, Verdict},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     retry::TransientBackoff,
     store::Versioned,
     telemetry::JobOutcome,
@@ -210,7 +210,7 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     // Repeated as they are after an error, since the first try may have taken effect.
     let mut writes: Vec<_> = group.iter().filter_map(write_of).collect();
     while !writes.is_empty() {
-        let outcomes = match shared.patient.store("tracked") {
+        let outcomes = match shared.patient.store(capability::TRACKED) {
             Ok(store) => store.write(writes.clone()).await,
             Err(error) => Err(error),
         };
@@ -298,7 +298,7 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     let Some(tracked) = running.tracked() else {
         return Ok(None);
     };
-    let store = shared.patient.store("tracked")?;
+    let store = shared.patient.store(capability::TRACKED)?;
     let key = outcome_key(running.lease().id);
     let record = match store.read_all_shared(vec![key.clone()]).await {
         // A shared read first waits for the one in progress. On a slow backend, the two together exceed the deadline.
@@ -334,7 +334,7 @@ async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Resu
         return Ok(Err(Refusal::Decided(decision)));
     }
     let removal = tracked.start_over(running.lease().id);
-    let store = shared.patient.store("tracked")?;
+    let store = shared.patient.store(capability::TRACKED)?;
     if store.write_one(removal.clone()).await? {
         tracked.stored(&removal);
     }

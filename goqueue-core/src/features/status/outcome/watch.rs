@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{JobRef, JobStatus, outcome_key};
 use crate::{
     driver::{JobInfo, RecordKey},
-    error::Result,
+    error::{Result, capability},
     job::Envelope,
     queue::{Queue, Updates, Watched},
 };
@@ -77,7 +77,11 @@ impl Watched for Followed {
                 Ok(JobStatus::Gone)
             }
             // Without a store, it would never be known.
-            JobStatus::Unknown => self.job.queue.store("results").map(|_| JobStatus::Unknown),
+            JobStatus::Unknown => self
+                .job
+                .queue
+                .store(capability::RESULTS)
+                .map(|_| JobStatus::Unknown),
             status => Ok(status),
         }
     }

@@ -15,7 +15,7 @@ use crate::{
             ledger::Ledger,
         },
     },
-    error::{Error, Result},
+    error::{Error, Result, capability},
     job::{
         Envelope, check_key, checked_tags,
         membership::{JobCopy, Membership, Role},
@@ -132,7 +132,7 @@ impl Options {
     }
 
     pub(crate) fn define(self) -> Result<(Ledger, Definition)> {
-        let clock = self.queue.store("batches and workflows")?.clock();
+        let clock = self.queue.store(capability::BATCHES)?.clock();
         let ledger = Ledger::with_clock(&self.queue, self.id, clock);
         check_key("name of a batch or workflow", &self.name)?;
         self.key.as_deref().map(keys::check).transpose()?;

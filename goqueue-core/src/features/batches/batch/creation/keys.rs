@@ -17,7 +17,7 @@ use crate::{
         },
     },
     driver::RecordKey,
-    error::Result,
+    error::{Result, capability},
     job::{check_key, hash_key},
     queue::Queue,
     store::{Attempt, Write, decode, until_written},
@@ -49,7 +49,7 @@ impl Queue {
 
     pub(crate) async fn find_by_key(&self, kind: Kind, key: &str) -> Result<Option<Batch>> {
         check(key)?;
-        let store = self.store("batches and workflows")?;
+        let store = self.store(capability::BATCHES)?;
         let Some(Keyed { id }) = store.get(&record_key(kind, key)).await? else {
             return Ok(None);
         };

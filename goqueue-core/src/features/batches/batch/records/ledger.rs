@@ -19,7 +19,7 @@ use crate::{
         running::admission::{Ask, Found},
     },
     driver::{Record, RecordKey},
-    error::{Error, Result},
+    error::{Error, Result, capability},
     queue::Queue,
     store::{Clock, Combiner, Entry, Reading, RecordKind, Store},
     system::hash,
@@ -116,7 +116,7 @@ impl Ledger {
     }
 
     pub(crate) fn store(&self) -> Result<Store<'_>> {
-        self.queue.store("batches and workflows")
+        self.queue.store(capability::BATCHES)
     }
 
     pub(crate) async fn clock(&self) -> Result<Reading> {
