@@ -17,22 +17,22 @@ use goqueue_core::{
 };
 use tokio::time::sleep;
 
-use crate::{PostgresDriver, claimed::Claimed, connections::column, push::secs, routing, sql};
+use crate::{
+    PostgresDriver,
+    claimed::Claimed,
+    connections::column,
+    position::{Scan, ScanPosition},
+    push::secs,
+    routing, sql,
+};
 
 /// When to ask again if jobs are ready but locked by another worker.
 const RETRY: Duration = Duration::from_millis(10);
 /// A worker that has had no job for this long first asks when the next one is ready.
 const IDLE: Duration = Duration::from_millis(100);
 
-/// How long an INSERT may take until its jobs are only found by a scan from the front, in seconds.
-const SLACK: f64 = 0.1;
 /// How often to try to block a job while the one before it is being deleted. The pauses double from 1 ms.
 const KEY_TRIES: u32 = 7;
-/// The position before all jobs.
-pub(crate) const FRONT: f64 = f64::NEG_INFINITY;
-
-/// Positions are seconds since the Unix epoch, by the server's clock.
-type Scan = goqueue_sql::Scan<f64>;
 
 /// The contents of a lease token.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ pub(crate) struct Delivery {
     /// Whether the job has an ordering key, so that its end makes another job ready.
     pub(crate) is_ordered: bool,
     /// A position before the job, and usually before the next one with its ordering key.
-    pub(crate) place: f64,
+    pub(crate) place: ScanPosition,
 }
 
 impl Delivery {
@@ -62,6 +62,13 @@ impl From<Delivery> for LeaseToken {
     }
 }
 
+/// The claimed jobs that may not run, because another job has their ordering key.
+struct Blocked {
+    seqs: HashSet<i64>,
+    /// How many of them could not be marked as blocked, and so will be claimed again.
+    postponed: usize,
+}
+
 impl PostgresDriver {
     pub(crate) async fn claim_jobs(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
         let queues = &request.queues;
@@ -70,20 +77,24 @@ impl PostgresDriver {
             let claims = queues.iter().map(|from| self.claim_priority(from, request));
             return Claim::all(join_all(claims).await);
         }
+
         if !request.wait.is_zero() {
             self.listen();
         }
+
         // Both queries must start at the same place: the first one may find a job that the second one
         // would otherwise pass.
         let begin = |from: &QueueShare| self.scan_starts().begin(&from.queue);
         let scans: Vec<_> = queues.iter().map(begin).collect();
         let is_idle = request.idle >= IDLE;
+
         // While there are no jobs, one cheap query asks for all queues.
         let next = if is_idle {
             self.next_due(&names(), &scans, is_idle).await?
         } else {
             vec![Duration::ZERO; queues.len()]
         };
+
         let each = queues.iter().zip(&scans).zip(next);
         let claims = each.map(async |((from, scan), next)| {
             if !next.is_zero() {
@@ -96,6 +107,8 @@ impl PostgresDriver {
             self.claim_from(from, *scan, request).await
         });
         let mut claims = Claim::all(join_all(claims).await)?;
+
+        // The worker is about to wait, and has to know for how long.
         let has_found = claims
             .iter()
             .any(|claim| claim.has_more || !claim.jobs.is_empty());
@@ -107,6 +120,7 @@ impl PostgresDriver {
                 claim.next = Some(next.max(RETRY));
             }
         }
+
         Ok(claims)
     }
 
@@ -120,6 +134,7 @@ impl PostgresDriver {
         let starts = self.scan_starts();
         let scans: Vec<_> = queues.iter().map(|queue| starts.begin(queue)).collect();
         let next = self.next_due(queues, &scans, idle >= IDLE).await?;
+
         for ((queue, scan), next) in queues.iter().zip(&scans).zip(&next) {
             if next.is_zero() && scan.start().is_none() {
                 // The job may be before the start of the claim's scan.
@@ -152,7 +167,7 @@ impl PostgresDriver {
             let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
             let starts: Vec<_> = scans
                 .iter()
-                .map(|scan| scan.start().unwrap_or(FRONT))
+                .map(|scan| ScanPosition::start_of(scan).as_secs())
                 .collect();
             let horizons: Vec<_> = scans.iter().map(horizon).map(secs).collect();
             sqlx::query(sql!("next_due"))
@@ -161,6 +176,7 @@ impl PostgresDriver {
                 .bind(horizons)
         };
         let rows = self.connections().rows("claim", find).await?;
+
         let next = rows
             .iter()
             .zip(queues)
@@ -168,14 +184,16 @@ impl PostgresDriver {
             .map(|((row, queue), scan)| {
                 let next: Option<f64> = column(row, "next")?;
                 if next.is_none_or(|next| next > 0.0) {
-                    self.scan_starts()
-                        .end(queue, *scan, column::<f64>(row, "now")? - SLACK, 0);
+                    // No job is ready, so the next scan can start at the present.
+                    let end = ScanPosition::before(column(row, "now")?);
+                    self.scan_starts().end(queue, *scan, end, 0);
                 }
                 Ok(until(next.unwrap_or(f64::INFINITY), horizon(scan)))
             });
         next.collect()
     }
 
+    /// Claims from one queue: leases its first rows, moves the scan start, and takes back the jobs that their ordering key or their group keeps from running.
     async fn claim_from(
         &self,
         from: &QueueShare,
@@ -189,27 +207,8 @@ impl PostgresDriver {
             // The claimed jobs are ready again when their leases end.
             self.horizon(&scan, false).min(request.lease)
         };
-        let claim = |jobs: usize, bytes: usize| {
-            let [jobs, bytes] = [jobs, bytes].map(|most| i64::try_from(most).unwrap_or(i64::MAX));
-            let query = |statement| {
-                sqlx::query(statement)
-                    .bind(from.queue.as_str())
-                    .bind(scan.start().unwrap_or(FRONT))
-                    .bind(jobs)
-                    .bind(secs(request.lease))
-                    .bind(token)
-            };
-            match (request.priority.map(routing::offset), request.max_bytes) {
-                (Some(offset), _) => query(sql::CLAIM_PRIORITY).bind(offset).bind(bytes),
-                (None, Some(_)) => query(sql::CLAIM_WITHIN_SIZE).bind(bytes),
-                (None, None) => query(sql::CLAIM).bind(secs(horizon)),
-            }
-        };
-        let max_bytes = request.max_bytes.unwrap_or(usize::MAX);
-        let backlogs = self.backlogs();
-        let mut jobs = backlogs
-            .claim(self.connections(), from, max_bytes, claim)
-            .await?;
+
+        let mut jobs = self.lease_rows(from, scan, request, token, horizon).await?;
         let Some((first, last)) = jobs.first().zip(jobs.last()) else {
             let next = Some(RETRY);
             return Ok(Claim {
@@ -217,38 +216,41 @@ impl PostgresDriver {
                 ..Claim::default()
             });
         };
+
         let starts = self.scan_starts_of(request.priority);
         starts.end(
             &from.queue,
             scan,
-            next_start(last.due, last.now),
+            ScanPosition::after_claim(last.due, last.now),
             jobs.len(),
         );
-        // A large claim runs as two statements, each with half of the bytes. From half the bound on, jobs may have been left out,
-        // so the next scan starts at the first claimed job.
-        let bytes: usize = jobs.iter().map(|job| job.body.len()).sum();
-        let may_be_cut = jobs.len() < from.share && bytes >= max_bytes.div_ceil(2);
+        let may_be_cut = may_be_cut_by_size(&jobs, from, request);
         if may_be_cut {
-            starts.rewind(&from.queue, first.due - SLACK);
+            // The jobs that were left out may be between the claimed ones.
+            starts.rewind(&from.queue, ScanPosition::before(first.due));
         }
         self.remember([&from.queue]).await.ok();
-        let (mut blocked, postponed) = self.blocked(&jobs, token).await?;
+
+        let blocked = self.take_keys_with_retries(&jobs, token).await?;
         let joined = self.join_claimed(&from.queue, &jobs, token).await?;
-        blocked.extend(&joined);
-        if !blocked.is_empty() {
+        let mut taken_back = blocked.seqs;
+        taken_back.extend(&joined);
+        if !taken_back.is_empty() {
             // They may be ready again at their former places.
-            starts.rewind(&from.queue, last.due - SLACK);
+            starts.rewind(&from.queue, ScanPosition::before(last.due));
         }
+
         let is_full = may_be_cut || jobs.len() == from.share;
-        let has_more = is_full && postponed < jobs.len() || !joined.is_empty();
+        let has_more = (is_full && blocked.postponed < jobs.len()) || !joined.is_empty();
         // Zero makes the worker claim again before it waits.
-        let next = match last.next.filter(|_| blocked.is_empty()) {
+        let next = match last.next.filter(|_| taken_back.is_empty()) {
             Some(next) => until(next - last.now, horizon),
             None => Duration::ZERO,
         };
-        jobs.retain(|job| !blocked.contains(&job.seq));
+
+        jobs.retain(|job| !taken_back.contains(&job.seq));
         let reserved = |job: Claimed| {
-            let place = place(&job);
+            let place = ScanPosition::before_job(&job);
             job.reserved(&from.queue, token, place)
         };
         Ok(Claim {
@@ -258,10 +260,44 @@ impl PostgresDriver {
         })
     }
 
+    /// Leases the first ready jobs from the start of the scan, and returns them in the order of the queue.
+    async fn lease_rows(
+        &self,
+        from: &QueueShare,
+        scan: Scan,
+        request: &ClaimRequest,
+        token: i64,
+        horizon: Duration,
+    ) -> Result<Vec<Claimed>> {
+        let claim = |jobs: usize, bytes: usize| {
+            let [jobs, bytes] = [jobs, bytes].map(|most| i64::try_from(most).unwrap_or(i64::MAX));
+            let query = |statement| {
+                sqlx::query(statement)
+                    .bind(from.queue.as_str())
+                    .bind(ScanPosition::start_of(&scan).as_secs())
+                    .bind(jobs)
+                    .bind(secs(request.lease))
+                    .bind(token)
+            };
+
+            match (request.priority.map(routing::offset), request.max_bytes) {
+                (Some(offset), _) => query(sql::CLAIM_PRIORITY).bind(offset).bind(bytes),
+                (None, Some(_)) => query(sql::CLAIM_WITHIN_SIZE).bind(bytes),
+                (None, None) => query(sql::CLAIM).bind(secs(horizon)),
+            }
+        };
+
+        let max_bytes = request.max_bytes.unwrap_or(usize::MAX);
+        self.backlogs()
+            .claim(self.connections(), from, max_bytes, claim)
+            .await
+    }
+
     async fn claim_priority(&self, from: &QueueShare, request: &ClaimRequest) -> Result<Claim> {
         let starts = self.scan_starts_of(request.priority);
         let scan = starts.begin(&from.queue);
         let mut claim = self.claim_from(from, scan, request).await?;
+
         // Released and unblocked jobs may be before the scan start, and must not yield to lower priorities.
         if !claim.has_more && scan.start().is_some() {
             starts.reset([&from.queue]);
@@ -270,12 +306,15 @@ impl PostgresDriver {
         Ok(claim)
     }
 
-    /// Returns which of the claimed jobs are blocked by another job with their ordering key, and how
-    /// many of those could not be marked as such.
-    async fn blocked(&self, jobs: &[Claimed], token: i64) -> Result<(HashSet<i64>, usize)> {
+    /// Gives the claimed jobs their ordering keys, and returns the jobs that did not get theirs.
+    ///
+    /// This is the only stage of a claim that sleeps, for 63 ms at most. A job cannot be marked as blocked while the one before it is being deleted, since that deletion would not unblock it.
+    /// The job stays leased between the tries, and so keeps its place in the queue.
+    async fn take_keys_with_retries(&self, jobs: &[Claimed], token: i64) -> Result<Blocked> {
         let without_key = jobs.iter().filter(|job| job.is_ordered && !job.has_key);
         let mut asked: HashSet<i64> = without_key.map(|job| job.seq).collect();
         let mut undecided: Vec<i64> = asked.iter().copied().collect();
+
         for tries in 1..=KEY_TRIES {
             if undecided.is_empty() {
                 break;
@@ -283,6 +322,7 @@ impl PostgresDriver {
             if tries > 1 {
                 sleep(Duration::from_millis(1 << (tries - 2))).await;
             }
+
             let take = || {
                 sqlx::query(sql::TAKE_KEYS)
                     .bind(undecided.clone())
@@ -300,6 +340,7 @@ impl PostgresDriver {
                     break;
                 }
             };
+
             undecided.clear();
             for row in &not_blocked {
                 let seq = column(row, "seq")?;
@@ -310,7 +351,11 @@ impl PostgresDriver {
                 }
             }
         }
-        Ok((asked, undecided.len()))
+
+        Ok(Blocked {
+            seqs: asked,
+            postponed: undecided.len(),
+        })
     }
 
     /// Returns whether a job is ready, even if it is locked or before the scan start.
@@ -319,9 +364,10 @@ impl PostgresDriver {
             let names: Vec<_> = queues.iter().map(QueueName::as_str).collect();
             sqlx::query(sql!("next_due"))
                 .bind(names)
-                .bind(vec![FRONT; queues.len()])
+                .bind(vec![ScanPosition::FRONT.as_secs(); queues.len()])
                 .bind(vec![0.0; queues.len()])
         };
+
         for row in self.connections().rows("claim", find).await? {
             if column::<Option<f64>>(&row, "next")?.is_some_and(|next| next <= 0.0) {
                 self.scan_starts().reset(queues);
@@ -337,18 +383,11 @@ fn until(seconds: f64, longest: Duration) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).map_or(longest, |time| time.min(longest))
 }
 
-/// Returns where to scan after a claim whose last job was due at `due`. In a backlog no INSERT of that time is still
-/// running, so the next scan need not pass the entries that finished jobs have left before it.
-fn next_start(due: f64, now: f64) -> f64 {
-    /// More than the error of converting a time.
-    const ROUNDING: f64 = 1e-5;
-    /// Only jobs with a priority are this far in the past, where new ones keep arriving.
-    const TEN_YEARS: f64 = 3e8;
-    if now - due < TEN_YEARS {
-        (due - ROUNDING).min(now - SLACK)
-    } else {
-        due - SLACK
-    }
+/// Returns whether the bound on bytes may have left out ready jobs. A large claim runs as two statements, each with half of the bytes, so that can happen from half the bound on.
+fn may_be_cut_by_size(jobs: &[Claimed], from: &QueueShare, request: &ClaimRequest) -> bool {
+    let max_bytes = request.max_bytes.unwrap_or(usize::MAX);
+    let bytes: usize = jobs.iter().map(|job| job.body.len()).sum();
+    jobs.len() < from.share && bytes >= max_bytes.div_ceil(2)
 }
 
 /// Returns the columns `seq` and `token` of leased jobs.
@@ -356,29 +395,4 @@ pub(crate) fn keys<'a>(leases: impl Iterator<Item = &'a Lease>) -> (Vec<i64>, Ve
     // The number of another driver's lease is one that no job has.
     let key = |lease| Delivery::of(lease).map_or((-1, 0), |one| (one.seq, one.token));
     leases.map(key).unzip()
-}
-
-fn place(job: &Claimed) -> f64 {
-    let mut due = job.due;
-    if job.is_ordered {
-        // A delay or a retry has moved the job behind the others with its key.
-        let created = job.id.as_uuid().get_timestamp().map(|time| time.to_unix());
-        due = created.map_or(FRONT, |(secs, nanos)| {
-            due.min(Duration::new(secs, nanos).as_secs_f64())
-        });
-    }
-    due - SLACK
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_in_a_backlog_does_a_scan_start_at_the_last_job() {
-        let now = 1.8e9;
-        let before = |due: f64| ((due - next_start(due, now)) * 1e3).round() as i64;
-        let dues = [now, now - 0.04, now - 5.0, now - 1e9];
-        assert_eq!(dues.map(before), [100, 60, 0, 100]);
-    }
 }

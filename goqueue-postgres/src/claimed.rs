@@ -9,7 +9,7 @@ use goqueue_core::{
 use sqlx::{Row, postgres::PgRow};
 use uuid::Uuid;
 
-use crate::{claim::Delivery, error::Fault};
+use crate::{claim::Delivery, error::Fault, position::ScanPosition};
 
 /// A job that a claim has leased. Times are seconds since the Unix epoch, by the server's clock.
 pub(crate) struct Claimed {
@@ -51,7 +51,7 @@ impl Claimed {
     }
 
     /// Returns the job with its lease. `place` is for [`Delivery::place`].
-    pub(crate) fn reserved(self, queue: &QueueName, token: i64, place: f64) -> Reserved {
+    pub(crate) fn reserved(self, queue: &QueueName, token: i64, place: ScanPosition) -> Reserved {
         let delivery = Delivery {
             id: self.id,
             group: self.group,

@@ -31,7 +31,9 @@ use crate::{
     error::Fault,
     notifications,
     notifications::{Changes, Listener},
-    ordering, push,
+    ordering,
+    position::ScanPosition,
+    push,
     runner::Runner,
     servers::Servers,
 };
@@ -85,9 +87,9 @@ struct Inner {
     dispatcher: Arc<Dispatcher>,
     settings: PostgresConfig,
     retention: Duration,
-    scan_starts: ScanStarts<f64>,
+    scan_starts: ScanStarts<ScanPosition>,
     /// Those of the claims for one priority.
-    priority_starts: [ScanStarts<f64>; 3],
+    priority_starts: [ScanStarts<ScanPosition>; 3],
     /// The queues that are stored in `goqueue_queues`.
     known_queues: Mutex<HashSet<QueueName>>,
     changes: Arc<Changes>,
@@ -208,11 +210,11 @@ impl PostgresDriver {
         &self.0.settings
     }
 
-    pub(crate) fn scan_starts(&self) -> &ScanStarts<f64> {
+    pub(crate) fn scan_starts(&self) -> &ScanStarts<ScanPosition> {
         &self.0.scan_starts
     }
 
-    pub(crate) fn scan_starts_of(&self, priority: Option<Priority>) -> &ScanStarts<f64> {
+    pub(crate) fn scan_starts_of(&self, priority: Option<Priority>) -> &ScanStarts<ScanPosition> {
         priority.map_or(&self.0.scan_starts, |priority| {
             &self.0.priority_starts[usize::from(priority.steps())]
         })

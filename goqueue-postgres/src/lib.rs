@@ -50,6 +50,7 @@ mod migrate;
 mod notifications;
 mod ordering;
 mod patch;
+mod position;
 mod push;
 mod requirements;
 mod routing;

@@ -18,9 +18,10 @@ use sqlx::postgres::PgRow;
 
 use crate::{
     PostgresDriver,
-    claim::{Delivery, FRONT},
+    claim::Delivery,
     connections::column,
     holders,
+    position::ScanPosition,
     routing::visible_in,
     runner::{Array, Runner},
     sql,
@@ -186,7 +187,10 @@ impl PostgresDriver {
         job: NewJob,
         lease: Duration,
     ) -> Result<Option<Reserved>> {
-        let place = self.scan_starts().bypass(&job.queue).unwrap_or(FRONT);
+        let place = self
+            .scan_starts()
+            .bypass(&job.queue)
+            .unwrap_or(ScanPosition::FRONT);
         let token = random_token();
         let insert = || {
             sqlx::query(sql!("push_leased"))
@@ -195,7 +199,7 @@ impl PostgresDriver {
                 .bind(&job.body[..])
                 .bind(secs(lease))
                 .bind(token)
-                .bind(place)
+                .bind(place.as_secs())
         };
         let rows = self.connections().rows("push", insert).await?;
         let leased = rows.iter().find_map(|row| {

@@ -82,7 +82,8 @@ use crate::{
     job::{JobId, QueueName},
 };
 
-/// A backend. Its methods are single calls without loops or waiting. What callers use instead of
+/// A backend. Its methods never wait for a job to arrive, though one may take several calls, and
+/// pause briefly to repeat one that has met a lock. What callers use instead of
 /// [`claim`](Driver::claim) and [`push`](Driver::push) is built on top of them, once for all
 /// backends: see [`reserve`](#method.reserve) and [`push_one`](#method.push_one).
 ///
