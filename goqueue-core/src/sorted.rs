@@ -27,10 +27,12 @@ impl<T> Order<T> for [T] {
         if self.len() < 2 {
             return;
         }
+
         let mut keys = Vec::with_capacity(self.len());
         for item in &*self {
             keys.push(key(item));
         }
+
         let sources = sorted_positions(keys.len(), &|a, b| keys[a].cmp(&keys[b]));
         rearrange(sources, &mut |a, b| self.swap(a, b));
     }

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, iter};
 
 use parking_lot::RwLock;
 
-/// All names of a type, by each of them. The present one comes first.
+/// Maps each name of a type to all its names. The present name comes first.
 static NAMES: RwLock<BTreeMap<&str, Vec<&str>>> = RwLock::new(BTreeMap::new());
 
 /// Notes the aliases of a type. `variants` are the names of its variants, if each has its own.
@@ -33,6 +33,7 @@ fn owner(alias: &str, name: &'static str, variants: &[&'static str]) -> &'static
         let end = variant.strip_prefix(name);
         end.is_some_and(|end| alias.ends_with(end))
     };
+
     let longest = variants
         .iter()
         .filter(ends_alike)

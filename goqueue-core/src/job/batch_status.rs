@@ -44,6 +44,7 @@ impl FromStr for BatchState {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         use BatchState::{Cancelled, Expired, Failed, Running, Succeeded};
+
         let mut all = [Running, Succeeded, Failed, Cancelled, Expired].into_iter();
         let found = all.find(|state| state.as_str() == text);
         found.ok_or_else(|| Error::Invalid {
@@ -88,8 +89,7 @@ pub struct BatchStatus {
     pub pending: u64,
     /// The same as `pending` if the deadline has passed, and 0 otherwise.
     pub missing: u64,
-    /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was killed. The counts lack the
-    /// others.
+    /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was killed. The counts lack the jobs that are not stored.
     pub is_incomplete: bool,
     /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique key. The jobs also count
     /// as `cancelled`.

@@ -1,3 +1,5 @@
+//! The result of enqueuing a job.
+
 use super::JobId;
 
 /// The result of enqueuing a job.

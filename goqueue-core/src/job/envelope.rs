@@ -1,3 +1,5 @@
+//! The stored form of a job.
+
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
@@ -240,10 +242,12 @@ impl Envelope {
             reason = "no field can fail: text, numbers, encoded JSON"
         )]
         serde_json::to_writer(&mut bytes, self).expect("an envelope always encodes");
+
         if !self.priority.is_normal() || self.group.is_some() {
             let route = Route::encode(self.priority, self.group.as_deref());
             bytes = [route.as_bytes(), &bytes[1..]].concat();
         }
+
         // Without spare capacity, since the memory driver keeps the buffer as long as the job.
         bytes.into_boxed_slice().into()
     }
@@ -254,6 +258,7 @@ impl Envelope {
         const AROUND: usize =
             r#"{"v":1,"id":"","name":"","queue":"","payload":,"enqueued_at":}"#.len();
         const ID_AND_TIME: usize = 36 + 13;
+
         let texts = self.name.len() + self.queue.as_str().len() + self.payload.get().len();
         let words: usize = self.requires.iter().map(|word| word.len() + 3).sum();
         let requires = words + usize::from(words > 0) * r#","requires":["#.len();
@@ -281,10 +286,12 @@ impl Envelope {
                 });
             }
         };
+
         if !(1..=ENVELOPE_VERSION).contains(&envelope.v) {
             return Err(EnvelopeError::Version(envelope.v));
         }
-        // A new priority changes only the route.
+
+        // Changing the priority of a stored job only rewrites its route, so the route takes precedence.
         envelope.priority = Route::priority_in(bytes).unwrap_or(envelope.priority);
         Ok(envelope)
     }
@@ -317,9 +324,11 @@ pub(crate) struct Remains {
 impl Remains {
     pub(crate) fn of(bytes: &[u8]) -> Self {
         type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
         fn field<T: DeserializeOwned>(fields: &Fields<'_>, name: &str) -> Option<T> {
             serde_json::from_str(fields.get(name)?.get()).ok()
         }
+
         let text = String::from_utf8_lossy(bytes);
         let fields = serde_json::from_str(&text).unwrap_or_default();
         Self {
@@ -349,6 +358,7 @@ mod tests {
         let queue = QueueName::new("mail").unwrap();
         let mut envelope = Envelope::new(JobId::new(), "mail.welcome", queue, payload);
         assert_eq!(envelope.encode().len(), envelope.length());
+
         envelope.requires.push(CODEC.into());
         assert_eq!(envelope.encode().len(), envelope.length());
     }

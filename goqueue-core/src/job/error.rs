@@ -1,3 +1,5 @@
+//! The errors that a handler returns, and what each means for its job.
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::foreign::{Carrier, carried};
@@ -102,7 +104,7 @@ impl JobError {
         Self::new(JobErrorKind::Undecodable, error)
     }
 
-    /// Creates an error of which only these were stored.
+    /// Restores an error from its stored kind and text.
     pub(crate) fn restored(kind: JobErrorKind, text: String) -> Self {
         Self::new(kind, Restored(text))
     }
@@ -165,6 +167,7 @@ impl JobError {
                 "cannot downcast the error of a step from an earlier run; return the cases to tell apart as its value"
             );
         }
+
         self.source_as()
     }
 

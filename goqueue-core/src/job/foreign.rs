@@ -89,6 +89,7 @@ pub(crate) fn into_job_error<E: Into<JobError> + 'static>(error: E) -> JobError 
         #[cfg(feature = "eyre")]
         open::<eyre::Report>,
     ];
+
     let mut error = Some(error);
     match (REPORTS.iter().find_map(|open| open(&mut error)), error) {
         (Some(opened), _) => opened.into(),

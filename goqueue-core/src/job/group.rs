@@ -47,6 +47,7 @@ impl Group {
                 allowed,
             })
         };
+
         let concurrency = options.group_concurrency;
         let rate = options.group_rate.take();
         let Some(key) = options.group.take() else {
@@ -56,6 +57,7 @@ impl Group {
                 (None, None) => Ok(None),
             };
         };
+
         check_key("group", &key)?;
         if options.ordering_key.is_some() {
             return invalid("group", "both", "either `group` or `ordering_key`");
@@ -64,6 +66,7 @@ impl Group {
             return invalid("group_concurrency", &given.to_string(), "1 to 1000");
         }
         rate.as_deref().map(parse_group_rate).transpose()?;
+
         Ok(Some(Box::new(Self {
             key,
             concurrency,
@@ -84,6 +87,7 @@ pub(crate) fn parse_group_rate(text: &str) -> Result<(u32, Duration)> {
         let time = super::duration::parse(&format!("{one}{time}"))?;
         Some((starts.trim().parse().ok()?, time))
     });
+
     let times = Duration::from_millis(1)..=Duration::from_secs(7 * 86_400);
     let rate = parts.filter(|(starts, time)| *starts > 0 && times.contains(time));
     rate.ok_or_else(|| Error::InvalidSetting {
@@ -97,6 +101,7 @@ pub(crate) fn parse_group_rate(text: &str) -> Result<(u32, Duration)> {
 pub(crate) fn hash_key(key: &str) -> u128 {
     const START: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = (1 << 88) + 0x13b;
+
     key.bytes().fold(START, |hash, byte| {
         (hash ^ u128::from(byte)).wrapping_mul(PRIME)
     })

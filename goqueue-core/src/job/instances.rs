@@ -20,17 +20,20 @@ impl JoinedName {
     pub const fn of(mut parts: &[&str]) -> Self {
         let mut bytes = [0; MAX_JOB_NAME];
         let mut length = 0;
+
         while let [part, rest @ ..] = parts {
             assert!(
                 length + part.len() <= MAX_JOB_NAME,
                 "expected a job name of at most 128 bytes"
             );
+
             let free = bytes.split_at_mut(length).1;
             free.split_at_mut(part.len())
                 .0
                 .copy_from_slice(part.as_bytes());
             (length, parts) = (length + part.len(), rest);
         }
+
         Self(bytes, length)
     }
 
@@ -52,9 +55,11 @@ pub(crate) fn note_instance<J: Job>() {
     if !J::ALIASES.is_empty() {
         aliases::note(J::NAME, J::ALIASES, J::NAMES_OF_VARIANTS);
     }
+
     if !J::IS_GENERIC {
         return;
     }
+
     let id = TypeId::of::<J>();
     let second = std::any::type_name::<J>();
     let other = (FIRST.lock().entry(J::NAME).or_insert(Some((id, second))))

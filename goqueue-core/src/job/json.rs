@@ -9,6 +9,7 @@ use serde_json::value::{RawValue, to_raw_value};
 /// Serializes a value as JSON. NaN and infinity are an error that names the field; serde_json alone writes `null`.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValue>> {
     let json = to_raw_value(value)?;
+
     if json.get().contains("null")
         && let Err(Found::Number(number, path)) = value.serialize(Finite(0))
     {
@@ -16,6 +17,7 @@ pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValu
         let problem = format!("expected a finite number at `{path}`, got {number}");
         return Err(serde_json::Error::custom(problem));
     }
+
     Ok(json)
 }
 

@@ -96,6 +96,7 @@ impl<'de> Deserialize<'de> for QueueName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
         let Text(name) = Text::deserialize(deserializer)?;
         Self::new(name).map_err(de::Error::custom)
     }
@@ -120,6 +121,7 @@ pub(crate) fn check_job_name(name: &str) -> Result<()> {
     if is_name(name, MAX_JOB_NAME, b"_-.:/") {
         return Ok(());
     }
+
     Err(Error::Invalid {
         what: "job name",
         given: name.into(),
@@ -132,6 +134,7 @@ pub(crate) fn check_key(what: &'static str, key: &str) -> Result<()> {
     if (1..=MAX_KEY).contains(&key.len()) && !key.chars().any(char::is_control) {
         return Ok(());
     }
+
     Err(Error::Invalid {
         what,
         given: key.into(),
@@ -144,6 +147,7 @@ pub(crate) fn check_header(name: &str) -> Result<()> {
     if is_name(name, MAX_HEADER_NAME, b"_-.") {
         return Ok(());
     }
+
     Err(Error::Invalid {
         what: "header name",
         given: name.into(),

@@ -1,3 +1,5 @@
+//! The options of a job, and how those of its type and those of the call are combined.
+
 use std::{ops::Not, panic::catch_unwind, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -81,6 +83,7 @@ impl JobOptions {
             Some(_) => over.max_attempts.or(self.attempts()),
             None => over.max_attempts.or(self.max_attempts),
         };
+
         self.tags.extend(over.tags);
         JobOptions {
             max_attempts,
@@ -172,14 +175,16 @@ impl Envelope {
             retry: self.retry.filter(|_| flags.retry == is_of_type),
             ..JobOptions::default()
         };
+
         (part(true), part(false))
     }
 
-    /// Returns its own options, or else those of its type, if the worker has that.
+    /// Returns the options for running the job. Options from the call win. The others come from the job's type as the worker has it, or from the envelope if the worker lacks the type.
     pub(crate) fn options_of_runs(&self, of_type: Option<JobOptions>) -> RunOptions {
         let outdated = of_type.as_ref().map(|_| self.from_type).unwrap_or_default();
         let of_type = of_type.unwrap_or_default();
         let retry = self.retry.filter(|_| !outdated.retry);
+
         RunOptions {
             max_attempts: self
                 .max_attempts

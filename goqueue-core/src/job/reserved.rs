@@ -35,6 +35,7 @@ pub fn check_job(name: &str, unique_key: Option<&str>, ordering_key: Option<&str
     if name == BATCH_START {
         return refuse("job name", name);
     }
+
     let prefixes = [IDEMPOTENT, MOVED, REPLACE];
     for (what, given) in [
         // With `unique_by`, the unique key begins with the name.
@@ -46,6 +47,7 @@ pub fn check_job(name: &str, unique_key: Option<&str>, ordering_key: Option<&str
             return refuse(what, given);
         }
     }
+
     Ok(())
 }
 

@@ -78,7 +78,7 @@ impl Route {
         *self == Self::default()
     }
 
-    /// Returns the body with a higher priority in its route, which counts before the one in the rest of the envelope. Returns `None` if
+    /// Returns the body with a higher priority in its route, which takes precedence over the priority in the rest of the envelope. Returns `None` if
     /// the priority is not higher, or the body is not a JSON object.
     #[must_use]
     pub fn raised(body: &[u8], to: Priority) -> Option<Vec<u8>> {
@@ -91,6 +91,7 @@ impl Route {
         if to == Self::of(body).priority || !body.starts_with(b"{\"") {
             return None;
         }
+
         let route = Self::encode(to, None).into_bytes();
         Some(match body.strip_prefix(START.as_bytes()) {
             Some(rest) => [&route[..=START.len()], rest.get(1..)?].concat(),
@@ -110,6 +111,7 @@ impl Route {
             b'l' => Priority::Low,
             _ => return None,
         };
+
         let group = text.get(1..38).and_then(GroupRoute::parse);
         Some(Self { priority, group })
     }
@@ -122,6 +124,7 @@ impl Route {
             let concurrency = concurrency.min(MAX_GROUP_CONCURRENCY);
             format!("{kind}{concurrency:04}{}", GroupId::of(&group.key))
         });
+
         format!("{START}{priority:.1}{}\",", group.unwrap_or_default())
     }
 }
@@ -132,6 +135,7 @@ impl GroupRoute {
         if !matches!(text[0], b'c' | b'r') || !text[1..].iter().all(is_digit) {
             return None;
         }
+
         let text = str::from_utf8(text).ok()?;
         Some(Self {
             id: GroupId(u128::from_str_radix(&text[5..], 16).ok()?),

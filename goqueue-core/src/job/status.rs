@@ -19,7 +19,7 @@ pub enum JobStatus {
     /// The handler discarded the job for this reason. Only known of tracked jobs.
     Discarded(String),
     /// Cancelled. Only known of tracked jobs, and of jobs of a cancelled batch that are still in their queue. Also a job
-    /// that was dropped as a duplicate after its caller had got its id, and a job that its workflow skips, while that is kept.
+    /// that was dropped as a duplicate after its caller had got its id, and a job that its workflow skips, while the workflow is kept.
     Cancelled,
     /// A dead letter.
     Dead {

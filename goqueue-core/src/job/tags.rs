@@ -19,6 +19,7 @@ pub(crate) fn check_tag(tag: &str) -> Result<()> {
     if is_tag(tag) {
         return Ok(());
     }
+
     Err(Error::Invalid {
         what: "tag",
         given: tag.into(),
@@ -29,6 +30,7 @@ pub(crate) fn check_tag(tag: &str) -> Result<()> {
 /// Validates tags, and returns them sorted, each once.
 pub(crate) fn checked_tags(mut tags: Vec<String>) -> Result<Vec<String>> {
     tags.iter().try_for_each(|tag| check_tag(tag))?;
+
     tags.sort_unstable();
     tags.dedup();
     if tags.len() > MAX_TAGS {
@@ -38,6 +40,7 @@ pub(crate) fn checked_tags(mut tags: Vec<String>) -> Result<Vec<String>> {
             allowed: "at most 8, with those of the job's type, batch or workflow",
         });
     }
+
     Ok(tags)
 }
 
@@ -45,12 +48,14 @@ impl Envelope {
     /// Returns this job with the tags of its parent before its own, or `None` if it has all of them.
     pub(crate) fn inheriting(&self, inherited: &[String]) -> Option<Self> {
         inherited.iter().find(|tag| !self.tags.contains(tag))?;
+
         let own = self.tags.iter().filter(|tag| !inherited.contains(tag));
         let mut tags = Vec::from_iter(inherited.iter().chain(own).cloned());
         if tags.len() > MAX_WITH_INHERITED {
             let dropped = tags.split_off(MAX_WITH_INHERITED);
             tracing::warn!(job = %self.id, ?dropped, "child has too many tags with those of its parents; dropping some of its own");
         }
+
         Some(Self {
             tags,
             ..self.clone()

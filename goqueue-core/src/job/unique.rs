@@ -89,6 +89,7 @@ pub(crate) fn note_shared_key(queue: &'static str, name: &'static str) {
 fn other_type(queue: &'static str, name: &'static str) -> Option<&'static str> {
     /// The first type of each queue; `None` after it was returned.
     static FIRST: Mutex<BTreeMap<&str, Option<&str>>> = Mutex::new(BTreeMap::new());
+
     let mut first = FIRST.lock();
     first
         .entry(queue)

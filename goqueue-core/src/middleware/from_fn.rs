@@ -1,3 +1,5 @@
+//! Creates a layer from an async function.
+
 use std::{
     fmt,
     future::Future,

@@ -37,6 +37,7 @@ impl<R: Send + 'static> Layered<R> {
     {
         let service = service.map_err(|error| error.into().into_boxed());
         let waiters = Arc::new(Waiters::default());
+
         Arc::new(Self {
             service: Mutex::new(BoxService::new(service)),
             waker: Waker::from(Arc::clone(&waiters)),
@@ -50,6 +51,7 @@ impl<R: Send + 'static> Layered<R> {
             self.lock()
                 .poll_ready(&mut Context::from_waker(&self.waker))
         };
+
         match ask() {
             Poll::Ready(answer) => Poll::Ready(answer),
             Poll::Pending => {

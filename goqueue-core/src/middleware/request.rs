@@ -1,3 +1,5 @@
+//! The request that passes through the middleware stack.
+
 use crate::{
     context::JobContext,
     job::{Headers, JobId},

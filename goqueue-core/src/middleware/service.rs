@@ -1,3 +1,5 @@
+//! The service that a layer wraps: the inner layers and the handlers.
+
 use std::{
     fmt,
     sync::Arc,

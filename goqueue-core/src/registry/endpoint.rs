@@ -77,9 +77,9 @@ pub trait Remote: Send + Sync {
     /// Returns the state to report.
     fn state(&self) -> EndpointState;
 
-    /// Returns whether the worker is to reserve jobs for it. One that is not up may want a job to try.
+    /// Returns whether the worker is to reserve jobs for the endpoint. An endpoint that is not up may want one job as a probe.
     fn takes_jobs(&self) -> bool;
 
-    /// Runs as long as the worker, and calls `changed` when one of the last two answers has.
+    /// Runs as long as the worker, and calls `changed` when the result of `state` or `takes_jobs` has changed.
     async fn follow(&self, queue: &Queue, changed: &(dyn Fn() + Sync));
 }

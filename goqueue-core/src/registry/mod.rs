@@ -73,7 +73,7 @@ struct JobType {
     variants: &'static [&'static str],
     queue: &'static str,
     derives_unique_key: bool,
-    // Functions, since neither can be called in a `const` yet.
+    // These are function pointers, since neither `TypeId::of` nor `type_name` can be called in a `const` yet.
     type_id: fn() -> TypeId,
     type_name: fn() -> &'static str,
     note_instance: fn(),
@@ -209,11 +209,12 @@ where
             }
             Err(error) => Err(cx.answer_to_unreadable(error)),
         };
+
         answer.map_err(JobError::into_boxed)
     })
 }
 
-/// Inside the layers, so that they see a suspended handler as one that has snoozed. A remote handler counts its start itself.
+/// Runs a handler inside the layers, so that the layers see a suspended handler as one that has snoozed. A remote handler counts its start itself.
 async fn run_handler(
     cx: &JobContext,
     mut handler: Pin<&mut (impl Future<Output = JobResult> + Send)>,
@@ -222,6 +223,8 @@ async fn run_handler(
     if !is_remote && !cx.running().attachments.iter().all(|value| value.start()) {
         return Err(cx.running().leave_uncalled());
     }
+
+    // Poll the handler directly until it uses a step or a wait. From then on, the conductor of its journal polls it.
     let alone = poll_fn(|task| {
         let running = cx.running();
         match running.poll_handler(handler.as_mut(), task.waker()) {
@@ -232,6 +235,7 @@ async fn run_handler(
             Poll::Ready(answer) => Poll::Ready(Ok(answer)),
         }
     });
+
     let conductor = match alone.await {
         Ok(answer) => return answer,
         Err(conductor) => conductor,
@@ -260,6 +264,7 @@ impl Registry {
         if of.derives_unique_key {
             note_shared_key(of.queue, of.name);
         }
+
         for name in set_of([&[of.name], of.aliases, of.variants].concat()) {
             check_job_name(name)?;
             match self.0.get(name) {
@@ -281,6 +286,7 @@ impl Registry {
                 _ => drop(self.0.insert(name, new.clone())),
             }
         }
+
         (of.note_instance)();
         Ok(())
     }
@@ -288,6 +294,7 @@ impl Registry {
     /// Adds a raw handler, after the job types.
     pub(crate) fn add_pattern(&mut self, new: Pattern) -> Result<()> {
         new.check()?;
+
         let shares_queue = |known: &Pattern| {
             new.queues().is_empty() || new.queues().iter().any(|queue| known.is_for(queue))
         };
@@ -295,6 +302,7 @@ impl Registry {
         if self.0.contains_key(new.text.as_str()) || self.1.iter().any(is_same) {
             return Err(new.invalid("one that no other handler of the worker has"));
         }
+
         self.1.push(new);
         Ok(())
     }
@@ -381,6 +389,7 @@ impl Registry {
     fn run_raw(&self, cx: JobContext) -> Answer {
         let pattern = self.pattern_of(cx.name(), &cx.running().lease().queue);
         let handler = pattern.map(|pattern| Arc::clone(&pattern.handler));
+
         Box::pin(async move {
             let handler = handler.ok_or_else(|| format!("no handler for job `{}`", cx.name()))?;
             let is_remote = handler.remote().is_some();

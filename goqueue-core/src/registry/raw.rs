@@ -57,7 +57,7 @@ impl Pattern {
         }
     }
 
-    /// Returns the queues in which it comes first. Empty for all.
+    /// Returns the queues in which this pattern takes precedence. Empty means all queues.
     pub(super) fn queues(&self) -> &[QueueName] {
         self.handler.remote().map_or(&[], Remote::queues)
     }
@@ -76,7 +76,7 @@ impl Pattern {
     }
 }
 
-/// Returns the handler for a job: one for its queue before the others, and then the longest pattern. `of` has the pattern and the
+/// Returns the handler for a job. A handler for the job's queue wins, and then the longest pattern. `of` returns the pattern and the
 /// queues of a handler.
 pub(crate) fn choose<'a, T>(
     handlers: &'a [T],
@@ -92,6 +92,7 @@ pub(crate) fn choose<'a, T>(
         let is_own = queues.is_empty() || queues.contains(queue);
         Some(((is_own, closeness?), handler))
     };
+
     Some(
         handlers
             .iter()

@@ -42,6 +42,7 @@ mod tests {
                 (0..100).map(|_| jitter(MOST, since)).collect()
             })
         };
+
         std::thread::spawn(draw).join().unwrap()
     }
 

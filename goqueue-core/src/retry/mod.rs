@@ -46,7 +46,7 @@ pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);
 
 /// The jitter of the default policy.
 const DEFAULT_JITTER: f64 = 0.2;
-/// The most that it takes off a delay, so that the attempts still last for a weekend.
+/// The most that the default jitter takes off a delay, so that the attempts still last for a weekend.
 const LONGEST_DEFAULT_JITTER: Duration = Duration::from_secs(600);
 
 /// The retry policy of a job.
@@ -153,6 +153,7 @@ impl RetryPolicy {
         if self.multiplier >= 1.0 && self.multiplier.is_finite() {
             return Ok(());
         }
+
         Err(Error::InvalidSetting {
             setting: "retry multiplier",
             given: self.multiplier.to_string(),
@@ -185,6 +186,7 @@ impl RetryPolicy {
         if initial <= 0.0 {
             return 0.0;
         }
+
         let exponent = f64::from(attempt.saturating_sub(1));
         (initial * self.multiplier.powf(exponent)).min(longest)
     }

@@ -1,3 +1,5 @@
+//! Tests of retry policies.
+
 use proptest::{prelude::*, test_runner::RngSeed};
 
 use super::*;
@@ -31,6 +33,7 @@ fn the_default_is_the_documented_one() {
     assert_eq!(seconds(policy, 1..=5), [2, 4, 8, 16, 32]);
     assert_eq!(seconds(policy, 14..=16), [16_384, 21_600, 21_600]);
     assert_eq!(policy.attempts(), Some(25));
+
     let hours = seconds(policy, 1..=24).iter().sum::<u64>() / 3600;
     assert_eq!(hours, 69, "it outlasts a weekend");
 }
@@ -43,6 +46,7 @@ fn a_multiplier_that_cannot_be_used_is_refused() {
         assert!(problem.contains(&format!("{given}")), "{problem}");
         assert!(problem.contains("at least 1.0"), "{problem}");
     }
+
     for given in [1.0, 2.0, f64::MAX] {
         assert!(RetryPolicy::default().multiplier(given).check().is_ok());
     }

@@ -1,3 +1,5 @@
+//! The backoff for driver calls that have failed with a transient error.
+
 use std::{fmt, time::Duration};
 
 use backoff::{ExponentialBackoff, ExponentialBackoffBuilder, backoff::Backoff};
@@ -68,8 +70,10 @@ mod tests {
     fn pauses_grow_to_a_ceiling_and_start_over() {
         let mut backoff = TransientBackoff::new();
         assert!(backoff.next_pause() <= Duration::from_millis(63));
+
         let last = (0..100).map(|_| backoff.next_pause()).last().unwrap();
         assert!((3_750..=6_250).contains(&last.as_millis()), "{last:?}");
+
         backoff.reset();
         assert!(backoff.next_pause() <= Duration::from_millis(63));
     }

@@ -24,12 +24,12 @@ use crate::{
 /// The first and the longest pause between two polls.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// The pause after an announcement. The next one has all changes since.
+/// The pause after an announcement. The next announcement includes all changes from that pause.
 const INTERVAL: Duration = Duration::from_millis(10);
 /// The length of a hash, and of the longest announcement.
 const DIGITS: usize = 8;
 const MAX_TEXT: usize = 4_000;
-/// A subscription ends after this time without a waiting caller. Or without a text, since its connection may be dead.
+/// A subscription ends after this time without a waiting caller. It also ends after this time without an announcement, since its connection may be dead.
 const IDLE: Duration = Duration::from_secs(60);
 /// The time until the next subscription, if one has failed.
 const RETRY: Duration = Duration::from_secs(5);
@@ -44,7 +44,7 @@ pub(crate) struct Changes(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// By the hash of their key, and a number of their own.
+    /// The waiting callers, by the hash of their key and a unique number.
     waiting: BTreeMap<(u32, u64), Arc<Notify>>,
     /// How many callers have begun to wait.
     callers: u64,
@@ -71,6 +71,7 @@ impl Changes {
         let hash = hash_of(key);
         let mut state = self.0.lock();
         state.wake(hash);
+
         if state.unsent.len() < MAX_TEXT {
             state.unsent += &format!("{hash:0DIGITS$x}");
         }
@@ -92,6 +93,7 @@ impl Changes {
         state.callers += 1;
         let place = (hash_of(key), state.callers);
         state.waiting.insert(place, Arc::clone(&changed));
+
         Pauses {
             changes: self,
             driver,
@@ -155,6 +157,7 @@ async fn send(state: Arc<Mutex<State>>, driver: Arc<dyn Driver>) {
         }
         Some(mem::take(&mut state.unsent))
     };
+
     while let (Some(text), Some(store)) = (take(), driver.state()) {
         if let Err(error) =
             within(&*driver, "announce", HANGING, store.announce_changes(text)).await
@@ -171,6 +174,7 @@ async fn listen(state: Arc<Mutex<State>>, driver: Arc<dyn Driver>) {
         Ok(false) => {}
         Err(error) => tracing::debug!(%error, "failed to listen for results; polling"),
     }
+
     sleep(RETRY).await;
 }
 
@@ -183,19 +187,23 @@ async fn forward(state: &Mutex<State>, driver: Arc<dyn Driver>) -> Result<bool> 
         return Ok(false);
     };
     drop(driver);
+
     let mut used_at = Instant::now();
     let mut callers = 0;
     while let Ok(text) = timeout(IDLE.saturating_sub(used_at.elapsed()), texts.next()).await {
         let Some(text) = text else { return Ok(false) };
+
         let state = state.lock();
         let parse = |digits| u32::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
         let hashes = text.as_bytes().chunks(DIGITS).filter_map(parse);
         hashes.for_each(|hash| state.wake(hash));
+
         if mem::replace(&mut callers, state.callers) != state.callers || !state.waiting.is_empty() {
             used_at = Instant::now();
         } else if used_at.elapsed() >= IDLE {
             break;
         }
     }
+
     Ok(true)
 }

@@ -1,4 +1,4 @@
-//! The clock of the store. All times in records are by it, since the clocks of the workers' machines may differ.
+//! The clock of the store. All times in records are by this clock, since the clocks of the workers' machines may differ.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,8 +20,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// One reading of the store's clock, which was taken between `asked` and `answered`. Workers write the latest time that it
-/// may be, and judge by the earliest, so nothing expires too soon.
+/// One reading of the store's clock, which was taken between `asked` and `answered`. Workers write the latest possible time of the store, and compare with the earliest possible time, so nothing expires too soon.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     /// In milliseconds since the Unix epoch.
@@ -64,6 +63,7 @@ impl Clock {
         if let Some(last) = last.filter(|last| last.answered.elapsed() < max_age) {
             return Ok(last);
         }
+
         let reading = store.read_clock().await?;
         Ok(*self.0.lock().insert(reading))
     }

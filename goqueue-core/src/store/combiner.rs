@@ -55,6 +55,7 @@ impl<T: Clone, R, const CALLS: usize> Combiner<T, R, CALLS> {
         loop {
             let (reply, mut answer) = oneshot::channel();
             self.waiting.lock().push((request.clone(), reply));
+
             let permit = tokio::select! {
                 biased;
                 answer = &mut answer => match answer {
@@ -63,9 +64,11 @@ impl<T: Clone, R, const CALLS: usize> Combiner<T, R, CALLS> {
                 },
                 permit = self.calls.acquire() => permit,
             };
+
             if self.gathers {
                 yield_now().await;
             }
+
             let mut open = mem::take(&mut *self.waiting.lock());
             open.retain(|(_, reply)| !reply.is_closed());
             if !open.is_empty() {
@@ -74,6 +77,7 @@ impl<T: Clone, R, const CALLS: usize> Combiner<T, R, CALLS> {
                     let _ = reply.send(answer);
                 }
             }
+
             drop(permit);
             if let Ok(answer) = answer.await {
                 return Ok(answer);

@@ -40,6 +40,7 @@ impl<T: DeserializeOwned> Versioned<T> {
             record: format!("{} {}", key.kind, key.id),
             source,
         })?;
+
         Ok(Self {
             stored: record.clone(),
             value,
@@ -49,6 +50,7 @@ impl<T: DeserializeOwned> Versioned<T> {
     /// Decodes one of several records, which must not fail the others. Logs each problem once.
     pub(crate) fn decode_or_warn(key: &RecordKey, record: &Record) -> Option<Self> {
         static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
         let warn = |error: &Error| {
             if LOGGED.lock().insert(error.to_string()) {
                 tracing::warn!(%error, "ignoring a record that this program cannot read");
@@ -64,6 +66,7 @@ pub(crate) fn newer_format(record: &Record) -> Option<u64> {
     struct Head {
         v: u64,
     }
+
     let Head { v } = serde_json::from_slice(&record.value).ok()?;
     (v > FORMAT).then_some(v)
 }
@@ -76,6 +79,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Record {
         #[serde(flatten)]
         value: T,
     }
+
     Record::new(serde_json::to_vec(&WithFormat { v: FORMAT, value }).unwrap_or_default())
 }
 
@@ -105,7 +109,7 @@ pub(super) fn has_unknown_fields<T: Serialize + DeserializeOwned>(stored: &Recor
     compare().unwrap_or(true)
 }
 
-/// Leaves a record alone that has no room for them.
+/// Adds tags to a record, unless it has no room for them.
 pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
     let add = || {
         let mut fields = fields(record)?;
@@ -113,6 +117,7 @@ pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
         fields.insert(TAGS.into(), &tags);
         serde_json::to_vec(&fields)
     };
+
     if let Some(value) = add().ok().filter(|value| value.len() <= MAX_RECORD) {
         record.value = value.into();
     }
@@ -134,6 +139,7 @@ fn merge<T: Serialize + DeserializeOwned>(
 ) -> serde_json::Result<Record> {
     let known = encode(&serde_json::from_slice::<T>(&stored.value)?);
     let known = fields(&known)?;
+
     let mut merged = fields(new)?;
     for (name, as_stored) in fields(stored)? {
         let [before, after] = [&known, &merged].map(|all| all.get(&name).map(|json| json.get()));
@@ -141,5 +147,6 @@ fn merge<T: Serialize + DeserializeOwned>(
             merged.insert(name, as_stored);
         }
     }
+
     serde_json::to_vec(&merged).map(Record::new)
 }

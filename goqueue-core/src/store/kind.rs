@@ -56,7 +56,7 @@ pub(crate) enum OnMove {
 /// Returns whether the queue with this name moves.
 pub(crate) type QueueMoves<'a> = &'a dyn Fn(&str) -> bool;
 
-/// The settings of operators. Each has its own rule for a target that has one already.
+/// The settings of operators. Each has its own rule for the case that the target of a move already has the setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Setting {
     Pause,

@@ -67,6 +67,7 @@ pub(crate) async fn within<T>(
     if Handle::try_current().is_err() {
         return Err(Error::NoRuntime);
     }
+
     timeout(after, call).await.unwrap_or_else(|_| {
         Err(Error::Timeout {
             driver: driver.capabilities().driver,
@@ -137,6 +138,7 @@ impl<'a> Store<'a> {
         let mut distinct = keys.to_vec();
         distinct.sort_unstable();
         distinct.dedup();
+
         let records = self.read(&distinct).await?;
         let find = |key| records.get(distinct.binary_search(key).ok()?)?.clone();
         Ok(keys.iter().map(find).collect())
@@ -174,9 +176,11 @@ impl<'a> Store<'a> {
     async fn write_alone<W: Into<RecordWrite>>(self, writes: Vec<W>) -> Result<Vec<bool>> {
         let mut rest: Vec<RecordWrite> = writes.into_iter().map(Into::into).collect();
         let mut done = Vec::with_capacity(rest.len());
+
         let alarm = self.alarm_for(&rest);
         let alarmed_at = alarm.is_some().then(Instant::now);
         rest.extend(alarm);
+
         while !rest.is_empty() {
             let mut bytes = 0;
             let fitting = rest.iter().take(MAX_WRITES).take_while(|write| {
@@ -184,15 +188,19 @@ impl<'a> Store<'a> {
                 bytes <= MAX_BYTES
             });
             let count = fitting.count().max(1);
+
             let write = self.backend.write(rest.drain(..count).collect());
             let outcomes = self.within(WRITE, write).await?;
             done.extend(outcomes.iter().map(|one| *one == WriteOutcome::Done));
         }
+
         if alarmed_at.is_some() {
+            // The last outcome belongs to the alarm, which the caller has not asked for.
             done.pop();
             *self.combiners.alarmed_at.lock() = alarmed_at;
             self.driver.announce_alarm();
         }
+
         Ok(done)
     }
 
@@ -223,12 +231,14 @@ impl<'a> Store<'a> {
     ) -> Result<Vec<bool>> {
         let mut call = Vec::new();
         let mut done = Vec::new();
+
         for step in steps {
             if call.len() + step.len() > self.backend.ordered_writes() {
                 done.extend(self.write_alone(mem::take(&mut call)).await?);
             }
             call.extend(step);
         }
+
         done.extend(self.write_alone(call).await?);
         Ok(done)
     }
@@ -264,6 +274,7 @@ impl<'a> Store<'a> {
         let Page { items, next } = self
             .within(READ, self.backend.list(kind.name, page))
             .await?;
+
         let with_key = |(id, record)| (kind.key(id), record);
         let items = items.into_iter().map(with_key).collect();
         Ok(Page { items, next })
@@ -281,6 +292,7 @@ impl<'a> Store<'a> {
                 all.extend(Versioned::decode_or_warn(&key, &record).map(|found| (key.id, found)));
             }
         }
+
         Ok(all)
     }
 

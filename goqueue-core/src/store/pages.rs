@@ -49,8 +49,10 @@ impl Pages {
         let Some(request) = self.next.clone() else {
             return Ok(None);
         };
+
         let limit = request.limit;
         let page = read(request).await?;
+
         self.next = page.next.and_then(|id| Self::after(id, limit).next);
         self.read += 1;
         Ok(Some(page.items))

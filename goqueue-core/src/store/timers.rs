@@ -1,7 +1,7 @@
-//! Timers: records that wake.
+//! Timers: records that become due at a set time.
 //!
 //! Timers need no leader. The store gives a record that is due to one caller, who holds it for a while. That caller does
-//! the work, and then writes or deletes the record. If it is lost before, the record is due again when the hold ends.
+//! the work, and then writes or deletes the record. If the caller is lost before that, the record is due again when the hold ends.
 //!
 //! The call that sets a timer also changes one small record, the *alarm*. Workers read it with their poll, and ask for timers
 //! only when it has changed or a known one is due.
@@ -75,6 +75,7 @@ impl Store<'_> {
     pub(crate) async fn due(self, keys: Vec<RecordKey>, hold: Duration) -> Result<Due> {
         let asked = Instant::now();
         let due = self.within(READ, self.backend.due(keys, hold)).await?;
+
         Ok(Due {
             clock: Reading {
                 time: unix_millis(due.now),
@@ -86,7 +87,7 @@ impl Store<'_> {
         })
     }
 
-    /// Takes the due ones from the next page of the listed records of a kind. Returns `None` after the last page.
+    /// Takes the due timers from the next page of the listed records of a kind. Returns `None` after the last page.
     pub(crate) async fn next_due<T: DeserializeOwned>(
         self,
         kind: RecordKind,
@@ -98,6 +99,7 @@ impl Store<'_> {
             if keys.is_empty() {
                 continue;
             }
+
             let Due {
                 clock,
                 records,
@@ -105,16 +107,17 @@ impl Store<'_> {
             } = self.due(keys.clone(), hold).await?;
             let due_at = next.and_then(|next| clock.answered.checked_add(next));
             pages.due_at = pages.due_at.into_iter().chain(due_at).min();
+
             let timers = Vec::from_iter(iter::zip(keys, records).filter_map(|(key, record)| {
                 Versioned::decode_or_warn(&key, &record?).map(|timer| (key, timer))
             }));
             return Ok(Some(Fired { clock, timers }));
         }
+
         Ok(None)
     }
 
-    /// Returns whether the caller may read the next page of a list that is too long for every worker to read. All may read the
-    /// `first` pages, and one caller a day has the turn for the others.
+    /// Returns whether the caller may read the next page of a list that is too long for every worker to read. Every caller may read the `first` pages. One caller a day gets the *turn*, which is the right to read the remaining pages.
     pub(crate) async fn may_go_on(
         self,
         pages: &mut Pages,
@@ -124,13 +127,14 @@ impl Store<'_> {
         if pages.read < first || pages.is_done() || pages.has_turn {
             return Ok(true);
         }
+
         let record = Some(Record::new("{}"));
         let turn = Write::raw(turn_key(work), WriteCondition::Absent, record);
         pages.has_turn = self.write_one(turn.expires_in(DAY)).await?;
         Ok(pages.has_turn)
     }
 
-    /// Gives no caller a turn for this long, after the work of one was completed.
+    /// Gives no caller a turn for this long, after one caller has completed the work.
     pub(crate) async fn end_turn(self, work: &str, pause: Duration) -> Result<()> {
         self.renew(&[turn_key(work)], pause).await
     }

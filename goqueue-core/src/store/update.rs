@@ -1,4 +1,4 @@
-//! Read, change, write on the condition that no other caller has written, and otherwise start over.
+//! Optimistic updates: read a record, change it, and write it unless another caller has written it meanwhile. After such a conflict, start over.
 
 use std::{iter, time::Duration};
 
@@ -20,7 +20,7 @@ pub(crate) enum Attempt<R, S> {
     Conflict(S),
 }
 
-/// Repeats an attempt until it meets no conflict. `state` is for what the attempts change, which a closure cannot lend them.
+/// Repeats an attempt until it meets no conflict. Mutable data passes from one attempt to the next as `state`, since an `Fn` closure cannot lend it to its futures.
 ///
 /// The second attempt follows at once, since the winner has just left the record. After that the pauses are random, and
 /// their range doubles from 4 ms to a second, so that competing writers spread out.
@@ -30,11 +30,13 @@ pub(crate) async fn until_written<R, S, F: Future<Output = Result<Attempt<R, S>>
 ) -> Result<R> {
     let began = Instant::now();
     let mut conflicts = 0_u32;
+
     loop {
         state = match attempt(state).await? {
             Attempt::Done(result) => return Ok(result),
             Attempt::Conflict(state) => state,
         };
+
         conflicts = (conflicts + 1).min(10);
         if conflicts > 1 {
             sleep(jitter(Duration::from_millis(1 << conflicts), began)).await;
@@ -128,6 +130,7 @@ impl Store<'_> {
     {
         let key = &key;
         let change = &change;
+
         until_written(known, |known| async move {
             let is_read = known.is_none();
             let (write, result) = change(self.entry_from(key.clone(), known).await?).await?;
@@ -135,6 +138,7 @@ impl Store<'_> {
                 Some(write) => self.write_one(write).await?,
                 None => is_read,
             };
+
             Ok(if is_done {
                 Attempt::Done(result)
             } else {
@@ -173,6 +177,7 @@ impl Store<'_> {
     ) -> Result<()> {
         let key = &key;
         let change = &change;
+
         until_written(items, |items| async move {
             let keys: Vec<_> = items.iter().map(key).collect();
             let mut writes = Vec::new();
@@ -183,9 +188,11 @@ impl Store<'_> {
                 is_written.push(write.is_some());
                 writes.extend(write);
             }
+
             let mut done = self.write(writes).await?.into_iter();
             let mut is_written = is_written.into_iter();
             items.retain(|_| is_written.next() == Some(true) && done.next() == Some(false));
+
             Ok(if items.is_empty() {
                 Attempt::Done(())
             } else {
@@ -195,9 +202,9 @@ impl Store<'_> {
         .await
     }
 
-    /// Lets those of these records that exist expire after `keep`. Leaves one alone that is changed at the same time.
+    /// Lets those of these records that exist expire after `keep`. Skips a record that is changed at the same time.
     pub(crate) async fn renew(self, keys: &[RecordKey], keep: Duration) -> Result<()> {
-        // Few at a time, since they may be large.
+        // Read few records at a time, since they may be large.
         for keys in keys.chunks(100) {
             let records = iter::zip(keys, self.read(keys).await?);
             let writes = Vec::from_iter(records.filter_map(|(key, stored)| {
@@ -205,6 +212,7 @@ impl Store<'_> {
             }));
             self.write(writes).await?;
         }
+
         Ok(())
     }
 }

@@ -1,3 +1,5 @@
+//! Describes stored schedules, and runs, pauses, resumes or deletes them.
+
 use std::time::Duration;
 
 use super::{Schedule, record::Record, renames, run_time::Editor, schedule_key};
@@ -83,6 +85,7 @@ impl ScheduleInfo {
         let Ok(timetable) = self.schedule.timetable() else {
             return Vec::new();
         };
+
         let next = |at: &u64| timetable.next(*at);
         std::iter::successors(timetable.next(now_millis()), next)
             .take(count)
@@ -117,9 +120,10 @@ impl Change {
     fn write(self, name: &str, stored: &driver::Record, now: u64) -> Result<Write> {
         let key = schedule_key(name);
         if self == Self::Delete {
-            // Also if the record cannot be read.
+            // Delete the record even if it cannot be decoded.
             return Ok(Write::delete_if(key, stored.version));
         }
+
         let mut record = self.apply(Versioned::<Record>::decode(&key, stored)?.value, now);
         record.is_changed = true;
         let timetable = record.schedule.parse(name)?;
@@ -128,8 +132,7 @@ impl Change {
 }
 
 impl Queue {
-    /// Runs the job of a schedule now, in addition to its times. A worker enqueues it within ten seconds; for a
-    /// declared schedule, one that declares it.
+    /// Runs the job of a schedule now, in addition to its times. A worker enqueues it within ten seconds; for a declared schedule, that has to be a worker which declares it.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no such schedule. The same applies to the other changes.
@@ -188,10 +191,11 @@ impl Queue {
             allowed: "a schedule that a worker has declared or that was set",
         };
         check_job_name(name).map_err(|_| unknown())?;
+
         let change = async {
             let is_declared = store.read_shared(&schedule_key(name)).await?.is_some();
             if is_declared {
-                // By the clock that wakes this schedule.
+                // Get the time from the clock that wakes this schedule.
                 let due = store.due(vec![schedule_key(name)], Duration::ZERO).await?;
                 let write = |_: &(), stored: Option<&driver::Record>| {
                     let stored = stored.ok_or_else(unknown)?;
@@ -200,11 +204,13 @@ impl Queue {
                 store
                     .update_all(&mut vec![()], |()| schedule_key(name), write)
                     .await?;
-                // One that was set with the same name must not take its place.
+
+                // A deletion goes on, so that a schedule that was set at run time with the same name does not take the place of this schedule.
                 if change != Change::Delete {
                     return Ok(());
                 }
             }
+
             let editor = Editor::new(store).await?;
             if change != Change::Delete {
                 let edit = |record: Option<Record>| {
@@ -214,9 +220,11 @@ impl Queue {
             } else if !editor.delete(name).await? && !is_declared {
                 return Err(unknown());
             }
+
             editor.finish().await;
             Ok(())
         };
+
         self.within_deadline("change a schedule", change).await
     }
 }

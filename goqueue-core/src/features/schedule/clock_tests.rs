@@ -43,11 +43,13 @@ fn at(second: i64) -> Timestamp {
 fn changes() -> BTreeMap<(i64, Offset, Offset), TimeZone> {
     let start: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
     let mut changes = BTreeMap::new();
+
     for name in tz::db().available() {
         // The directory of zones has other files too.
         let Ok(zone) = TimeZone::get(name.as_str()) else {
             continue;
         };
+
         let seconds = zone
             .following(start)
             .map(|change| change.timestamp().as_second());
@@ -56,6 +58,7 @@ fn changes() -> BTreeMap<(i64, Offset, Offset), TimeZone> {
             changes.insert((second, before, after), zone.clone());
         }
     }
+
     changes
 }
 
@@ -65,6 +68,7 @@ fn model(zone: &TimeZone, change: i64, is_fixed: bool, matches: Matches) -> Vec<
     let first = (change - AROUND) / QUARTER * QUARTER;
     let mut times = Vec::new();
     let mut highest = clock(first);
+
     for second in (first + QUARTER..=change + AROUND).step_by(QUARTER as usize) {
         // A fixed time runs when the clock first reaches or passes it.
         let from = if is_fixed {
@@ -78,6 +82,7 @@ fn model(zone: &TimeZone, change: i64, is_fixed: bool, matches: Matches) -> Vec<
         }
         highest = highest.max(clock(second));
     }
+
     times
 }
 
@@ -85,12 +90,14 @@ fn model(zone: &TimeZone, change: i64, is_fixed: bool, matches: Matches) -> Vec<
 fn times_are_right_around_every_clock_change() {
     let changes = changes();
     assert!(changes.len() > 30, "{changes:?}");
+
     for ((change, ..), zone) in changes {
         let [start, end] = [change - AROUND, change + AROUND].map(|at| at.unsigned_abs() * 1_000);
         for (expression, is_fixed, matches) in RULES {
             let schedule = Schedule::cron(expression).timezone(zone.iana_name().unwrap());
             let timetable = schedule.timetable().unwrap();
             let times = model(&zone, change, is_fixed, matches);
+
             // A worker wakes around each time, around the change, and at random.
             let marks = times.iter().copied().chain([start.midpoint(end), end]);
             let mut wakes: Vec<_> = marks
@@ -98,11 +105,13 @@ fn times_are_right_around_every_clock_change() {
                 .collect();
             wakes.extend((0..8).map(|n| start + hash([start, n]) % (end - start)));
             wakes.sort_unstable();
+
             let steps = wakes.windows(2).map(|two| (two[0], two[1]));
             for (last, now) in steps.chain([(start, end)]) {
                 let later = || times.iter().copied().filter(|at| *at > last);
                 let next = timetable.next(last).filter(|next| *next <= end);
                 assert_eq!(next, later().next(), "{schedule} after {last}");
+
                 let due = timetable.due(last, now, 0, CatchUp::All(30)).slots;
                 let due: Vec<_> = due.iter().map(|slot| slot.0).collect();
                 let expected: Vec<_> = later().filter(|at| *at <= now).collect();

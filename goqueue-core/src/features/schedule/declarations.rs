@@ -1,6 +1,6 @@
 //! Keeps each stored schedule equal to one that a living worker declares.
 //!
-//! A worker that starts stores its own rule. A running worker that finds another one stores a *dispute*, which any
+//! A worker that starts stores its own rule. A running worker that finds a different rule stores a *dispute*, which any
 //! worker with the stored rule deletes. If a dispute stays, there is no such worker, and the rule is replaced. So
 //! workers write nothing while they agree, and do not replace each other's rules in turns during a deploy.
 
@@ -65,7 +65,7 @@ impl Declarations {
             .collect()
     }
 
-    /// Returns the time until the next comparison, unless one since this instant has left nothing open.
+    /// Returns the time until the next comparison, or `None` if there has been a comparison since `since` and no dispute is open.
     pub(crate) fn until_next(&self, since: Instant) -> Option<Duration> {
         let at = self.compared?;
         (at < since || self.each.iter().any(|known| known.dispute.is_some()))
@@ -82,10 +82,12 @@ impl Declarations {
         if self.compared.is_some_and(|at| at.elapsed() < INTERVAL) {
             return Ok(false);
         }
+
         let keys = schedules
             .iter()
             .flat_map(|one| [schedule_key(&one.name), dispute_key(&one.name)]);
         let records = store.read(&Vec::from_iter(keys)).await?;
+
         let mut writes = Vec::new();
         let mut writers = Vec::new();
         let all = self.each.iter_mut().zip(schedules);
@@ -96,13 +98,16 @@ impl Declarations {
                 writers.push(known);
             }
         }
+
         let has_writes = !writes.is_empty();
         let done = store.write(writes).await?;
+
         // After a conflict, the next pass compares again.
         self.compared = (!done.contains(&false)).then(Instant::now);
         for (known, is_done) in writers.into_iter().zip(done) {
             known.was_stored |= is_done;
         }
+
         Ok(has_writes)
     }
 }
@@ -127,7 +132,7 @@ impl Declaration {
             stored.map(|stored| Versioned::<Record>::decode_or_warn(&schedule_key(name), stored));
         self.is_unreadable = matches!(found, Some(None));
         let record = match found {
-            // New, or the backend has lost it.
+            // The schedule is new, or the backend has lost it.
             None => {
                 return write(Record {
                     renamed_to: declared.renamed_to.clone(),
@@ -136,6 +141,7 @@ impl Declaration {
             }
             Some(found) => found?.value,
         };
+
         if record.schedule == *own {
             if !self.was_stored && record.renamed_to != declared.renamed_to {
                 return write(Record {
@@ -143,14 +149,17 @@ impl Declaration {
                     ..record
                 });
             }
+
             (self.was_stored, self.dispute) = (true, None);
             return dispute.map(|_| Write::delete(dispute_key(name)));
         }
+
         if self.was_stored && !self.is_unanswered(dispute) {
-            // Such as a time zone that only newer programs know.
+            // The rule may have a time zone that only newer programs know.
             self.is_unreadable = record.schedule.timetable().is_err();
             return dispute.is_none().then(|| self.open_dispute(declared));
         }
+
         tracing::warn!(
             schedule = name, before = %record.schedule, now = %own,
             "schedule changed; workers with the former one follow the new one"
@@ -174,7 +183,7 @@ impl Declaration {
         self.dispute = write
             .record()
             .map(|record| (record.version, Instant::now()));
-        // As a timer it sets the alarm, so that dormant workers answer as well.
+        // The dispute is written as a timer, which changes the alarm, so that dormant workers answer as well.
         write.expires_in(KEEP_DISPUTE).wakes_in(KEEP_DISPUTE)
     }
 }

@@ -18,11 +18,12 @@ const PERIODS: [(u32, &str); 6] = [
 /// The number of fields for the time of day.
 const TIME: usize = 3;
 
-/// Parses an expression. An error is what was given, and what is expected.
+/// Parses an expression. An error is a pair of what was given and what was expected.
 pub(super) fn parse(expression: &str) -> Result<Cron, (String, &'static str)> {
     let parser = CronParser::builder()
         .fixed_time_rule(FixedTimeRule::NoWildcard)
         .sloppy_ranges(true);
+
     parser
         .build()
         .parse(&fields(expression).join(" "))
@@ -45,12 +46,14 @@ fn fields(expression: &str) -> Vec<String> {
     if fields.len() == 5 || (fields.len() == 6 && is_year(&fields[5])) {
         fields.insert(0, "0".into());
     }
-    // Then `0/1` follows the clock when it changes, as `*/1` does.
+
+    // Rewrite `0/N` as `*/N`, so that `0/1` follows the clock when it changes, as `*/1` does.
     for field in fields.iter_mut().take(TIME) {
         if field.starts_with("0/") {
             field.replace_range(..1, "*");
         }
     }
+
     fields
 }
 
@@ -67,6 +70,7 @@ pub(super) fn warning(expression: &str) -> Option<String> {
         } else {
             return None;
         };
+
         Some(format!("the step {step} in `{expression}` {effect} {period}; use `Schedule::every` for an interval"))
     })
 }
@@ -98,6 +102,7 @@ mod tests {
                 .take(16)
                 .collect::<Vec<_>>()
         };
+
         for (given, clean) in [
             ("0/15 * * * *", "*/15 * * * *"),
             ("/15 * * * *", "*/15 * * * *"),
@@ -132,6 +137,7 @@ mod tests {
                 "{warning}"
             );
         }
+
         assert_eq!(warning("*/0 * * * *"), None);
         assert!(
             parse("@every 5m")

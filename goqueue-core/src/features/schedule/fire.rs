@@ -1,7 +1,9 @@
 //! Enqueues the jobs of due schedules.
 //!
-//! A worker first enqueues the job and then stores that this is done. If it is lost in between, the next one finds the
+//! A worker first enqueues the job and then stores that this is done. If it is lost in between, the next worker finds the
 //! job by its id, which follows from the schedule and the time.
+//!
+//! A *slot* is one of the times of a schedule. A worker has the *hold* of a schedule while it alone may fire it (`hold.rs`).
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -28,13 +30,13 @@ use crate::{
 
 /// The maximum number of calls at a time that schedules cannot share: lookups of jobs, and pushes of jobs with keys.
 pub(super) const SINGLE_CALLS: usize = 8;
-/// How late a schedule is if another worker had it before, in milliseconds. Less than [`HOLD`], since times are rounded.
+/// If a schedule is this many milliseconds late, another worker may have held it before. Less than [`HOLD`], since times are rounded.
 const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
 /// The time after which a job no longer counts as running if the backend cannot tell, in milliseconds.
 const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
 const MISSED: &str = "schedule missed times, because no worker was running";
 
-/// What the schedules share that fire together.
+/// The state that is shared by schedules which fire together.
 pub(super) struct Firing<'a> {
     pub(super) queue: &'a Queue,
     single_calls: &'a Semaphore,
@@ -94,11 +96,13 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
     let name = &declared.name;
     let writes = &firing.writes;
     let now = firing.now;
+
     let mut record = Versioned::<Record>::decode(&hold.key, &hold.stored)?.value;
     let Ok(timetable) = record.schedule.timetable() else {
         tracing::error!(schedule = name, rule = %record.schedule, "this worker does not understand the schedule");
         return Ok(());
     };
+
     let is_takeover = record
         .due(name, &timetable)
         .is_none_or(|due| due + TAKEOVER <= now);
@@ -127,6 +131,7 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
     if !run.await? {
         return Ok(());
     }
+
     let write = record.write(name, &timetable, Some(&hold.stored), now);
     // After a conflict, the schedule was changed, and is due again.
     writes.write(write, firing.since).await.map(drop)
@@ -154,7 +159,8 @@ impl<'a> Firing<'a> {
         for (name, fire) in fires {
             tries.push(try_to_fire(name, fire));
         }
-        // No more than one push takes, or holds would end while jobs wait for theirs.
+
+        // Fire only as many schedules at once as fit into one push. Otherwise holds would expire while jobs wait for their push.
         let at_once = self.queue.capabilities().batch.jobs.max(SINGLE_CALLS);
         concurrent::unordered(at_once, tries).await;
     }
@@ -172,6 +178,7 @@ impl<'a> Firing<'a> {
     ) -> Result<bool> {
         let Source { name, make, .. } = source;
         let keep = keep_until(timetable.next(self.now), self.now);
+
         for run in take_due_runs(name, record, timetable, self.now) {
             let overlap = record.schedule.overlap_policy();
             if overlap == Overlap::Skip
@@ -184,6 +191,7 @@ impl<'a> Firing<'a> {
                 record.skipped += 1;
                 continue;
             }
+
             let mut job = make(run.slot).with_id(run.id).tracked_at_least(keep);
             if overlap == Overlap::Queue {
                 job = job.ordering_key(format!("{IN_TURN}{name}"));
@@ -193,12 +201,14 @@ impl<'a> Firing<'a> {
             let queue = job.job.queue.clone();
             let own_id = job.job.id;
             let slot = unix_millis(run.slot.time());
+
             let id = if is_repeated && is_known(self, &queue, own_id).await? {
                 Some(own_id)
             } else {
                 self.enqueue(name, job, slot, timetable, hold).await?
             };
             let Some(id) = id else { return Ok(false) };
+
             record.skipped += u64::from(id != own_id);
             record.job = Some(LastJob {
                 queue,
@@ -207,6 +217,7 @@ impl<'a> Firing<'a> {
                 batch,
             });
         }
+
         record.last = record.last.max(self.now);
         Ok(true)
     }
@@ -225,13 +236,16 @@ impl<'a> Firing<'a> {
         } else {
             Some(self.single_calls.acquire().await)
         };
+
         if !hold.keep(&self.writes).await? {
             return Ok(None);
         }
+
         if let Some(unique) = &mut job.job.unique {
             let now = self.now + millis(self.since.elapsed());
             unique.hold = key_hold(unique.hold, slot, timetable, now);
         }
+
         let id = job.job.id;
         let enqueued = push(self.queue.clone(), Ok(job)).await?;
         if let Enqueued::Duplicate(existing) = enqueued
@@ -242,6 +256,7 @@ impl<'a> Firing<'a> {
                 "the job of the schedule was not enqueued, since another one has its unique key"
             );
         }
+
         Ok(Some(enqueued.id()))
     }
 }
@@ -262,25 +277,29 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
         due = record.schedule.due(timetable, record.last, now);
         due.slots.splice(..0, outstanding);
     }
+
     match due.skipped {
         0 => {}
-        // There may be 100,000 of these.
+        // No warning, since there may be 100,000 schedules that were set at run time.
         skipped if record.template.is_some() => {
             tracing::info!(schedule = name, skipped, "{MISSED}");
         }
         skipped => tracing::warn!(schedule = name, skipped, "{MISSED}"),
     }
     record.skipped += due.skipped;
+
     let mut runs = Vec::from_iter(due.slots.into_iter().map(|slot| DueRun {
         slot,
         id: slot.job_id(name),
         is_requested: false,
     }));
+
     if let Some(at) = record.requested.take() {
         // A run by hand may be requested just at a time of this schedule or of the former one, and then needs another id.
         let is_id_taken = timetable.next(at.saturating_sub(1)) == Some(at)
             || outstanding == Some(Slot::at(at))
             || record.job.as_ref().is_some_and(|job| job.slot == at);
+
         let slot = Slot::at(at);
         runs.push(DueRun {
             slot,
@@ -292,6 +311,7 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
             is_requested: true,
         });
     }
+
     runs
 }
 
@@ -301,10 +321,12 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
 /// next time. The hold therefore ends shortly before the first time that `unique_for` allows.
 fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) -> Duration {
     const MARGIN: u64 = 10_000;
+
     let hold = millis(unique_for);
     let Some(next) = timetable.next(slot) else {
         return unique_for;
     };
+
     let interval = next - slot;
     // A day of 23 hours, or a February, is a whole interval too.
     let allowed = if interval >= hold - hold / 10 {
@@ -312,6 +334,7 @@ fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) ->
     } else {
         timetable.next(slot.saturating_add(hold - 1))
     };
+
     let left =
         |time: u64| Duration::from_millis(time.saturating_sub(now + MARGIN.min(interval / 2)));
     allowed.map_or(unique_for, left).min(unique_for)
@@ -323,12 +346,13 @@ async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<b
     let _permit = firing.single_calls.acquire().await;
     let mut status = job.status().await;
     if matches!(status, Err(Error::Timeout { .. })) {
-        // A silent backend may have the job.
+        // A backend that does not answer may still have the job, so fail unless it answers a ping.
         firing.queue.ping().await?;
         status = job.status().await;
     }
+
     match status {
-        // Some backends go through the whole queue. A second copy of the job only runs if it starts before the first one
+        // The lookup can time out on backends that scan the whole queue. A second copy of the job only runs if it starts before the first one
         // has ended.
         Err(Error::Timeout { .. }) => Ok(false),
         status => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
@@ -345,11 +369,13 @@ async fn is_live(firing: &Firing<'_>, job: &mut LastJob) -> Result<bool> {
     if is_done && job.batch.is_none() {
         return Ok(false);
     }
+
     let _permit = firing.single_calls.acquire().await;
     let is_live = match last.status().await? {
         JobStatus::Unknown => firing.now < job.slot.saturating_add(FORGET_UNKNOWN),
         status => !status.has_ended(),
     };
+
     match job.batch {
         Some(batch) if !is_live => {
             let batch = last.done_and_batch().await?.1.unwrap_or(batch);

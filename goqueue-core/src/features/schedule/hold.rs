@@ -1,4 +1,4 @@
-//! The time in which one worker alone fires a due schedule.
+//! A *hold* is the time in which one worker alone fires a due schedule.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -42,12 +42,14 @@ impl<'a> Writes<'a> {
                 write.wakes_in = write
                     .wakes_in
                     .map(|time| time.saturating_sub(since.elapsed()));
+
                 // Of two conditional writes of a record, the second has a conflict.
                 let is_first = keys.insert(write.key.clone());
                 is_sent.push(is_first);
                 writes.extend(is_first.then_some(write));
             }
-            // All get the error, since their holds would end while they try one after the other.
+
+            // All callers get the error, since their holds would end while they try one after the other.
             Ok(match self.store.write(writes).await {
                 Ok(done) => {
                     let mut done = done.into_iter();
@@ -57,6 +59,7 @@ impl<'a> Writes<'a> {
                 Err(error) => vec![Err(Arc::new(error)); is_sent.len()],
             })
         };
+
         let done = self.combiner.submit((write.into(), since), serve).await?;
         done.map_err(Error::Batch)
     }
@@ -81,7 +84,7 @@ impl Hold {
         Ok(self.since.elapsed() <= HOLD / 2 || self.renew(writes).await?)
     }
 
-    /// Extends the hold, the longer the slower the backend is. Returns false if the record has changed, as it does when
+    /// Extends the hold. A slower backend gets a longer extension. Returns false if the record has changed, as it does when
     /// another worker renews it.
     pub(super) async fn renew(&mut self, writes: &Writes<'_>) -> Result<bool> {
         let used = self.since.elapsed();
@@ -89,6 +92,7 @@ impl Hold {
         if let Some(renewed) = write.record() {
             (self.stored, self.since) = (renewed.clone(), Instant::now());
         }
+
         let write = write.wakes_in((HOLD + used * 2).min(HOLD * 4));
         writes.write(write, self.since).await
     }

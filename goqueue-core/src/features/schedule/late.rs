@@ -18,9 +18,9 @@ const LOOKUPS: usize = 50;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct LateSchedules {
-    /// Those that no worker has fired, each with how long it has been due. The longest first.
+    /// Schedules that no worker has fired, each with how long it has been due. The longest first.
     pub overdue: Vec<(ScheduleInfo, u64)>,
-    /// Those that skip their times, since their last job has not ended.
+    /// Schedules that skip their times, since their last job has not ended.
     pub held_up: Vec<HeldUp>,
     /// Whether there were too many to check all.
     pub is_partial: bool,
@@ -85,9 +85,11 @@ impl Queue {
             let mut lookups = Vec::from_iter(all.iter().filter_map(skipping));
             late.is_partial |= lookups.len() > LOOKUPS;
             lookups.truncate(LOOKUPS);
+
             let found = few_at_a_time(lookups).await?;
             late.held_up = found.into_iter().flatten().collect();
         }
+
         Ok(late)
     }
 
@@ -95,6 +97,7 @@ impl Queue {
         let Some((queue, id)) = &schedule.last_job else {
             return Ok(None);
         };
+
         let found = self.job(queue.as_str(), *id).info().await?;
         Ok(found.map(|job| HeldUp {
             schedule: schedule.name.clone(),

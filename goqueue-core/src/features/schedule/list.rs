@@ -1,4 +1,4 @@
-//! Lists the declared schedules and those that were set at run time as one.
+//! Lists the declared schedules and those that were set at run time in a single list.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl Queue {
             all.extend(some);
         }
 
-        // Pages have a renamed schedule in the place of its first name.
+        // Sort again, since pages order a renamed schedule by its first name.
         all.order_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
@@ -62,12 +62,14 @@ impl Queue {
             let next = None;
             return Ok(Page { items, next });
         }
+
         let after = page.after.max(just_before(prefix));
-        // One more, to know whether there is a next page. A declared schedule hides one that was set with its name.
+        // Read one extra record, to know whether there is a next page. A declared schedule hides one that was set with its name.
         let first = |kind| first_of(store, kind, prefix, after.clone(), limit + 1);
         let mut found = BTreeMap::new();
         let by_key = |(key, record): (String, Record)| (key.clone(), (key, record));
         found.extend(first(run_time::SCHEDULE).await?.into_iter().map(by_key));
+
         if prefix.is_empty() {
             found.extend(first(DECLARED).await?.into_iter().map(by_key));
         } else {
@@ -81,6 +83,7 @@ impl Queue {
                 }
             }
         }
+
         let last = found.keys().nth(limit - 1);
         let next = last.filter(|_| found.len() > limit).cloned();
 
@@ -98,6 +101,7 @@ impl Queue {
         let records = self.store("schedules")?.list_all(DECLARED).await?;
         let info =
             |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(self, name, &record.value);
+
         let mut all = Vec::from_iter(records.into_iter().map(info));
         all.order_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
@@ -112,12 +116,14 @@ impl Queue {
         if check_job_name(name).is_err() {
             return Ok(None);
         }
+
         let keys = [schedule_key(name), run_time::record_key(name)];
         let found = store.get_all::<Record>(&keys).await?;
         let found = match found.into_iter().flatten().next() {
             Some(record) => Some((name.into(), record)),
             None => renames::find(store, name).await?,
         };
+
         Ok(found.map(|(name, record)| ScheduleInfo::new(self, name, &record)))
     }
 }
@@ -140,6 +146,7 @@ async fn first_of(
     let size = count.min(MAX_PAGE);
     let mut pages = after.map_or(Pages::of(size), |after| Pages::after(after, size));
     let mut found = Vec::new();
+
     while let Some(records) = pages.next(|page| store.list(kind, page)).await? {
         for (key, record) in records {
             if key.id.starts_with(prefix)
@@ -148,9 +155,11 @@ async fn first_of(
                 found.push((key.id, record.value));
             }
         }
+
         if found.len() >= count || !pages.position().is_some_and(|id| id.starts_with(prefix)) {
             break;
         }
     }
+
     Ok(found)
 }

@@ -22,12 +22,12 @@
 //! # Failures
 //!
 //! There is no leader. The backend passes a due schedule to one worker, and if that worker is lost, to another one ten
-//! seconds later. In rare cases, the second one enqueues the job again.
+//! seconds later. In rare cases, the second worker enqueues the job again.
 //!
 //! A declared schedule that a worker cannot read is logged, and left to other workers. After you delete it, workers
 //! store their own again.
 
-// Up to 250 due schedules share their calls to the backend. One needs calls of its own if its job has a key or a
+// Up to 250 due schedules share their calls to the backend. A schedule needs calls of its own if its job has a key or a
 // delay, as with [`Overlap::Queue`], if its last job has not succeeded, or after downtime.
 
 mod admin;
@@ -191,7 +191,7 @@ impl Schedule {
     /// Delays each time by up to this long, so that many schedules do not start at once. The delay only depends on
     /// the name and the time.
     pub fn jitter(mut self, longest: Duration) -> Self {
-        // As stored, so that the stored schedule equals the declared one.
+        // Round to milliseconds as the record does, so that the stored schedule equals the declared one.
         self.jitter = Duration::from_millis(whole_millis(longest));
         self
     }
@@ -212,6 +212,7 @@ impl fmt::Display for Schedule {
                 write!(f, "every {}", humantime::format_duration(interval))?;
             }
         }
+
         match &self.timezone {
             Some(zone) => write!(f, " {zone}"),
             None => Ok(()),
@@ -306,6 +307,7 @@ impl Schedule {
             let given = format!("`CatchUp::All({times})`");
             return Err(invalid(name, &given, "1 to 1000 missed times"));
         }
+
         if self.overlap == Overlap::Queue && !queue.capabilities().ordering {
             return Err(queue.unsupported("ordering_key"));
         }
@@ -313,12 +315,14 @@ impl Schedule {
             let allowed = "`Overlap::Skip` or `Overlap::Allow` for a job type with a group";
             return Err(invalid(name, "`Overlap::Queue`", allowed));
         }
+
         queue.store("schedules")?;
         if let Rule::Cron(cron) = &self.rule
             && let Some(warning) = expression::warning(cron)
         {
             tracing::warn!(schedule = name, "{warning}");
         }
+
         self.parse(name).map(drop)
     }
 

@@ -1,3 +1,5 @@
+//! The stored state of a schedule, and the ids of its jobs.
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -80,7 +82,7 @@ pub(crate) struct LastJob {
 }
 
 impl Record {
-    /// Creates the record of a new schedule, which never looks back.
+    /// Creates the record of a new schedule, which does not catch up on earlier times.
     pub(crate) fn new(schedule: Schedule, now: u64) -> Self {
         Self {
             schedule,
@@ -111,6 +113,7 @@ impl Record {
             let due = former.due(&timetable, self.last, now).slots.pop();
             self.outstanding = self.outstanding.or(due.map(|slot| slot.0));
         }
+
         self.last = self.last.max(now);
         self
     }
@@ -121,6 +124,7 @@ impl Record {
         if let Some(at) = self.requested.or(self.outstanding) {
             return Some(at);
         }
+
         let next = timetable.next(self.last).filter(|_| !self.is_paused)?;
         Some(next.saturating_add(self.schedule.delay_of(name, next)))
     }
@@ -160,13 +164,15 @@ impl Slot {
     }
 
     /// Returns the id of the job for this time of a schedule. It is always the same, so that a worker that takes over
-    /// finds the job of the one that was lost.
+    /// finds the job of the worker that was lost.
     pub(crate) fn job_id(self, name: &str) -> JobId {
         let first = hash(words(name, self.0));
         let second = hash(words(name, self.0).chain([1]));
+
         let mut random = [0; 10];
         random[..8].copy_from_slice(&first.to_le_bytes());
         random[8..].copy_from_slice(&second.to_le_bytes()[..2]);
+
         uuid::Builder::from_unix_timestamp_millis(self.0, &random)
             .into_uuid()
             .into()

@@ -1,8 +1,7 @@
 //! Lets a renamed job type keep its schedule.
 //!
 //! The record stays under its first name for good. So old and new workers share it during a deploy
-//! and after a rollback. It notes its present name, by which it is listed, and by which workers find
-//! it once the alias is gone.
+//! and after a rollback. The record also has the present name of the schedule. Listings show that name, and workers find the record by it once the alias is gone.
 
 use std::mem;
 
@@ -60,15 +59,16 @@ pub(super) async fn resolve(store: Store<'_>, schedules: &[Declared]) -> Result<
             declared.renamed_to = Some(mem::replace(&mut declared.name, name.into()));
         }
     }
+
     Ok(schedules)
 }
 
-/// Returns the first alias, so that an old worker that starts later shares the record. A schedule
-/// that was set with that name would be deleted for it, and so keeps it.
+/// Returns the first alias, so that an old worker that starts later shares the record. Returns `None` if a schedule was set at run time with that name, since a declared schedule would replace it.
 async fn name_of_new_record(store: Store<'_>, declared: &Declared) -> Result<Option<&'static str>> {
     let Some(&alias) = declared.aliases.first() else {
         return Ok(None);
     };
+
     let set = store.read_one(&run_time::record_key(alias)).await?;
     Ok(set.is_none().then_some(alias))
 }

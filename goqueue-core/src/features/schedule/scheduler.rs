@@ -23,7 +23,7 @@ use crate::{
     worker::{Mode, Shared, WorkerBuilder, hooks::Background},
 };
 
-/// How often to ask at least. Soon enough to answer the dispute of an earlier release.
+/// The longest pause between two polls. It is short enough to answer a dispute (`declarations.rs`) from a worker of an earlier release.
 const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// The number of schedules per call, and of chunks that are served at the same time.
@@ -79,7 +79,7 @@ impl Scheduler {
         renames::resolve(shared.patient.store("schedules")?, &self.0).await
     }
 
-    /// The same, but tries until the store answers.
+    /// Like `resolve`, but retries until the store answers.
     async fn resolve_patiently(&self, shared: &Shared) -> Vec<Declared> {
         let mut backoff = TransientBackoff::new();
         loop {
@@ -98,6 +98,7 @@ impl Background for Scheduler {
             if mode == Mode::Serve && shared.queue.0.fires_schedules {
                 let passes = Semaphore::new(CHUNKS_AT_ONCE);
                 let single_calls = Semaphore::new(SINGLE_CALLS);
+
                 let declared = async {
                     let all = shared
                         .stop
@@ -121,6 +122,7 @@ impl Background for Scheduler {
             if !shared.queue.0.fires_schedules {
                 return Ok(());
             }
+
             let single_calls = Semaphore::new(SINGLE_CALLS);
             for chunk in self.resolve(shared).await?.chunks(CHUNK) {
                 pass(
@@ -131,6 +133,7 @@ impl Background for Scheduler {
                 )
                 .await?;
             }
+
             run_time::fire_due(shared, &single_calls).await.map(drop)
         })
     }
@@ -148,6 +151,7 @@ fn check_schedules(queue: &Queue, schedules: &[Declared]) -> Result<()> {
             });
         }
     }
+
     Ok(())
 }
 
@@ -155,6 +159,7 @@ async fn serve(shared: &Shared, chunk: &[Declared], passes: &Semaphore, single_c
     let mut backoff = TransientBackoff::new();
     let mut known = Declarations::new(chunk);
     let mut alarm = shared.alarm(LONGEST_PAUSE);
+
     while let Some(permit) = shared.stop.run_until_cancelled(passes.acquire()).await {
         let pause = match pass(&shared.queue, chunk, &mut known, single_calls).await {
             Ok(pause) => {
@@ -166,6 +171,7 @@ async fn serve(shared: &Shared, chunk: &[Declared], passes: &Semaphore, single_c
                 Some(backoff.next_pause())
             }
         };
+
         drop(permit);
         shared.stop.run_until_cancelled(alarm.wait(pause)).await;
     }
@@ -190,18 +196,22 @@ async fn pass(
     let due = store.due(keys.collect(), HOLD).await?;
     let now = due.clock.time;
     let asked = due.clock.asked;
+
     let mut held = Vec::new();
     for (declared, record) in schedules.into_iter().zip(due.records) {
         let hold = |record| Hold::new(schedule_key(&declared.name), record, asked);
         held.extend(record.map(|record| (declared, hold(record))));
     }
+
     let has_fired = !held.is_empty();
     if has_fired {
         fire_all(queue, store, single_calls, held, now).await;
     }
+
     if known.compare(store, chunk, now).await? || has_fired {
         // Asks again for the next times.
         return Ok(Some(Duration::ZERO));
     }
+
     Ok(due.next.into_iter().chain(known.until_next(asked)).min())
 }

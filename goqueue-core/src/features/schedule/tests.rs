@@ -1,3 +1,5 @@
+//! Tests of the times of schedules, of catching up, and of the ids of their jobs.
+
 use std::{collections::BTreeSet, time::Duration};
 
 use jiff::{Timestamp, civil, tz::TimeZone};
@@ -13,6 +15,7 @@ fn millis(time: &str) -> u64 {
 fn times(schedule: Schedule, day: &str) -> Vec<String> {
     let zone = TimeZone::get("Europe/Berlin").unwrap();
     let timetable = schedule.timezone("Europe/Berlin").timetable().unwrap();
+
     // From shortly before midnight, in winter as in summer.
     let start = millis(&format!("{day}T00:00:00+01:00")) - 3_600_001;
     let local = |at: &u64| {
@@ -21,6 +24,7 @@ fn times(schedule: Schedule, day: &str) -> Vec<String> {
             .strftime("%F %H:%M %z")
             .to_string()
     };
+
     std::iter::successors(timetable.next(start), |at| timetable.next(*at))
         .take(200)
         .map(|at| local(&at))
@@ -40,12 +44,15 @@ fn a_day_with_23_hours() {
         times(cron("30 2,14 * * *"), day),
         ["03:00 +0200", "14:30 +0200"]
     );
+
     let hourly = times(cron("0 * * * *"), day);
     assert_eq!(hourly.len(), 23);
     assert_eq!(hourly[..3], ["00:00 +0100", "01:00 +0100", "03:00 +0200"]);
+
     let quarters = times(cron("*/15 * * * *"), day);
     assert_eq!(quarters.len(), 92);
     assert_eq!(quarters[7..9], ["01:45 +0100", "03:00 +0200"]);
+
     assert_eq!(
         times(Schedule::every(Duration::from_secs(1800)), day).len(),
         46
@@ -60,12 +67,15 @@ fn a_day_with_25_hours() {
         times(cron("30 2,14 * * *"), day),
         ["02:30 +0200", "14:30 +0100"]
     );
+
     let hourly = times(cron("0 * * * *"), day);
     assert_eq!(hourly.len(), 25);
     assert_eq!(hourly[2..4], ["02:00 +0200", "02:00 +0100"]);
+
     let quarters = times(cron("*/15 * * * *"), day);
     assert_eq!(quarters.len(), 100);
     assert_eq!(quarters[11..13], ["02:45 +0200", "02:00 +0100"]);
+
     assert_eq!(
         times(Schedule::every(Duration::from_secs(1800)), day).len(),
         50
@@ -84,6 +94,7 @@ fn times_are_the_same_in_both_directions() {
             let timetable = cron(expression).timezone(zone).timetable().unwrap();
             let start = millis("2026-01-01T00:00:00Z");
             let end = millis("2027-01-01T00:00:00Z");
+
             let forward = std::iter::successors(timetable.next(start), |at| timetable.next(*at));
             let forward: Vec<_> = forward.take_while(|at| *at <= end).map(Slot).collect();
             let back = timetable.due(start, end, 0, CatchUp::All(u32::MAX));
@@ -101,15 +112,18 @@ fn missed_times_are_made_up_for_as_set() {
         let due = timetable.due(last, now, 0, catch_up);
         (due.slots.len(), due.skipped)
     };
+
     assert_eq!(due(CatchUp::Latest), (1, 35));
     assert_eq!(due(CatchUp::None), (0, 36));
     assert_eq!(due(CatchUp::All(10)), (10, 26));
     assert_eq!(due(CatchUp::All(100)), (36, 0));
+
     // A time that is due now is not missed.
     let now = millis("2026-01-01T12:00:10Z");
     let due = timetable.due(last, now, 0, CatchUp::None);
     assert_eq!((due.slots.len(), due.skipped), (1, 35));
-    // Neither is one that its jitter has delayed.
+
+    // Neither is a time that its jitter has delayed.
     let now = millis("2026-01-01T12:04:00Z");
     let due = timetable.due(last, now, 240_000, CatchUp::None);
     assert_eq!((due.slots.len(), due.skipped), (1, 35));
@@ -127,9 +141,11 @@ fn invalid_schedules_say_what_is_expected() {
     let problem = |schedule: Schedule| schedule.timetable().unwrap_err();
     assert!(problem(cron("0 3 * *")).0.starts_with("`0 3 * *` ("));
     assert!(problem(cron("0 0 31 2 *")).1.contains("date that exists"));
+
     let (given, allowed) = problem(cron("0 3 * * *").timezone("Berlin"));
     assert_eq!(given, "time zone `Berlin`");
     assert_eq!(allowed, "an IANA name such as `Europe/Berlin`");
+
     assert_eq!(
         problem(Schedule::every(Duration::from_millis(999))).1,
         "at least 1s"
@@ -144,6 +160,7 @@ fn the_id_of_a_job_follows_from_its_schedule_and_time() {
         slot.job_id("report.nightly").to_string(),
         "01a3185c-5000-7a82-bca1-c143d488c979"
     );
+
     let names = (0..1_000).map(|n| format!("schedule {n}"));
     let ids: BTreeSet<_> = names.map(|name| slot.job_id(&name)).collect();
     assert_eq!(ids.len(), 1_000);
@@ -165,6 +182,7 @@ fn times_match_the_fields_of_every_minute() {
         "Pacific/Chatham",
         "Africa/Casablanca",
     ];
+
     type Fields = fn(civil::DateTime) -> bool;
     let expressions: [(&str, Fields); 8] = [
         ("*/15 * * * *", |at| at.minute() % 15 == 0),
@@ -186,6 +204,7 @@ fn times_match_the_fields_of_every_minute() {
             (at.hour(), at.minute()) == (23, 59) && at.weekday() == civil::Weekday::Sunday
         }),
     ];
+
     let weeks = [
         "2026-02-15",
         "2026-03-08",
@@ -195,6 +214,7 @@ fn times_match_the_fields_of_every_minute() {
         "2026-10-25",
         "2026-11-01",
     ];
+
     for (name, week) in ZONES
         .iter()
         .flat_map(|name| weeks.map(|week| (*name, week)))
@@ -207,12 +227,15 @@ fn times_match_the_fields_of_every_minute() {
         let minutes: Vec<_> = minutes
             .map(|at| (at, zone.to_datetime(local(at))))
             .collect();
+
         for (expression, fields) in expressions {
             let expected = minutes.iter().filter(|(_, local)| fields(*local));
             let expected: BTreeSet<u64> = expected.map(|(at, _)| *at).collect();
+
             let timetable = cron(expression).timezone(name).timetable().unwrap();
             let times = std::iter::successors(timetable.next(start), |at| timetable.next(*at));
             let times: BTreeSet<u64> = times.take_while(|at| *at <= end).collect();
+
             let mut fields = expression.split(' ').take(2);
             let is_fixed = !fields.any(|field| field.contains(['*', '/']));
             let differ = times.symmetric_difference(&expected).count();
@@ -236,6 +259,7 @@ fn a_time_that_is_about_to_run_survives_a_change() {
             .changed_to(cron("0 4 * * *"), millis(now))
             .outstanding
     };
+
     assert_eq!(changed("2026-05-02T02:59:00Z", false), None);
     assert_eq!(changed("2026-05-02T03:10:00Z", false), Some(three));
     assert_eq!(changed("2026-05-02T03:10:00Z", true), None);

@@ -31,7 +31,7 @@ pub(crate) struct Due {
 }
 
 impl Schedule {
-    /// Parses the schedule. An error is what was given, and what is expected.
+    /// Parses the schedule. An error is a pair of what was given and what was expected.
     pub(crate) fn timetable(&self) -> Result<Timetable, (String, &'static str)> {
         let expression = match &self.rule {
             Rule::Every(interval) if *interval < 1_000 => {
@@ -41,6 +41,7 @@ impl Schedule {
             Rule::Every(interval) => return Ok(Timetable::Every(*interval)),
             Rule::Cron(expression) => expression,
         };
+
         let cron = expression::parse(expression)?;
         let zone = match &self.timezone {
             None => TimeZone::UTC,
@@ -49,8 +50,9 @@ impl Schedule {
                 (given, "an IANA name such as `Europe/Berlin`")
             })?,
         };
+
         let timetable = Timetable::Cron(Box::new(cron), zone);
-        // Not from now on: after the last time of an expression with a year, workers start nevertheless.
+        // Search from the epoch and not from now, so that workers still start after the last time of an expression with a year.
         match timetable.next(0) {
             Some(_) => Ok(timetable),
             None => Err((
@@ -92,6 +94,7 @@ impl Timetable {
                     .to_offset(now)
                     .max(zone.to_offset(before))
                     .to_datetime(now);
+
                 let times = cron.iter_from(from, Direction::Backward);
                 times
                     .map_while(|local| first_instant(local, zone))
@@ -118,6 +121,7 @@ impl Timetable {
             until = slot - 1;
         }
         slots.reverse();
+
         let on_time = Slot(now.saturating_sub(ON_TIME.saturating_add(jitter)));
         let missed = slots.partition_point(|slot| *slot <= on_time);
         let run = match catch_up {
@@ -125,6 +129,7 @@ impl Timetable {
             CatchUp::Latest => (slots.len() - missed).max(1),
             CatchUp::All(most) => (slots.len() - missed).max(most as usize),
         };
+
         let skipped = slots.len().saturating_sub(run);
         Due {
             slots: slots.split_off(skipped),
@@ -133,8 +138,7 @@ impl Timetable {
     }
 }
 
-/// Returns whether an expression has fixed times of day. These are searched without the zone, since croner loses one
-/// in a gap that ends on a day which the expression does not match.
+/// Returns whether an expression has fixed times of day. These are searched without the zone, since croner loses a time in a daylight-saving gap that ends on a day which the expression does not match.
 fn is_fixed(cron: &Cron) -> bool {
     cron.determine_job_type() == JobType::FixedTime
 }

@@ -1,4 +1,4 @@
-//! Finds and erases batches and workflows by tag, key or name. These have no index, so it reads the heads in chunks.
+//! Finds and erases batches and workflows by tag, key or name. There is no index for that, so a search reads the main records (*heads*) of the batches in chunks.
 
 use super::{
     BatchId, BatchState, BatchStatus,
@@ -29,7 +29,7 @@ pub struct BatchMatches {
     pub workflows: Vec<BatchStatus>,
     /// How many batches and workflows were read.
     pub looked_at: u64,
-    /// Whether those were all, and all matches are returned.
+    /// Whether the search has read all batches and workflows, and returns all matches.
     pub is_complete: bool,
 }
 
@@ -46,6 +46,7 @@ impl Queue {
                 || head.key.as_deref() == Some(text)
                 || head.name.to_lowercase().contains(&lower)
         };
+
         let mut all = BatchMatches {
             is_complete: true,
             ..BatchMatches::default()
@@ -59,27 +60,32 @@ impl Queue {
             while read < most && found.len() < MAX_MATCHES && !pages.is_done() {
                 let mut heads = self.next_heads(kind, &mut pages).await?;
                 read += heads.len() as u64;
+
                 heads.retain(|(_, head)| is_match(head));
                 all.is_complete &= found.len() + heads.len() <= MAX_MATCHES;
                 heads.truncate(MAX_MATCHES - found.len());
                 found.extend(statuses(&heads).await?);
             }
+
             all.looked_at += read;
             all.is_complete &= pages.is_done();
         }
+
         Ok(all)
     }
 
-    /// Deletes those with this tag that have ended. Returns their number, and the ids of the others.
+    /// Deletes the batches with this tag that have ended. Returns their number, and the ids of the batches that are still needed.
     pub(crate) async fn erase_batches(&self, kind: Kind, tag: &str) -> Result<(u64, Vec<BatchId>)> {
         let mut pages = Pages::of(CHUNK);
         let mut erased = 0;
         let mut live = Vec::new();
+
         while !pages.is_done() {
             for (ledger, head) in self.next_heads(kind, &mut pages).await? {
                 if !head.tags.iter().any(|own| own == tag) {
                     continue;
                 }
+
                 if ledger.erase(head).await? {
                     erased += 1;
                 } else {
@@ -87,10 +93,11 @@ impl Queue {
                 }
             }
         }
+
         Ok((erased, live))
     }
 
-    /// Deletes payloads and outputs of jobs whose batch or workflow stays. Returns it if it still needs them.
+    /// Deletes payloads and outputs of jobs whose batch or workflow stays. If the batch still needs these records, deletes nothing and returns its kind.
     pub(crate) async fn erase_from_batch(
         &self,
         id: BatchId,
@@ -102,6 +109,7 @@ impl Queue {
         {
             return Ok(Some(head.kind));
         }
+
         let (jobs, outputs): (Vec<_>, Vec<_>) =
             keys.into_iter().partition(|key| kinds::DOCUMENT.has(key));
         ledger.delete_documents(&jobs).await?;
@@ -110,12 +118,12 @@ impl Queue {
 }
 
 impl Ledger {
-    /// Deletes the batch as if it were not kept after its end. Returns false if jobs still need it. Its timer stays, and
-    /// deletes what a caller that is lost here leaves behind.
+    /// Deletes the batch as if it were not kept after its end. Returns false if jobs still need it. The timer of the batch stays, and finishes the deletion if this process crashes halfway.
     async fn erase(&self, head: Head) -> Result<bool> {
-        // A worker would remove these in time.
+        // A worker would remove these jobs eventually.
         self.end_jobs(&head, &mut Search::whole(), usize::MAX)
             .await?;
+
         let head = match head.cancelled_at {
             Some(_) => self.advance(false, |_| {}).await?,
             None => Some(head),
@@ -123,6 +131,7 @@ impl Ledger {
         let Some(head) = head.filter(|head| head.state != BatchState::Running) else {
             return Ok(self.head().await?.is_none());
         };
+
         let head = Head {
             keep: 0,
             waits_until: 0,
@@ -137,20 +146,24 @@ impl Ledger {
             now,
             is_erased: true,
         };
+
         if self.fate(&situation, &mut Search::whole()).await? != Next::Delete {
             return Ok(false);
         }
+
         if !self.queue.can_look_up()
             && (situation.may_have_leftover_jobs() || self.workflow_of(&head).await?.is_some())
         {
             return self.erase_all_but_marks(&head).await.map(|()| true);
         }
+
         if !self.begin_deletion(&head).await? {
             return Ok(false);
         }
         while !self.delete_head(&head).await? {}
         self.delete_definition(head.kind, head.dependents.0.len())
             .await?;
+
         Ok(true)
     }
 
@@ -165,9 +178,11 @@ impl Ledger {
             .forget(&Vec::from_iter(dependents.map(|at| self.output_key(at))))
             .await?;
         self.delete_outputs(head).await?;
+
         if let Some(removal) = self.key_removal(head).await? {
             store.write_one(removal).await?;
         }
+
         // The tags and the listing go last, since a repeated call finds the batch by them.
         let erase = |head: &mut Head| {
             head.is_erased = true;

@@ -1,3 +1,5 @@
+//! Computes the status of a batch or workflow from its records.
+
 use super::{
     BatchId, BatchState, BatchStatus, FanOut,
     records::{
@@ -17,43 +19,50 @@ impl Ledger {
             },
             None => self.count(head).await?.0,
         };
+
         let mut status = BatchStatus::new(self.id, head, counts);
         if head.has_fans || head.dependents.0.iter().any(|mark| mark.has_fanned_out()) {
             status.fan_out = Box::pin(self.count_fans(head)).await?;
         }
+
         Ok(status)
     }
 
-    /// Counts the jobs that those of a workflow have added. A mark does not tell whether a job that has ended had a batch.
+    /// Counts the members of the batches into which the jobs of a workflow have fanned out. A mark does not tell whether a job that has ended had a batch.
     async fn count_fans(&self, head: &Head) -> Result<FanOut> {
         let begun = (CALLBACKS..head.dependents.0.len())
             .filter(|at| !matches!(head.dependents.get(*at), Mark::Unset | Mark::Void));
         let fans = Vec::from_iter(begun);
+
         let mut all = FanOut::default();
         for positions in fans.chunks(CHUNK) {
             let fans = Vec::from_iter(positions.iter().map(|at| self.fan(*at)));
             let keys = Vec::from_iter(fans.iter().map(Ledger::head_key));
             let heads = self.store()?.get_all::<Head>(&keys).await?;
+
             for (fan, head) in fans.iter().zip(heads) {
                 let Some(head) = head.filter(|head| !head.is_deleted) else {
                     continue;
                 };
+
                 // Member 0 is the job of the workflow itself.
                 if let Some(succeeded) = head.succeeded {
                     all.succeeded += succeeded.saturating_sub(1);
                     continue;
                 }
+
                 let own = fan.marks_of(0..1).await?[0];
                 let mut counts = fan.count_members(&head).await?.0;
                 let with_own = match own {
                     Mark::Succeeded => &mut counts.succeeded,
                     Mark::Dead => &mut counts.dead,
                     Mark::Cancelled => &mut counts.cancelled,
-                    // It may have ended since its mark was read.
+                    // That job may have ended since its mark was read.
                     _ if counts.pending == 0 => &mut counts.succeeded,
                     _ => &mut counts.pending,
                 };
                 *with_own = with_own.saturating_sub(1);
+
                 let counted = BatchStatus::new(fan.id, &head, counts);
                 all.succeeded += counted.succeeded;
                 all.dead += counted.dead;
@@ -61,6 +70,7 @@ impl Ledger {
                 all.pending += counted.pending;
             }
         }
+
         all.total = all.succeeded + all.dead + all.cancelled + all.pending;
         Ok(all)
     }
@@ -71,6 +81,7 @@ impl BatchStatus {
         if head.state == BatchState::Cancelled {
             counts.cancelled += std::mem::take(&mut counts.pending);
         }
+
         Self {
             id,
             name: head.name.clone(),

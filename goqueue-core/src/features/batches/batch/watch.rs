@@ -22,7 +22,7 @@ const ARRIVES_WITHIN: u64 = 5 * 60_000;
 impl Batch {
     /// Returns a stream of the state and the counts. The errors are those of [`status`](Self::status).
     ///
-    /// Until a worker has unpacked a batch from `into_job`, that is running and [incomplete](BatchStatus::is_incomplete), without
+    /// Until a worker has unpacked a batch from `into_job`, the batch is reported as running and [incomplete](BatchStatus::is_incomplete), without
     /// jobs. If its transaction is rolled back, the stream fails five minutes after `into_job`.
     pub fn watch(&self) -> Updates<BatchStatus> {
         let batch = self.clone();
@@ -44,6 +44,7 @@ impl Followed {
         if !id.is_packed(*kind) || self.has_existed.load(Relaxed) {
             return Ok(false);
         }
+
         let patience = if queue.can_look_up() {
             ARRIVES_WITHIN
         } else {
@@ -73,12 +74,14 @@ impl Watched for Followed {
         let mut ledger = Ledger::new(queue, *id);
         let mut head = ledger.head().await?;
         let mut may_come = false;
+
         if head.is_none() && id.is_packed(*kind) {
             // Read again afterwards, since the job leaves its queue when it has stored the head or found its key taken.
             may_come = Box::pin(self.may_come(&ledger)).await?;
             ledger = ledger.joined().await?.unwrap_or(ledger);
             head = ledger.head().await?;
         }
+
         let head = match head {
             Some(head) if head.kind == *kind && !head.is_erased => head,
             None if may_come => {
@@ -91,10 +94,12 @@ impl Watched for Followed {
             _ => return Err(ledger.unknown(*kind)),
         };
         self.has_existed.store(true, Relaxed);
+
         if head.state == BatchState::Running && head.cancelled_at.is_some() {
-            // There may be no worker to end it.
+            // There may be no worker to end the cancelled batch.
             ledger.advance(false, |_| {}).await?;
         }
+
         ledger.status(&head).await
     }
 

@@ -1,3 +1,5 @@
+//! Builds and validates a workflow.
+
 use std::{
     collections::HashSet,
     future::ready,
@@ -85,6 +87,7 @@ impl WorkflowBuilder {
             job.into_enqueue(&self.options.queue),
             Dependencies::default(),
         ));
+
         let (_, job, dependencies) = &mut self.jobs[id.at];
         NodeBuilder {
             id,
@@ -98,18 +101,21 @@ impl WorkflowBuilder {
     /// # Errors
     /// An invalid job, name or dependency, more than [`MAX_JOBS`] jobs, or [`Error::Unsupported`] without a state store:
     /// then nothing is stored. After an error of the store, or if the future is dropped, the workflow starts within a minute
-    /// or never. With a [`key`](Self::key), repeat the call. Without one, it is cancelled if the store can be reached.
+    /// or never. With a [`key`](Self::key), repeat the call. Without a key, the workflow is cancelled if the store can be reached.
     pub async fn enqueue(self) -> Result<Workflow> {
         let (ledger, definition) = self.define(false)?;
         definition.check_room(&ledger.queue).await?;
+
         let Some(key) = definition.head.key.clone() else {
             ledger.launch(definition, ready(Ok(()))).await?;
             return Ok(ledger.queue.workflow_by_id(ledger.id));
         };
+
         let (ledger, head) = ledger.claim(&key, definition).await?;
         if head.is_unstarted() || (!head.is_sealed && head.cancelled_at.is_none()) {
             ledger.commit(head.is_sealed).await?;
         }
+
         Ok(ledger.queue.workflow_by_id(ledger.id))
     }
 
@@ -134,10 +140,12 @@ impl WorkflowBuilder {
                 "at most 10000 jobs (a batch has no limit)",
             ));
         }
+
         let own = self.options.id;
         let options = self.options.finish(is_packed);
         let _span = options.span().entered();
         let (ledger, mut definition) = options.define()?;
+
         let mut nodes = Vec::new();
         let mut names = HashSet::new();
         for (at, (name, job, dependencies)) in self.jobs.into_iter().enumerate() {
@@ -145,6 +153,7 @@ impl WorkflowBuilder {
             if !names.insert(name.clone()) {
                 return Err(invalid(format!("`{name}` twice"), "each name once"));
             }
+
             let lists = [dependencies.after, dependencies.after_end];
             if lists
                 .iter()
@@ -157,6 +166,7 @@ impl WorkflowBuilder {
                 ));
             }
             let [after, after_end] = lists.map(|list| list.iter().map(|other| other.at).collect());
+
             let job = job.inheriting(&definition.head.tags);
             let job = StoredJob::new(&ledger, Role::Dependent(CALLBACKS + at), job)?;
             nodes.push(Node {
@@ -168,6 +178,7 @@ impl WorkflowBuilder {
             });
             definition.dependents.push(Some(job));
         }
+
         definition.graph = Some(Graph(nodes));
         Ok((ledger, definition))
     }

@@ -37,7 +37,7 @@ impl JobContext {
     /// has passed none or has not succeeded, so ask for an `Option` after `after_end`. A job that has fanned out has its
     /// output even if its batch has failed.
     ///
-    /// Logs a warning if this job does not wait for that one, directly or through others.
+    /// Logs a warning if this job does not wait for the named job, directly or through others.
     ///
     /// # Errors
     /// The error of the store. A permanent error if there is no such job, or its output is not a `T`.
@@ -53,6 +53,7 @@ impl JobContext {
             has_succeeded =
                 ledger.mark_of_job(&head, Role::Dependent(at)).await? == Mark::Succeeded;
         }
+
         let output = ledger
             .store()?
             .get::<StoredValue>(&ledger.output_key(at))
@@ -68,8 +69,7 @@ impl JobContext {
     }
 
     /// Returns the outputs of the jobs into which an earlier job of the workflow has fanned out, in the order in which they were
-    /// added. Leaves out those that have not succeeded. The output of one that has passed none is `null`. The stream reads about
-    /// a hundred at a time.
+    /// added. Skips jobs that have not succeeded. A job that has set no output yields `null`. The stream reads about a hundred outputs at a time.
     ///
     /// # Errors
     /// As for [`output_of`](Self::output_of), as items of the stream.
@@ -85,6 +85,7 @@ impl JobContext {
             let ledger = ledger?;
             let fan = Arc::new(ledger.fan(cx.position_to_read(&ledger, &name).await?));
             let chunks = Vec::from_iter(fan.head().await?.iter().flat_map(|head| chunks(head)));
+
             let read = move |chunk| {
                 let fan = Arc::clone(&fan);
                 async move {
@@ -93,12 +94,14 @@ impl JobContext {
                     )
                 }
             };
+
             let what = format!("an output of the fan-out of `{name}`");
             Ok(stream::iter(chunks)
                 .then(read)
                 .try_flatten()
                 .map(move |output| output?.decode(ledger.queue.codecs(), &what)))
         };
+
         outputs.try_flatten_stream().boxed()
     }
 
@@ -110,6 +113,7 @@ impl JobContext {
                 Kind::Workflow => Some(Arc::clone(&member.ledger)),
                 Kind::Batch => Some(Arc::new(member.ledger.other(member.head.parent?.0))),
             });
+
         ledger.ok_or_else(|| {
             JobError::permanent(
                 "this job belongs to no workflow, or its workflow is no longer kept",
@@ -141,6 +145,7 @@ impl JobContext {
             );
             warn_once(&["after", self.name()], &message);
         }
+
         Ok(CALLBACKS + at)
     }
 

@@ -1,3 +1,5 @@
+//! Finds, inspects and cancels workflows.
+
 use std::time::Duration;
 
 use super::NodeState;
@@ -107,7 +109,7 @@ impl Workflow {
     }
 
     /// Returns whether the workflow waits only for jobs that are in no queue, like a [batch](Batch::is_stalled). Returns false
-    /// while a batch into which a job has fanned out is running: ask that one.
+    /// while a batch into which a job has fanned out is running: call `is_stalled` on that batch instead.
     ///
     /// # Errors
     /// As for [`Batch::is_stalled`].
@@ -127,6 +129,7 @@ impl Workflow {
                 .filter_map(|at| Some(graph.0.get(*at)?.name.clone()))
                 .collect()
         };
+
         let jobs = (CALLBACKS..).zip(&graph.0).zip(graph.states(&head));
         let jobs = jobs.map(|((at, node), state)| NodeStatus {
             name: node.name.clone(),

@@ -21,7 +21,7 @@ use crate::{
     system::now_millis,
 };
 
-/// The number of errors of one job, and the length of each in bytes. They fit into a record even if JSON escapes every byte.
+/// The maximum number of errors of one job, and the maximum length of each in bytes. They fit into a record even if JSON escapes every byte.
 const MAX_ERRORS: usize = 10;
 const MAX_ERROR: usize = 1024;
 
@@ -53,7 +53,7 @@ impl FailedAttempt {
     fn new(attempt: u32, error: &str) -> Self {
         let error = if error.len() > MAX_ERROR {
             let start = &error[..error.floor_char_boundary(MAX_ERROR)];
-            // The password in half of a URL could not be recognized and hidden.
+            // Drop a URL that the cut has split, since its password could not be recognized and hidden.
             let end = start
                 .rfind("://")
                 .filter(|at| !start[*at..].contains(char::is_whitespace));
@@ -61,6 +61,7 @@ impl FailedAttempt {
         } else {
             error.into()
         };
+
         Self {
             attempt,
             at: now_millis(),
@@ -78,6 +79,7 @@ struct Attempts {
 impl Attempts {
     fn add(&mut self, errors: impl IntoIterator<Item = FailedAttempt>) {
         self.errors.extend(errors);
+
         // The worker of a later attempt may write first.
         self.errors.order_by_key(|failed| failed.at);
         self.errors
@@ -85,11 +87,11 @@ impl Attempts {
     }
 }
 
-/// Deletes the errors of jobs that were removed. Those of a tracked job stay beside its outcome.
+/// Deletes the errors of jobs that were removed. The errors of a tracked job stay beside its outcome.
 pub(crate) struct EarlierErrors;
 
 impl OnEnd for EarlierErrors {
-    /// They expire by themselves.
+    /// Returns false, since these records expire by themselves.
     fn wants(&self, _: &Queue, _: &Ties) -> bool {
         false
     }
@@ -106,6 +108,7 @@ impl OnEnd for EarlierErrors {
                 .iter()
                 .filter(is_unneeded)
                 .map(|job| Write::delete(key(job.id)));
+
             queue
                 .store("errors of attempts")?
                 .write(Vec::from_iter(deletions))
@@ -130,6 +133,7 @@ pub(crate) async fn failed_attempts(queue: &Queue, id: JobId) -> Result<Vec<Fail
     let (key, Some(store)) = (key(id), queue.optional_store()) else {
         return Ok(Vec::new());
     };
+
     let record = store.read_shared(&key).await?;
     let found = record.and_then(|record| Versioned::<Attempts>::decode_or_warn(&key, &record));
     Ok(found.map(|found| found.value.errors).unwrap_or_default())

@@ -51,6 +51,7 @@ impl Pending {
         if self.period_began.is_none_or(|at| at.elapsed() >= PERIOD) {
             (self.period_began, self.created) = (Some(Instant::now()), 0);
         }
+
         self.created = self.created.saturating_add(1);
         self.created <= MAX_NEW
     }
@@ -59,7 +60,7 @@ impl Pending {
 #[derive(Debug, Default)]
 struct Change {
     new: Attempts,
-    /// Zero deletes the record.
+    /// How long the record is kept. Zero deletes it.
     keep: Duration,
     tags: Vec<String>,
 }
@@ -70,7 +71,7 @@ impl AtEnd for AttemptWriter {
         let running = &run.running;
         let decision = &run.decision;
         let (failed, keep) = match &decision.verdict {
-            // The errors belong to the copy that runs.
+            // This is a surplus copy of the job. The errors belong to the copy that runs.
             _ if run.is_surplus() => return,
             Verdict::Retry { delay, error } => (
                 Some(FailedAttempt::new(running.attempt(), error)),
@@ -89,12 +90,14 @@ impl AtEnd for AttemptWriter {
                 )
             }
         };
+
         let id = running.lease().id;
         let mut pending = self.pending.lock();
         let is_full = pending.changes.len() >= MAX_PENDING && !pending.changes.contains_key(&id);
         if is_full || self.queue.state_store().is_none() {
             return;
         }
+
         let change = pending.changes.entry(id).or_default();
         change.new.add(failed);
         change.keep = keep.min(LONGEST);
@@ -102,6 +105,7 @@ impl AtEnd for AttemptWriter {
             .envelope()
             .map(|job| job.tags.clone())
             .unwrap_or_default();
+
         self.added.notify_one();
     }
 }
@@ -118,6 +122,7 @@ impl Background for AttemptWriter {
                         tracing::debug!(%error, "failed to store the errors of attempts");
                     }
                 }
+
                 tokio::select! {
                     biased;
                     () = self.added.notified() => {}
@@ -148,6 +153,7 @@ impl AttemptWriter {
             let write = change.write(*id, stored);
             Ok(write.filter(|_| stored.is_some() || self.pending.lock().may_create()))
         };
+
         let store = self.queue.store("errors of attempts")?;
         store
             .update_all(&mut changes, |(id, _)| key(*id), write)
@@ -161,6 +167,7 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(());
         };
+
         let keys: Vec<_> = jobs.iter().copied().map(key).collect();
         store.patient().renew(&keys, KEEP).await
     }
@@ -177,6 +184,7 @@ impl Change {
             None => return None,
         };
         all.add(self.new.errors.iter().cloned());
+
         Some(if is_kept {
             Write::replace(key, stored, &all)
                 .tagged(&self.tags)

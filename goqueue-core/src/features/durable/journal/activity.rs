@@ -1,4 +1,6 @@
-//! When a run has last done something. That decides whether it is idle, and from when its timeout counts.
+//! Tracks when a run was last active. That time decides whether the run is idle, and from when its timeout counts.
+//!
+//! A *missed* result is the result of a wait that ended while the job was not running. A *follower* is a step that runs because of a missed result; later missed results wait for it (`catch_up.rs`). `mod.rs` defines the other terms.
 
 use std::{collections::BTreeSet, mem, time::Duration};
 
@@ -10,21 +12,21 @@ use crate::wait::record::Stamp;
 pub(super) struct Activity {
     /// When a leaf last did anything.
     active_at: Option<Instant>,
-    /// While the run catches up with results that came in its absence: the time that it has reached, and when.
+    /// While the run catches up: the stamp of the latest result that the handler has got, and when it got that result.
     caught_up: Option<(Stamp, Instant)>,
     /// A time of the store by which this run had begun.
     back_at: Option<u64>,
     /// The numbers of the steps that an earlier run has begun in its catch-up.
     resumed_steps: Vec<u32>,
-    /// That run's `back_at`.
+    /// The `back_at` of that earlier run.
     resumed_back_at: Option<u64>,
     /// The highest number of a leaf when the handler got the first missed result.
     last_before: u32,
-    /// The numbers of earlier steps that count as followers too: those that such results have let go on, and new tries.
+    /// The numbers of earlier steps that count as followers too: steps that a missed result has unblocked, and steps that are tried again.
     early_followers: Vec<u32>,
-    /// The numbers of the steps that the handler was not polling when it got the last such result.
+    /// The numbers of the steps that the handler was not polling when it got the last missed result.
     unpolled: BTreeSet<u32>,
-    /// Until when the run holds those results back at first.
+    /// Until when the run holds missed results back at first.
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
     others_before: usize,
@@ -63,20 +65,21 @@ impl Activity {
     }
 
     /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there. `last` is the
-    /// highest number of a leaf, and `outer` are those of the open steps that go on because of the result.
+    /// highest number of a leaf, and `outer` are the numbers of the open steps that go on because of the result.
     pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool, last: u32, outer: &[u32]) {
         match self.caught_up {
             None if !was_missed || stamp == Stamp::default() => return,
             None => self.last_before = last,
             Some(_) => {}
         }
+
         self.early_followers.extend(outer);
         if self.caught_up.is_none_or(|(reached, _)| reached < stamp) {
             self.caught_up = Some((stamp, Instant::now()));
         }
     }
 
-    /// Lets later missed results wait for a step, although it was opened before the first of them.
+    /// Lets later missed results wait for a step, although it was opened before the first missed result.
     pub(super) fn note_follower(&mut self, number: u32) {
         self.early_followers.push(number);
     }
@@ -90,8 +93,7 @@ impl Activity {
         self.unpolled.remove(&number)
     }
 
-    /// Returns whether the leaf with this number may be at work because of a missed result. One that began before those only
-    /// runs because it is repeated.
+    /// Returns whether the leaf with this number may be at work because of a missed result. A leaf that began before the missed results only runs because it is repeated.
     pub(super) fn is_follower(&self, number: u32) -> bool {
         number > self.last_before
             || self.early_followers.contains(&number)
@@ -196,6 +198,7 @@ mod tests {
         let mut activity = Activity::default();
         activity.note_result(true, || true);
         assert_eq!(activity.timeout_start(), None);
+
         advance(Duration::from_secs(9)).await;
         activity.note_result(false, || false);
         assert_eq!(activity.timeout_start(), Some(Instant::now()));
@@ -208,6 +211,7 @@ mod tests {
         advance(Duration::from_secs(9)).await;
         activity.stop_lingering();
         let stopped_at = Instant::now();
+
         advance(Duration::from_secs(9)).await;
         assert_eq!(activity.timeout_start(), Some(stopped_at));
     }

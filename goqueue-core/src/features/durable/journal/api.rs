@@ -48,10 +48,7 @@ impl JobContext {
     /// ```
     ///
     /// # Errors
-    /// The error of the step. If the handler catches that and goes on, later runs get its kind and text again. That lasts
-    /// until the job fails, or after a [wait](crate::wait), until the handler returns this error. A permanent error if the name is invalid or used twice, beyond
-    /// [`MAX_STEPS`](step::MAX_STEPS), and if the value exceeds [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) or cannot be deserialized.
-    /// If the state store fails to store the value, its error fails the run, even if the handler catches it.
+    /// The error of the step. If the handler catches the error and goes on, later runs get its kind and text again until the job fails. Once a [wait](crate::wait) has followed, they get it until the handler returns this error. A permanent error if the name is invalid or used twice, beyond [`MAX_STEPS`](step::MAX_STEPS), and if the value exceeds [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) or cannot be deserialized. If the state store fails to store the value, its error fails the run, even if the handler catches it.
     pub async fn step<T, E, F>(
         &self,
         name: impl AsRef<str>,
@@ -66,6 +63,7 @@ impl JobContext {
         let name = name.as_ref();
         let leaf = Open::named(self, name, Goal::Step)?;
         let what = format!("value of step `{name}`");
+
         let ending = match leaf.turn().await? {
             Turn::Ended(ending) => ending,
             Turn::Begin => {
@@ -78,7 +76,8 @@ impl JobContext {
                 leaf.ending().await?
             }
         };
-        // Also in the first run, so that all runs get the same value.
+
+        // The first run decodes the stored value too, so that all runs get the same value.
         ending.into_value().decode(codecs, &what)
     }
 
@@ -92,6 +91,7 @@ impl JobContext {
         if !is_name(name.as_ref()) {
             return Ok(false);
         }
+
         let journal = Journal::of(self);
         let name = step::stored_name(self.envelope().restarts, name.as_ref());
         let has_value = |state: &State| Some(state.known.get(&name)?.ending.is_some());
@@ -101,26 +101,30 @@ impl JobContext {
         } else {
             self.read_step(&name).await?
         };
+
         let mut state = journal.lock();
         if is_stored {
             state.leaves.note_seen(&name);
         }
+
         let is_done = state.leaves.is_used(&name) && state.leaves.get(&name).is_none();
         let id = Id::of(&name);
         Ok((is_stored && is_done) || state.log.has_step(id, is_stored, history.as_ref()))
     }
 
-    /// Returns whether a step is stored, and the history unless the journal has read that.
+    /// Returns whether a step is stored, and also the history if the journal has not loaded it yet.
     async fn read_step(&self, name: &str) -> Result<(bool, Option<History>)> {
         let history_key = history::key(self.id());
         let mut keys = vec![step::key(self.id(), name)];
         let is_loaded = Journal::of(self).lock().records.is_loaded;
         keys.extend((!is_loaded).then(|| history_key.clone()));
-        // In a task, since a future that the handler stops polling would hold up the jobs that share its call.
+
+        // Read in a spawned task, since a future that the handler stops polling would hold up the jobs that share its call.
         let queue = self.queue_handle().clone();
         let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
         let read = runtime.spawn(async move { queue.store("steps")?.read_all_shared(keys).await });
         let records = read.await.map_err(|_| Error::NoRuntime)??;
+
         let history = decode::<History>(&history_key, records.get(1).and_then(Option::as_ref))?;
         let history = history.filter(|history| history.restarts == self.envelope().restarts);
         Ok((records[0].is_some(), history))
@@ -132,6 +136,7 @@ impl JobContext {
         let name = step::stored_name(self.envelope().restarts, name);
         let store = self.queue_handle().store("steps")?;
         let record = store.read_shared(&step::key(self.id(), &name)).await?;
+
         if record.is_some() {
             Journal::of(self).lock().leaves.note_seen(&name);
         }
@@ -187,6 +192,7 @@ impl JobContext {
         async move {
             let key = key.as_ref().to_owned();
             check_key("signal key", &key).map_err(JobError::permanent)?;
+
             let goal = Goal::Signal(key.clone(), timeout);
             self.value_of("signal", &key, goal, site).await
         }
@@ -207,6 +213,7 @@ impl JobContext {
         async move {
             let key = key.as_ref().to_owned();
             check_key("message key", &key).map_err(JobError::permanent)?;
+
             let goal = Goal::Signal(inbox::signal_of(&key), timeout);
             self.value_of("message", &key, goal, site).await
         }
@@ -225,6 +232,7 @@ impl JobContext {
         if ending.is_timeout() {
             return Ok(None);
         }
+
         let what = format!("value of {kind} `{key}`");
         ending
             .into_value()
@@ -273,15 +281,17 @@ impl JobContext {
         let name = name.as_ref().to_owned();
         let mut job = Some(Box::new(job.into_enqueue(self.queue_handle())));
         let leaf = Open::named(self, &name, Goal::Child)?;
+
         let ending = loop {
             match leaf.turn().await? {
                 Turn::Ended(ending) => break ending,
-                // Here and not in the task, so that the hooks of the queue see the handler's span.
+                // The child is prepared here and not in the journal's task, so that the hooks of the queue see the handler's span.
                 Turn::Begin => {
                     leaf.push(job.take().map(|job| NewChild::prepare(self, &name, *job)));
                 }
             }
         };
+
         let what = format!("output of child `{name}`");
         ending
             .into_value()

@@ -88,14 +88,13 @@ impl StepBuilder<'_> {
         self
     }
 
-    /// Sets how often the step may run, from 1 to 100. Between two attempts the job [waits](crate::wait), and it spends none of
-    /// its own. Default: the number in the [policy](Self::retry), or else 1.
+    /// Sets how often the step may run, from 1 to 100. Between two attempts the job [waits](crate::wait), and it spends none of its own attempts. Default: the number in the [policy](Self::retry), or else 1.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// Sets the pauses between the attempts. [`Queue::run_now`](crate::Queue::run_now) ends a pause early. Default: those of the job.
+    /// Sets the pauses between the attempts. [`Queue::run_now`](crate::Queue::run_now) ends a pause early. Default: the retry policy of the job.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = Some(policy);
         self
@@ -118,6 +117,7 @@ impl StepBuilder<'_> {
         let name = &self.name;
         let limit = self.timeout;
         let (attempts, policy) = self.check()?;
+
         let mut attempt = 0;
         loop {
             attempt += 1;
@@ -127,6 +127,7 @@ impl StepBuilder<'_> {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
+
             let pause = match error.kind() {
                 JobErrorKind::Retry if !is_last => policy.delay_after(attempt, cx.id()),
                 JobErrorKind::RetryIn(pause) if !is_last => pause,
@@ -139,8 +140,10 @@ impl StepBuilder<'_> {
                 JobErrorKind::Retry | JobErrorKind::RetryIn(_) => Duration::ZERO,
                 _ => return Err(error),
             };
+
             let journal = Journal::of(cx);
             journal.lock().log.note_kept(&error, Kept::UntilNextAttempt);
+
             // The start of a wait makes the failure final, so a later run skips this attempt.
             let sleep = format!("{PAUSE}{name}#{attempt}");
             let sleep = Open::internal(cx, &sleep, Goal::Sleep(pause))?;
@@ -158,9 +161,11 @@ impl StepBuilder<'_> {
                 self.name
             )));
         }
+
         if attempts > 1 {
             check_waits(self.cx, &self.name)?;
         }
+
         let policy = self.retry.unwrap_or(self.cx.plan().retry);
         policy.check().map_err(JobError::permanent)?;
 
@@ -174,6 +179,7 @@ impl StepBuilder<'_> {
 pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
     let jobs = set_of(jobs.iter().copied());
     let indexes = Vec::from_iter(jobs.iter().copied().map(index_key));
+
     let mut starts = Vec::new();
     for (job, index) in iter::zip(jobs, store.get_all::<Index>(&indexes).await?) {
         let names = index.iter().flat_map(|index| &index.names);
@@ -181,9 +187,11 @@ pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
         let pauses = waits.filter(|name| is_pause(shown(name)));
         starts.extend(pauses.map(|name| start_key(job, name)));
     }
+
     if starts.is_empty() {
         return Ok(());
     }
+
     let now = store.now().await?;
     let end = |key: &RecordKey, stored: Option<&Record>| {
         let is_ahead = |start: &Start| matches!(start.on, On::Time { until } if until > now);
@@ -212,6 +220,7 @@ async fn limited<T, E: Into<JobError>>(
         limit.is_some() || has_timeout(),
         AssertUnwindSafe(code).catch_unwind(),
     );
+
     let limit = limit.unwrap_or(Duration::MAX);
     let error = match timeout(limit, code).await {
         Ok(Ok(Ok(value))) => return Ok(value),
@@ -219,6 +228,7 @@ async fn limited<T, E: Into<JobError>>(
         Ok(Err(panic)) => JobError::from(format!("panicked: {}", panic_message(&*panic))),
         Err(_) => JobError::from(format!("step `{name}` timed out after {limit:?}")),
     };
+
     Err(match error.kind() {
         JobErrorKind::Retry | JobErrorKind::RetryIn(_) if is_last => error.into_permanent(),
         _ => error,

@@ -1,4 +1,4 @@
-//! Pushes the children of a run, cancels those that no call waits for, and takes up dead ones.
+//! Pushes the child jobs of a run, cancels children that no call waits for, and retries (*takes up*) dead children. `mod.rs` defines the other terms.
 
 use std::{iter, mem, time::Duration};
 
@@ -44,6 +44,7 @@ impl Work<'_> {
         let mut calls = Vec::new();
         let mut starts = Vec::new();
         let mut writes = Vec::new();
+
         {
             let mut state = self.journal.lock();
             let is_served = state.halt.is_none() && !state.is_closing && !state.has_ended;
@@ -59,6 +60,7 @@ impl Work<'_> {
                 ))
             }));
             new.order_by_key(|(.., place)| place.number);
+
             for (name, child, place) in new {
                 let known = state
                     .known
@@ -75,6 +77,8 @@ impl Work<'_> {
                     site: None,
                     renews: None,
                 });
+
+                // The index of the write of the start, or `None` if an earlier run has stored the start.
                 let at = (!is_repeated).then_some(writes.len());
                 if !is_repeated {
                     self.add_start(&mut state, &name, &start, &mut writes);
@@ -83,14 +87,17 @@ impl Work<'_> {
                 calls.push((name, child, start, at));
             }
         }
+
         if calls.is_empty() {
             return Ok(());
         }
+
         let (done, now) = try_join(
             self.save(writes, None),
             Journals::clock(self.cx).estimate(self.store),
         )
         .await?;
+
         let is_stored = |at: Option<usize>| at.is_none_or(|at| done[at]);
         self.note_starts(Vec::from_iter(
             starts
@@ -119,6 +126,7 @@ impl Work<'_> {
             );
             callers.push(caller);
         }
+
         self.note_pushes(
             iter::zip(callers, concurrent::join_all(pushes).await).collect(),
             now,
@@ -135,11 +143,12 @@ impl Work<'_> {
         let mut callers = Vec::new();
         let mut endings = Vec::new();
         let mut result = Ok(());
+
         for (caller, pushed) in pushes {
             match pushed {
                 Ok(None) => callers.push(caller),
                 Ok(Some(ending)) => endings.push((caller.step, ending)),
-                // These may pass without a change of the job.
+                // These errors may go away without a change to the job.
                 Err(error)
                     if error.is_transient()
                         || matches!(error, Error::Backend { .. } | Error::Closed { .. }) =>
@@ -152,12 +161,13 @@ impl Work<'_> {
                     .fail(&caller.step, cannot_wait(&caller.step, &error)),
             }
         }
+
         let writes = endings
             .iter()
             .map(|(name, ending)| ending.write(self.cx.id(), name));
         let writes = Vec::from_iter(writes.chain(callers.iter().map(Waiter::write)));
         for caller in &callers {
-            // Before the write, whose reply may be lost.
+            // Note the waiter before the write, since the reply may be lost.
             self.journal
                 .lock()
                 .known
@@ -165,18 +175,22 @@ impl Work<'_> {
                 .or_default()
                 .has_waiter = Some(true);
         }
+
         let done = self.save(writes, Some(now)).await?;
         let stored = self.first_endings(&endings, &done).await?;
+
         let mut state = self.journal.lock();
         for ((name, _), ending) in iter::zip(endings, stored) {
             state.known.entry(name.clone()).or_default().ending = Some(ending);
             state.refresh(&name);
         }
+
         for Waiter { step, child, .. } in callers {
             if let (Some(leaf), Some(child)) = (state.leaves.get_mut(&step), child) {
                 (leaf.phase, leaf.is_live) = (self.waiting_for(&child), true);
             }
         }
+
         state.activity.note();
         result
     }
@@ -216,6 +230,7 @@ impl Work<'_> {
             {
                 return Ok(());
             }
+
             let mut callers = Vec::new();
             for name in set_of(mem::take(&mut state.to_cancel)) {
                 let known = &state.known[&name];
@@ -226,24 +241,30 @@ impl Work<'_> {
                     (None, _) => {}
                 }
             }
+
             (callers, state.is_final)
         };
+
         callers.retain(|caller| caller.child.is_some());
         if callers.is_empty() {
             return Ok(());
         }
+
         // A later run must drop these calls as well.
         self.save(Vec::new(), None).await?;
+
         let cancels = Vec::from_iter(callers.iter().map(|caller| self.cancel(caller, is_final)));
         concurrent::try_unordered(AT_ONCE, cancels).await.map(drop)
     }
 
     async fn cancel(&self, caller: &Waiter, is_final: bool) -> Result<()> {
         family::abandon(self.cx.queue_handle(), caller).await?;
+
         let name = &caller.step;
         let key = self.key(&caller.step);
         let mut ending = Ending::failed(Failure::Cancelled);
         (ending.child, ending.is_dropped) = (caller.child.as_ref().map(|child| child.id), true);
+
         // If the handler makes the call again, it gets the result of a child that has been faster, or else a new child.
         if !is_final {
             match self.store.get::<Ending>(&key).await? {
@@ -255,6 +276,7 @@ impl Work<'_> {
                 ),
             }
         }
+
         let mut state = self.journal.lock();
         let known = state.known.entry(name.clone()).or_default();
         (known.ending, known.has_waiter) = (Some(ending), Some(false));
@@ -262,7 +284,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Takes up the children of the calls that the job has died without.
+    /// Takes up the children of the calls that had not succeeded when the job became a dead letter.
     pub(super) async fn repair(&self) -> Result<()> {
         let mut calls = Vec::new();
         {
@@ -271,6 +293,7 @@ impl Work<'_> {
                 .leaves
                 .named()
                 .filter(|(_, leaf)| matches!(leaf.phase, Phase::Repair) && state.may_read(leaf));
+
             for name in Vec::from_iter(broken.map(|(name, _)| name.clone())) {
                 let known = &state.known[&name];
                 let is_dead = known.ending.as_ref().map(Ending::is_dead);
@@ -283,9 +306,11 @@ impl Work<'_> {
                 state.records.may_exist.insert(second_chance_name(&name));
             }
         }
+
         if calls.is_empty() {
             return Ok(());
         }
+
         let queue = self.cx.queue_handle();
         let repairs = calls.iter().filter_map(|(caller, is_dead)| match is_dead {
             Some(false) => None,
@@ -297,14 +322,17 @@ impl Work<'_> {
             )),
         });
         concurrent::try_unordered(AT_ONCE, Vec::from_iter(repairs)).await?;
+
         let names = calls.into_iter().map(|(caller, _)| caller.step);
         let names = set_of(names.flat_map(|name| [start_name(&name), name]));
         self.read(names.clone()).await?;
+
         let mut state = self.journal.lock();
         for name in &names {
             state.log.note_retried(Id::of(name));
             state.refresh(name);
         }
+
         Ok(())
     }
 }

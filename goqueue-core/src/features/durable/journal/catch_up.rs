@@ -1,8 +1,6 @@
-//! Lets a catch-up outlast its worker.
+//! Lets a catch-up continue after its worker is lost. `activity.rs` and `mod.rs` define the terms.
 //!
-//! A run gets the results that came in the job's absence in their order. It holds each back while the steps that follow from the
-//! earlier ones are running. The history stores which steps those are, so that the next run holds the result back too.
-//! A result that came when the job was back does not wait for those steps, just as it waits for no other step of a lost worker.
+//! In a *catch-up*, a run gets the results that arrived while the job was not running, in their order. The run holds each result back while the steps that follow from earlier results are running. The history lists these steps, so that the next run holds the result back too. A result that arrived after the job had resumed does not wait for these steps, just as it waits for no other step of a lost worker.
 
 use std::time::Duration;
 
@@ -18,7 +16,7 @@ use crate::{context::JobContext, error::Result, step::history::CatchUp, wait::re
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
 const MAX_LISTED: usize = 200;
 
-/// Returns false if the job has failed since. That may have been its timeout, and holding the results back again could use up all its
+/// Returns whether this run may continue a stored catch-up. It may not if the job has failed since: the cause may have been the job's timeout, and holding the results back again could use up all its
 /// attempts. If the backend counts a lost worker as a failure, only the last attempt does without the catch-up.
 pub(super) fn may_continue(cx: &JobContext, stored: &CatchUp) -> bool {
     let lost_runs_are_free = cx.queue_handle().capabilities().lost_deliveries;
@@ -41,6 +39,7 @@ impl State {
             .leaves
             .all()
             .filter(|leaf| !leaf.goal.is_wait() && self.activity.is_follower(leaf.number));
+
         self.leaves.all().any(may_wait).then(|| CatchUp {
             run,
             reached: (reached.0, reached.1),
@@ -59,6 +58,7 @@ impl State {
         let records = self
             .records_of(name)
             .filter(|_| self.leaves.get(name).is_some_and(follows_start));
+
         let since = records.map(|(start, _)| start.since);
         let since = since.filter(|since| (reached.0..=stamp.0).contains(since));
         Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
@@ -70,12 +70,14 @@ impl State {
         let outer = Vec::from_iter(outer.map(|step| step.number));
         let last = self.leaves.last();
         self.activity.note_event(stamp, was_missed, last, &outer);
+
         if self.activity.caught_up().is_some() {
             let is_unpolled = |leaf: &&Leaf| !leaf.goal.is_wait() && !leaf.is_listening;
             let steps = self.leaves.all().filter(is_unpolled);
             self.activity
                 .note_unpolled(steps.map(|step| step.number).collect());
         }
+
         if was_missed && !wait.is_live && !wait.is_overdue {
             self.leaves.all_mut().for_each(Leaf::count_as_missed);
         }
@@ -88,12 +90,14 @@ impl State {
         if !self.leaves.all().any(is_missed) {
             return false;
         }
+
         let is_new = |leaf: &&mut Leaf| leaf.can_begin() && !leaf.goal.is_wait() && !leaf.is_probed;
         let mut has_probed = false;
         for step in self.leaves.all_mut().filter(is_new) {
             (step.is_probed, step.is_listening, has_probed) = (true, false, true);
             step.wake();
         }
+
         has_probed
     }
 
@@ -103,6 +107,7 @@ impl State {
         if !self.activity.take_unpolled(number) || self.leaves.cause() == Cause::Other {
             return;
         }
+
         let outer = self
             .leaves
             .get(name)
@@ -134,6 +139,7 @@ impl State {
         {
             let steps = self.leaves.all().filter(|leaf| steps.contains(&leaf.id));
             let steps = Vec::from_iter(steps.map(|step| step.number));
+
             let reached = Stamp(reached.0, reached.1);
             self.activity
                 .note_event(reached, true, self.leaves.last(), &[]);

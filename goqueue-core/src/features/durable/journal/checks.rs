@@ -1,4 +1,6 @@
 //! Finds the results of the waits of a run.
+//!
+//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job. `mod.rs` defines the other terms.
 
 use std::{iter, time::Duration};
 
@@ -48,7 +50,7 @@ pub(super) struct Pending {
 pub(super) enum Finding {
     /// The ending is stored.
     Ended(Ending),
-    /// It is to be stored.
+    /// The ending still has to be stored.
     Ends(Ending),
     /// A message, or else the timeout of the wait for one.
     Message(Option<Box<Unread>>, Stamp),
@@ -64,10 +66,12 @@ impl Work<'_> {
         let (waits, is_any_due) = self.pending();
         let clock = self.clock_for(&waits, clock, is_any_due);
         let (clock, records) = try_join(clock, self.read_results(&waits)).await?;
+
         let findings = iter::zip(&waits, records)
             .map(|(wait, (ending, signal))| self.find(wait, ending, signal, clock));
         let mut findings = concurrent::try_join_all(Vec::from_iter(findings)).await?;
-        // Another wait may have ended while an inbox was read, and before its message was sent. So those are read again.
+
+        // Another wait may have ended while an inbox was read, and before its message was sent. So the waits without a message are read again.
         let has_message = |one: &Finding| matches!(one, Finding::Message(Some(_), _));
         if findings.iter().any(has_message) {
             let again = iter::zip(&waits, self.read_results(&waits).await?);
@@ -89,6 +93,7 @@ impl Work<'_> {
                 _ => {}
             }
         }
+
         let writes = Vec::from_iter(
             endings
                 .iter()
@@ -97,6 +102,7 @@ impl Work<'_> {
         );
         let done = self.store.write_shared(writes).await?;
         let mut stored = self.first_endings(&endings, &done).await?.into_iter();
+
         let mut state = self.journal.lock();
         for (wait, finding) in iter::zip(waits, findings) {
             let finding = match finding {
@@ -105,10 +111,11 @@ impl Work<'_> {
             };
             state.apply(&wait, finding);
         }
+
         Ok(())
     }
 
-    /// Returns a reading of the clock, unless no deadline matters. `own` is the one with which waits were just started.
+    /// Returns a reading of the clock, unless no deadline matters. `own` is the reading with which waits were just started.
     async fn clock_for(
         &self,
         waits: &[Pending],
@@ -119,6 +126,7 @@ impl Work<'_> {
         let Some(last) = timed.filter_map(|wait| wait.start.until()).max() else {
             return Ok(own);
         };
+
         // An earlier reading can show that a deadline has passed, but not that it has not: a test may have advanced the clock.
         let clock = Journals::clock(self.cx);
         let passed = clock
@@ -136,6 +144,7 @@ impl Work<'_> {
         let now = Instant::now();
         let mut waits = Vec::new();
         let mut is_any_due = false;
+
         for (name, leaf) in state.leaves.named().filter(|(_, leaf)| state.serves(leaf)) {
             let Some((known, start)) = state
                 .known
@@ -144,6 +153,7 @@ impl Work<'_> {
             else {
                 continue;
             };
+
             match leaf.phase {
                 Phase::Unchecked if known.has_waiter.is_some() || !leaf.goal.has_waiter() => {}
                 Phase::Waiting {
@@ -153,6 +163,7 @@ impl Work<'_> {
                 Phase::Waiting { .. } if leaf.goal.has_waiter() => {}
                 _ => continue,
             }
+
             waits.push(Pending {
                 name: name.clone(),
                 number: leaf.number,
@@ -164,6 +175,7 @@ impl Work<'_> {
                 is_first_look: known.is_resumed && !leaf.is_waiting() && !known.has_found_message,
             });
         }
+
         (waits, is_any_due)
     }
 
@@ -179,8 +191,10 @@ impl Work<'_> {
             On::Child(_) if wait.ending.is_none() => vec![self.key(&wait.name)],
             _ => Vec::new(),
         };
+
         let keys = Vec::from_iter(waits.iter().map(keys_of));
         let mut records = self.store.read_all_shared(keys.concat()).await?.into_iter();
+
         let mut next = |key: Option<&_>| {
             key.map_or(Ok(None), |key| {
                 decode(key, records.next().flatten().as_ref())
@@ -202,9 +216,11 @@ impl Work<'_> {
             On::Child(child) => return self.find_child(wait, child, ending).await,
             On::Time { until } | On::Signal { until, .. } => *until,
         };
-        // What is there when a wait begins is in time, whatever the clock of its sender says.
+
+        // A signal or message that exists when a wait begins is in time, whatever the clock of its sender says.
         let latest = if wait.is_new { u64::MAX } else { until };
         let is_over = clock.is_some_and(|clock| clock.earliest() >= until);
+
         if let Some(key) = wait.start.inbox() {
             let receiver = Some((self.cx.id(), &*wait.name));
             // The last worker may have been lost between the claim and the ending.
@@ -219,6 +235,7 @@ impl Work<'_> {
                 _ => {}
             }
         }
+
         Ok(match (ending, signal, clock) {
             (Some(ending), ..) => Finding::Ended(ending),
             (_, Some(signal), _) => Finding::Ends(signal.unless_after(latest)),
@@ -237,6 +254,7 @@ impl Work<'_> {
                     On::Time { .. } => self.longest_snooze(),
                     _ => self.until_woken(waited),
                 };
+
                 Finding::Waiting(Phase::Waiting {
                     deadline: Some(after(clock.answered, left)),
                     snooze,
@@ -254,7 +272,7 @@ impl Work<'_> {
             .unwrap_or(LONGEST_SNOOZE)
     }
 
-    /// Returns for how long a job may be snoozed. One that cannot be woken polls, after a tenth of the time that it has waited.
+    /// Returns for how long a job may be snoozed. A job that cannot be woken polls instead, after a tenth of the time that it has waited.
     pub(super) fn until_woken(&self, waited: Duration) -> Duration {
         if self.cx.queue_handle().can_look_up() {
             self.longest_snooze()
@@ -280,10 +298,12 @@ impl Work<'_> {
         let Some((name, message, time)) = claim else {
             return Ok(());
         };
+
         let ending = match message {
             Some(message) => message.claim(self.store, (self.cx.id(), &name)).await?,
             None => Some(Ending::timed_out(time)),
         };
+
         let endings = Vec::from_iter(ending.map(|ending| (name.clone(), ending)));
         let writes = Vec::from_iter(
             endings
@@ -292,8 +312,10 @@ impl Work<'_> {
         );
         let done = self.save(writes, None).await?;
         let ending = self.first_endings(&endings, &done).await?.pop();
+
         let mut state = self.journal.lock();
         state.known.entry(name.clone()).or_default().ending = ending;
+
         // Other leaves may have found the same message.
         let found = state
             .leaves
@@ -302,6 +324,7 @@ impl Work<'_> {
         for name in Vec::from_iter(found.map(|(name, _)| name.clone()).chain([name])) {
             state.refresh(&name);
         }
+
         Ok(())
     }
 }
@@ -314,6 +337,7 @@ impl State {
             .leaves
             .get_mut(name)
             .filter(|leaf| leaf.number == wait.number);
+
         match (finding, leaf) {
             (Finding::Ended(ending), leaf) => {
                 if let Some(leaf) = leaf {
@@ -322,13 +346,14 @@ impl State {
                 if ending.is_dead() {
                     self.records.may_exist.insert(second_chance_name(name));
                 }
+
                 (known.ending, known.is_key_free) = (Some(ending), true);
                 self.refresh(name);
             }
             (Finding::Unregistered, Some(leaf)) if wait.start.child().is_some() => {
                 leaf.phase = Phase::New;
             }
-            // It is checked once more, since a sender may have missed it.
+            // The wait is checked once more, since a sender may have missed the new waiter.
             (Finding::Unregistered, _) if wait.start.child().is_none() => {
                 known.has_waiter = Some(true);
             }
@@ -336,7 +361,7 @@ impl State {
                 known.has_found_message = true;
                 leaf.phase = Phase::Found(message, Rank::of(known, leaf, stamp));
             }
-            // Unless a step has failed during this check, and has asked for another one.
+            // The guard skips a wait that needs another check, because a step has failed during this check.
             (Finding::Waiting(phase), Some(leaf)) if leaf.is_waiting() || !wait.is_polled => {
                 (leaf.phase, leaf.is_live) = (phase, true);
                 self.activity.note_waiting();

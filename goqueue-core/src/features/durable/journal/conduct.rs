@@ -1,4 +1,6 @@
-//! Polls a handler that has leaves, and ends its run.
+//! The conductor, which polls a handler that has steps or waits (*leaves*), and ends its run.
+//!
+//! A job *lingers* while it stays in memory although it seems only to wait. `mod.rs` defines the other terms.
 
 use std::{
     future::poll_fn,
@@ -41,7 +43,7 @@ const KEEPS_SLOT: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub(super) struct Wakes {
     is_woken: AtomicBool,
-    /// Whether that has happened through the waker of the handler.
+    /// Whether the wake came through the waker of the handler.
     is_handler_woken: AtomicBool,
     conductor: AtomicWaker,
 }
@@ -101,7 +103,7 @@ struct Conductor<'a> {
     polls: u32,
     /// Set while the job has no slot.
     slotless: Option<Slotless>,
-    /// Its wait for a new one, and when that ends.
+    /// The job's pending request for a new slot, and the deadline of that request.
     slot: Option<(BoxFuture<'a, ()>, Instant)>,
 }
 
@@ -119,14 +121,17 @@ pub(super) async fn run(
         slotless: None,
         slot: None,
     };
+
     let answer = loop {
         let others = match conductor.poll(&mut handler).await {
             Ok(answer) => break answer,
             Err(others) => others,
         };
+
         let next = conductor.next(others);
-        // A wait for a slot that is not polled would keep it from others.
+        // Drop a request for a slot that is no longer polled, since it would keep the slot from other jobs.
         conductor.slot.take_if(|_| !matches!(next, Next::TakeSlot));
+
         let stop = match next {
             Next::Poll => None,
             Next::Wait(until) => conductor.wait(until).await,
@@ -140,12 +145,13 @@ pub(super) async fn run(
             break Err(error);
         }
     };
+
     conductor.slot = None;
     close(journal, cx, answer).await
 }
 
 impl Drop for Conductor<'_> {
-    /// Has the last values stored, also after a panic.
+    /// Wakes the task to store the last values of steps, also after a panic.
     fn drop(&mut self) {
         if !self.journal.lock().values.is_empty() && Handle::try_current().is_ok() {
             work::wake(self.journal, self.cx);
@@ -164,9 +170,11 @@ impl Conductor<'_> {
             if self.polls.is_multiple_of(POLLS_AT_ONCE) || !has_budget_remaining() {
                 yield_now().await;
             }
+
             self.journal.lock().wake_twins();
             wakes.is_woken.store(false, SeqCst);
             wakes.is_handler_woken.store(false, SeqCst);
+
             let probe = Arc::new(Probe(Arc::clone(wakes)));
             let polled = self
                 .cx
@@ -175,14 +183,17 @@ impl Conductor<'_> {
             if let Poll::Ready(answer) = polled {
                 return Ok(answer);
             }
+
             // Counted first, since a future that wakes the handler gives up its clone.
             let others = Arc::strong_count(&probe) - 1;
+
             let mut state = self.journal.lock();
             state.stop_watchdog();
             if state.note_twins(has_budget_remaining()) {
                 wakes.wake_conductor();
             }
             drop(state);
+
             let is_quiet = !wakes.is_woken.load(SeqCst) && has_budget_remaining();
             spins += 1;
             if is_quiet || spins == MAX_SPINS {
@@ -195,13 +206,16 @@ impl Conductor<'_> {
         let mut state = self.journal.lock();
         state.end_turns();
         state.activity.stop_lingering();
+
         // Counts the earlier polls whose waker something still keeps. Each such waker is a `Probe` with a clone of the `Wakes`.
         let probes = Arc::strong_count(&self.journal.wakes) - 1;
         state
             .activity
             .note_unpolled_awaits(probes.saturating_sub(usize::from(others > 0)));
+
         let cancel_at = state.cancel_old_losers();
         let first = |until: Option<Instant>| until.into_iter().chain(cancel_at).min();
+
         match state.choose(self.cx, others) {
             Choice::Leaves(_) if self.slotless.is_some() => {
                 state.activity.linger();
@@ -220,6 +234,7 @@ impl Conductor<'_> {
             }
             Choice::None => {}
         }
+
         match state.idle(self.cx, others, self.slotless.is_some()) {
             Idle::No => Next::Wait(cancel_at),
             Idle::Unknown => Next::Poll,
@@ -237,6 +252,7 @@ impl Conductor<'_> {
                     Vec::new()
                 };
                 Journals::warn(self.cx, losses, &unused);
+
                 state.add_pause(others);
                 Next::End(state.suspend(self.cx))
             }
@@ -250,6 +266,7 @@ impl Conductor<'_> {
             () = self.journal.wakes.woken() => {}
             () = work::until(until) => {}
         }
+
         if self.journal.wakes.is_handler_woken.load(SeqCst) {
             self.journal.lock().note_wake(self.began.elapsed());
         }
@@ -261,6 +278,7 @@ impl Conductor<'_> {
         let Some(worker) = Shared::of(self.cx) else {
             return self.wait(Some(until)).await;
         };
+
         let (active_at, has_steps) = {
             let state = self.journal.lock();
             (
@@ -268,6 +286,7 @@ impl Conductor<'_> {
                 state.running_steps().next().is_some(),
             )
         };
+
         let frees_slot = frees_slot && self.slotless.is_none();
         if let Some(at) = active_at.filter(|_| frees_slot).map(|at| at + KEEPS_SLOT) {
             if Instant::now() < at {
@@ -276,9 +295,11 @@ impl Conductor<'_> {
                 self.slotless = Slotless::free_slot(&worker, self.cx);
             }
         }
+
         if has_steps {
             return self.wait(Some(until)).await;
         }
+
         let waited = worker
             .stop
             .run_until_cancelled(self.wait(Some(until)))
@@ -297,18 +318,22 @@ impl Conductor<'_> {
             .slot
             .take()
             .unwrap_or_else(|| (Box::pin(take), Instant::now() + LINGER));
+
         tokio::select! {
             biased;
             () = &mut slot => self.slotless = None,
             _ = self.wait(Some(until)) => self.slot = Some((slot, until)),
         }
+
         if self.slotless.is_none() || Instant::now() < until {
             return None;
         }
+
         // A step that has begun would be repeated elsewhere.
         if self.journal.lock().running_steps().next().is_none() {
             return Some(self.run_elsewhere());
         }
+
         if let Some((_, until)) = &mut self.slot {
             *until = Instant::now() + LINGER;
         }
@@ -335,16 +360,19 @@ async fn close(journal: &Journal, cx: &JobContext, answer: JobResult) -> JobResu
         if answer.is_ok() {
             Journals::warn(cx, Vec::new(), &state.unused());
         }
+
         state.is_final = answer
             .as_ref()
             .err()
             .is_none_or(|error| error.kind() == JobErrorKind::Discard);
         answer
     };
+
     work::finish(journal, cx).await;
+
     let mut state = journal.lock();
     match (&state.halt, &state.suspension) {
-        // Something is not stored, which the next run makes up for.
+        // Some records are not stored. The next run stores them.
         (Some(Halt::For(time)), Some(suspension)) => {
             let time = suspension.time.min(*time);
             Err(state.snooze(time, Vec::new()))

@@ -1,4 +1,4 @@
-//! Keeps a crash from acting as the retry of a dead letter.
+//! Remembers the error that makes a job a dead letter. If the worker crashes before it has settled the job, the next run returns the same error, and does not act as a retry of the dead letter.
 
 use crate::{
     context::JobContext,
@@ -21,7 +21,7 @@ impl Death {
         })
     }
 
-    /// Returns the error again if this run is only due to the loss of the worker that had it.
+    /// Returns the stored error if the job only runs again because its worker was lost.
     pub(super) fn error_after_crash(&self, cx: &JobContext) -> Option<JobError> {
         let job = cx.running();
         // A layer may have turned the error into a retry, which has the next run number and must go on. On SQS a crash raises that
@@ -33,6 +33,7 @@ impl Death {
         } else {
             JobErrorKind::Retry
         };
+
         (is_same_run && job.attempt() > self.attempt)
             .then(|| JobError::restored(kind, self.error.clone()))
     }

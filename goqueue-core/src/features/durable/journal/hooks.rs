@@ -1,4 +1,4 @@
-//! What a worker keeps for the journals of its jobs, and does for each after its run.
+//! The state that a worker shares between the journals of its jobs, and the hooks that it calls after each run. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -87,6 +87,7 @@ impl Journals {
         if !unused.is_empty() {
             tracing::warn!(%job, name, steps = ?unused, "job has stored steps that its handler has not used; a step was renamed and runs again, or an await outside of steps has changed the handler's path");
         }
+
         for loss in losses {
             let text = match loss {
                 Loss::Step(step) => {
@@ -103,6 +104,7 @@ impl Journals {
                     "waits in spawned tasks may return in another order in each run; await them in the handler"
                 }
             };
+
             if Self::of(cx)
                 .is_none_or(|journals| journals.warned.lock().insert((name.into(), text)))
             {
@@ -113,14 +115,14 @@ impl Journals {
 }
 
 impl AtEnd for Journals {
-    /// Lets the task store its values after a timeout or a panic, before the job can run again. Then deletes its recent drops, so
-    /// that those steps run again.
+    /// Lets the task store its values after a timeout or a panic, before the job can run again. Then deletes the job's recent drops (`log/recent.rs`), so that the dropped steps run again.
     fn failed<'a>(&'a self, shared: &'a Shared, job: &'a RunningJob) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let Some(journal) = job.attachments.get::<Journal>() else {
                 return;
             };
             work::until_idle(journal).await;
+
             {
                 let mut state = journal.lock();
                 if state.suspension.is_some() || state.log.saved_recent_drops().is_empty() {
@@ -128,12 +130,14 @@ impl AtEnd for Journals {
                 }
                 state.log.forget_recent_drops(|_| true);
             }
+
             let delete = |history: &mut History| {
                 let events = history
                     .events()
                     .filter(|(event, _)| *event != Event::Recent);
                 history.set_events(Vec::from_iter(events));
             };
+
             let queue = &shared.queue;
             let id = job.lease().id;
             let edit = async { history::edit(queue.store("steps")?, &[id], delete).await };
@@ -143,8 +147,7 @@ impl AtEnd for Journals {
         })
     }
 
-    /// Lets a job start afresh, or notes the delay of a retry that signals or children could wake the job before. A run that waits
-    /// after the failure of a step gets that error.
+    /// Restarts a job that has asked for it. Otherwise stores when a retry is due, if a signal or a child could wake the job earlier. If the run waits after a step has failed, the decision gets the error of that step.
     fn revise<'a>(
         &'a self,
         _: &'a Shared,
@@ -157,15 +160,18 @@ impl AtEnd for Journals {
             else {
                 return;
             };
+
             self.worker.get_or_init(|| {
                 Shared::of(cx)
                     .as_ref()
                     .map(Arc::downgrade)
                     .unwrap_or_default()
             });
+
             if restart::applies(journal, decision) {
                 return Box::pin(restart::finish(journal, cx, decision)).await;
             }
+
             let (step_retry, may_be_woken) = {
                 let mut state = journal.lock();
                 let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
@@ -174,6 +180,7 @@ impl AtEnd for Journals {
                 {
                     decision.error = Some(shortened(error.message().into()));
                 }
+
                 let is_left = |(name, known): (&String, &Known)| {
                     known.may_have_waiter() && !state.leaves.is_used(name)
                 };
@@ -184,11 +191,13 @@ impl AtEnd for Journals {
                         .any(|(name, known)| is_left((name, known)));
                 (step_retry, may_be_woken)
             };
+
             let has_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
             let store = cx.queue_handle().optional_store();
             let Some(store) = store.filter(|_| has_delay || step_retry.is_some()) else {
                 return;
             };
+
             let note = async {
                 let now = store.read_clock_shared().await?.time;
                 let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
@@ -199,16 +208,18 @@ impl AtEnd for Journals {
                     }
                     None => journal.lock().log.set_not_before(due(delay)),
                 }
+
                 let work = Work { journal, cx, store };
                 work.save(Vec::new(), Some(now)).await
             };
+
             if let Err(error) = Box::pin(note).await {
                 tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
             }
         })
     }
 
-    /// Stores the index, by which the process that removes the job finds its steps. After an error, that follows the settling.
+    /// Stores the index, by which the process that removes the job finds its steps. If this write fails, it is repeated after the job is settled.
     fn stays<'a>(
         &'a self,
         shared: &'a Shared,
@@ -233,6 +244,7 @@ impl AtEnd for Journals {
             let Some(journal) = job.attachments.get::<Journal>() else {
                 continue;
             };
+
             if let (JobOutcome::Snoozed(_), Some(suspension)) =
                 (outcome, &mut journal.lock().suspension)
             {
@@ -244,15 +256,17 @@ impl AtEnd for Journals {
                         .map(|(name, inbox)| (queue.clone(), id, name, inbox)),
                 );
             }
+
             jobs.push((Arc::clone(job), outcome));
         }
+
         if let Some(worker) = self
             .worker
             .get()
             .and_then(Weak::upgrade)
             .filter(|_| !waits.is_empty() && shared.queue.can_look_up())
         {
-            // A drain must not end before.
+            // A drain must not end before this check has finished.
             shared.running.begin_follow_up();
             let task = async move {
                 if let Err(error) = wake_ended(&worker.patient, waits).await {
@@ -262,6 +276,7 @@ impl AtEnd for Journals {
             };
             shared.tasks.spawn(task.boxed());
         }
+
         if !jobs.is_empty() {
             shared
                 .tasks
@@ -278,6 +293,7 @@ async fn wake_ended(
     let store = queue.store("waits")?;
     let keys = Vec::from_iter(waits.iter().map(|(_, job, name, _)| step::key(*job, name)));
     let endings = store.read_all_shared(keys).await?;
+
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
     for ((queue, job, name, key), ending) in iter::zip(waits, endings) {
         let has_message = match key {
@@ -290,8 +306,10 @@ async fn wake_ended(
             queues.entry(queue).or_default().insert(job);
         }
     }
+
     for (name, jobs) in queues {
         run_now(queue, &name, &Vec::from_iter(jobs)).await?;
     }
+
     Ok(())
 }

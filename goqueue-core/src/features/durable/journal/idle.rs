@@ -1,4 +1,4 @@
-//! Decides when a run ends in which no leaf can have a turn, and what the end of a run means for its leaves.
+//! Decides when an idle run ends, and what the end of a run means for its steps and waits (*leaves*). A run is idle if no leaf can make progress. A job *lingers* while it stays in memory nevertheless. `mod.rs` defines the other terms.
 
 use std::time::Duration;
 
@@ -25,20 +25,20 @@ use crate::{
 
 /// For how long a handler that awaits something else beside its waits may go without using a leaf.
 pub(super) const LINGER: Duration = Duration::from_secs(5);
-/// The same if it only may await something else, and holds what its children need in order to start.
+/// Replaces `LINGER` if it is uncertain that the handler awaits something else, and the job holds a resource that its children need in order to start.
 const SHORT_LINGER: Duration = Duration::from_millis(250);
 
 /// For how long a job lingers that has begun a step and does not poll it, if it cannot stay in memory until its wait ends.
 const LONG_LINGER: Duration = Duration::from_secs(60);
 
-/// What the steps of a run are doing. One that has open leaves inside it counts as waiting.
+/// What the steps of a run are doing. A step that has open leaves inside it counts as waiting.
 pub(super) enum Steps {
     /// A value or a child is on its way to the backend.
     Storing,
     Running,
-    /// They were woken, and the next poll of the handler shows whether it polls them.
+    /// The steps were woken, and the next poll of the handler shows whether it polls them.
     Unknown,
-    /// None is running but these, which the handler does not poll.
+    /// No step is running except these, which the handler does not poll.
     Stalled(Vec<String>),
 }
 
@@ -59,13 +59,13 @@ pub(super) enum Idle {
     No,
     /// The handler has to be polled to find out.
     Unknown,
-    /// It may be at work until then.
+    /// The handler may be at work until this time.
     Perhaps(Instant),
-    /// The run is to end. Has what is cut off by that.
+    /// The run is to end. Lists what the end cuts off.
     Yes(Vec<Loss>),
 }
 
-/// A shape of a handler for which the rule does not hold.
+/// A shape of a handler for which the rule in `mod.rs` does not hold.
 #[derive(Debug)]
 pub(super) enum Loss {
     /// This step has begun, and is not polled.
@@ -82,6 +82,7 @@ impl State {
         let mut stalled = Vec::new();
         let mut unpolled = Vec::new();
         let mut is_running = false;
+
         for (name, leaf) in self.leaves.named() {
             match leaf.phase {
                 Phase::Storing | Phase::Pushing if self.halt.is_none() || !leaf.goal.is_wait() => {
@@ -99,14 +100,17 @@ impl State {
                 _ => {}
             }
         }
+
         if is_running {
             self.activity.note();
             return Steps::Running;
         }
+
         unpolled.extend(stalled.iter().cloned());
         if self.leaves.probe(&unpolled) {
             return Steps::Unknown;
         }
+
         Steps::Stalled(stalled)
     }
 
@@ -140,11 +144,13 @@ impl State {
         if !is_halted && !has_waits && !self.leaves.all().any(Leaf::is_given_up) {
             return Idle::No;
         }
+
         let stalled = match self.steps() {
             Steps::Storing | Steps::Running => return Idle::No,
             Steps::Unknown => return Idle::Unknown,
             Steps::Stalled(names) => names,
         };
+
         let given_up = self
             .leaves
             .named()
@@ -152,17 +158,21 @@ impl State {
         if !is_halted && !has_waits && given_up.is_none() {
             return Idle::No;
         }
+
         // A set of futures, or the handle of a task, counts as another thing even if only leaves are in it.
         let is_certain = self
             .leaves
             .all()
             .all(|leaf| leaf.polled == Polled::Directly);
+
         let mut attachments = cx.running().attachments.iter();
         let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
         let may_stay = !is_scarce && Shared::of(cx).is_some_and(|worker| !worker.is_draining());
+
         // An error is only stored once the handler has got it. Until then, the next run would repeat its step.
         let has_failed = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Err(_), Rank::Step(_)));
         let has_unpolled = !stalled.is_empty() || (may_stay && self.leaves.all().any(has_failed));
+
         let active_at = self.activity.last().unwrap_or_else(Instant::now);
         let until = match () {
             () if is_halted => active_at,
@@ -177,16 +187,19 @@ impl State {
         if Instant::now() < until {
             return Idle::Perhaps(until);
         }
+
         if let Some((name, _)) = given_up.filter(|_| !has_waits && !is_halted) {
             self.halt = Some(Halt::Failed(awaits_given_up(name)));
             return Idle::Yes(Vec::new());
         }
+
         for name in stalled.iter().filter(|_| !is_halted) {
             if let Some(leaf) = self.leaves.get(name) {
                 self.log.note_cut_off(name, leaf);
             }
             self.leaves.set_phase(name, Phase::GivenUp);
         }
+
         let mut losses = Vec::from_iter(stalled.into_iter().map(Loss::Step));
         if losses.is_empty() && others > 0 && is_certain && !is_halted {
             losses.push(Loss::OtherAwait);
@@ -195,6 +208,7 @@ impl State {
         if waits().count() > 1 && !waits().all(Leaf::is_inside) {
             losses.push(Loss::Order);
         }
+
         Idle::Yes(losses)
     }
 
@@ -208,6 +222,7 @@ impl State {
         let is_last = tries >= cx.max_attempts();
         let job = cx.id();
         let name = cx.name();
+
         let Some((step, error)) = held.iter().find(|(_, error)| is_retried(error, is_last)) else {
             for (step, error) in &held {
                 tracing::warn!(
@@ -215,11 +230,13 @@ impl State {
                     "step has failed for good beside a wait; the handler decides about the job when that has ended"
                 );
             }
+
             self.log.end_holds();
             drop(held);
             self.log.show_kept_error();
             return None;
         };
+
         let delay = match error.kind() {
             JobErrorKind::RetryIn(delay) | JobErrorKind::Snooze(delay) => delay,
             _ => cx.plan().retry.delay_after(tries, job),
@@ -228,10 +245,11 @@ impl State {
         if is_new {
             tracing::warn!(%job, name, step = shown(step), %error, ?delay, "step has failed beside a wait; retrying");
         }
+
         Some((delay, is_new.then(|| error.clone())))
     }
 
-    /// Has the job show an error that its handler keeps while it waits. Logs and returns it if this run has had it first.
+    /// Makes the job show an error that its handler keeps while it waits. Logs and returns the error if it is new in this run.
     fn show_kept_error(&mut self, cx: &JobContext) -> Option<JobError> {
         let (step, error, kept) = self.log.show_kept_error()?;
         let text = match kept {
@@ -240,6 +258,7 @@ impl State {
             }
             Kept::UntilNextAttempt => "step has failed; retrying",
         };
+
         tracing::warn!(job = %cx.id(), name = cx.name(), step = shown(&step), %error, "{text}");
         Some(error)
     }
@@ -252,14 +271,17 @@ impl State {
             Some(Halt::For(time)) => return self.snooze(*time, Vec::new()),
             None => {}
         }
+
         let kept = self.show_kept_error(cx);
         let retry = self.hold_failures(cx);
+
         let mut time = retry.as_ref().map_or(Duration::MAX, |(delay, _)| *delay);
         let mut waits = Vec::new();
         for (name, leaf) in self.leaves.named() {
             let Phase::Waiting { deadline, snooze } = leaf.phase else {
                 continue;
             };
+
             time = time
                 .min(snooze)
                 .min(deadline.map_or(snooze, |deadline| deadline - now));
@@ -272,9 +294,11 @@ impl State {
                 waits.push((name.clone(), start.inbox().map(String::from)));
             }
         }
+
         self.cancel_losers(|_, _| true);
         // Otherwise their signals and messages would wake the job.
         self.to_leave.extend(self.leaves.dropped_waits().cloned());
+
         self.suspension = Some(Suspension {
             time,
             waits,
@@ -297,18 +321,18 @@ impl State {
         JobError::snooze(time)
     }
 
-    /// Has the children of dropped calls cancelled, by the cause and the time of their drop.
+    /// Schedules the cancellation of the children of dropped calls (*losers*). `is_meant` selects calls by the cause and the time of their drop.
     fn cancel_losers(&mut self, is_meant: impl Fn(Cause, Instant) -> bool) {
         self.to_cancel.extend(self.leaves.take_losers(is_meant));
     }
 
-    /// Cancels the losers of a run that goes on, and returns when to do so again. Not at once, since a loop around a `select!`
-    /// drops its call in each round. Nor after an error, since the job may be retried.
+    /// Cancels the losers of a run that goes on, and returns when to do so again. A child is not cancelled at once, since a loop around a `select!` drops its call in each round. It is not cancelled after an error either, since the job may be retried.
     pub(super) fn cancel_old_losers(&mut self) -> Option<Instant> {
         if self.log.next().is_some() || self.halt.is_some() {
             return None;
         }
         self.cancel_losers(|cause, at| cause != Cause::Error && at.elapsed() >= LINGER);
+
         let left = self
             .leaves
             .losers()
@@ -318,10 +342,11 @@ impl State {
 
     /// Notes the answer of a run that is not suspended, and returns the one that counts.
     pub(super) fn answer(&mut self, cx: &JobContext, answer: JobResult) -> JobResult {
-        // As a halt, so that the history stays as it is.
+        // Report the error as a halt, so that the history stays as it is.
         if let Some(error) = self.stop_if_ended_astray().filter(|_| answer.is_ok()) {
             self.halt = Some(Halt::Failed(error));
         }
+
         let error = match (answer, &self.halt) {
             // The handler may have taken the error of the store for that of its step.
             (Err(error), _) if matches!(error.kind(), JobErrorKind::Snooze(_)) => error,
@@ -337,9 +362,11 @@ impl State {
                 return answer;
             }
         };
+
         let dies = !is_retried(&error, cx.is_last_attempt());
         self.log.note_returned(&error, dies, self.leaves.last());
         self.cancel_losers(|cause, _| cause == Cause::Value);
+
         if dies {
             let calls = self.leaves.losers().map(|(name, ..)| Id::of(name));
             self.log.retry(calls);
@@ -347,6 +374,7 @@ impl State {
                 self.log.note_death(death);
             }
         }
+
         Err(error)
     }
 
@@ -363,6 +391,7 @@ impl State {
             );
             Some(!self.leaves.is_seen(name) && !is_signal && known.place()?.within.is_none())
         };
+
         let names = self.known.keys().map(String::as_str);
         names
             .filter(|name| self.halt.is_none() && is_unused(name) == Some(true))

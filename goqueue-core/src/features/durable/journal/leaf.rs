@@ -1,4 +1,4 @@
-//! The future of a step or wait.
+//! The future of a step or wait (a *leaf*). `mod.rs` defines the terms.
 
 use std::{
     fmt::Display,
@@ -49,7 +49,7 @@ pub(super) struct Open<'a> {
     cx: &'a JobContext,
     journal: &'a Journal,
     name: String,
-    /// Tells it from other leaves that have had its name.
+    /// Distinguishes this leaf from other leaves that have had the same name.
     number: u32,
 }
 
@@ -64,10 +64,12 @@ pub(super) fn check_waits(cx: &JobContext, name: &str) -> Result<(), JobError> {
         let why = "a bulk handler shares its call with other jobs";
         return Err(cannot_wait(name, &why));
     }
+
     if has_timeout() {
         let why = "the step around it has a timeout, which no worker can store; use the timeout of the wait";
         return Err(cannot_wait(name, &why));
     }
+
     let queue = cx.queue_handle();
     if queue.capabilities().release_without_attempt {
         Ok(())
@@ -92,6 +94,7 @@ impl<'a> Open<'a> {
                 "a name of 1 to 128 bytes without control characters",
             ));
         }
+
         Self::internal(cx, name, goal)
     }
 
@@ -100,7 +103,7 @@ impl<'a> Open<'a> {
         Self::begin(cx, name, goal, None)
     }
 
-    /// Begins the next wait for a key. Those inside a step count apart, since a later run skips them.
+    /// Begins the next wait for a key. Waits inside a step are numbered separately, since a later run skips them.
     pub(super) fn numbered(
         cx: &'a JobContext,
         kind: &str,
@@ -112,11 +115,13 @@ impl<'a> Open<'a> {
             WITHIN.try_with(|within| Some(hash(within.last()?.bytes().map(u64::from)) as u32));
         let step = step.ok().flatten().map(|step| format!("@{step:08x}"));
         let base = format!("{kind}:{key}{}", step.unwrap_or_default());
+
         let position = [site.line(), site.column()].map(u64::from);
         let origin = Origin {
             base: stored_name(cx.envelope().restarts, &base),
             site: hash(site.file().bytes().map(u64::from).chain(position)) as u32,
         };
+
         Self::begin(cx, key, goal, Some(origin))
     }
 
@@ -131,12 +136,14 @@ impl<'a> Open<'a> {
         let queue = cx.queue_handle();
         let journal = Journal::of(cx);
         let mut state = journal.lock();
+
         if state.leaves.count_used() >= MAX_STEPS {
             return Err(invalid(
                 given,
                 "at most 1000 steps per job; go on with `cx.restart_with`, or make the items the jobs of a batch",
             ));
         }
+
         let name = match &origin {
             Some(origin) => state.name_wait(origin, &goal),
             None => stored_name(cx.envelope().restarts, given),
@@ -144,10 +151,12 @@ impl<'a> Open<'a> {
         if state.leaves.is_used(&name) {
             return Err(invalid(given, "each name once per job"));
         }
+
         if goal.is_wait() {
             check_waits(cx, &name)?;
         }
         queue.store(if goal.is_wait() { "waits" } else { "steps" })?;
+
         let within = WITHIN.try_with(Clone::clone).unwrap_or_default();
         let number = state.begin(&name, (goal, origin), within, job.is_in_handler());
         Ok(Self {
@@ -170,6 +179,7 @@ impl<'a> Open<'a> {
             Polled::InSet if state.is_blocked => Polled::Outside,
             polled => polled,
         };
+
         let is_new = state
             .leaves
             .get(name)
@@ -177,9 +187,11 @@ impl<'a> Open<'a> {
         if polled == Polled::InSet && is_new && state.watchdog.is_none() {
             state.watchdog = Some(tokio::spawn(watch(self.cx.clone()).boxed()).abort_handle());
         }
+
         state.note_return_to(name, self.number);
         state.leaves.note_poll(name, polled, task.waker());
         state.twins.note_poll(self.number);
+
         let is_wait = state
             .leaves
             .get(name)
@@ -194,10 +206,12 @@ impl<'a> Open<'a> {
                     .map_or(Duration::ZERO, |one| one.time),
             )));
         }
+
         drop(state);
         if polled == Polled::Outside {
             self.notify();
         }
+
         turn
     }
 
@@ -215,12 +229,14 @@ impl<'a> Open<'a> {
         let outer = |state: &State| Some(state.leaves.get(&self.name)?.within.clone());
         let mut within = outer(&self.journal.lock()).unwrap_or_default();
         within.push(self.name.clone());
+
         let mut code = pin!(WITHIN.scope(within, code));
         poll_fn(|task| {
             let polled = self.cx.running().polled(task.waker());
             let mut state = self.journal.lock();
             state.leaves.note_poll(&self.name, polled, task.waker());
             drop(state);
+
             code.as_mut().poll(task)
         })
         .await
@@ -235,7 +251,7 @@ impl<'a> Open<'a> {
         }
     }
 
-    /// Passes on the child of a call. If it is `None`, the one from the last turn is pushed.
+    /// Passes on the child of a call. If it is `None`, the child from the last turn is pushed.
     pub(super) fn push(&self, child: Option<Result<NewChild>>) {
         let mut state = self.journal.lock();
         match child.transpose() {
@@ -257,9 +273,10 @@ impl<'a> Open<'a> {
     }
 }
 
-/// Lets the leaves of a handler that calls `block_on` go on without turns. In a real set, none is polled before the conductor is back.
+/// Lets the leaves of a handler that calls `block_on` go on without turns. Such leaves look as if they were in a set like `FuturesUnordered`. Leaves in a real set are not affected, since they are not polled again before the conductor has regained control.
 async fn watch(cx: JobContext) {
     sleep(BLOCKED_AFTER).await;
+
     let mut state = Journal::of(&cx).lock();
     state.is_blocked = state.watchdog.is_some();
     state.leaves.all().for_each(Leaf::wake);
@@ -272,6 +289,7 @@ impl Drop for Open<'_> {
         let name = new_name.as_ref().unwrap_or(&self.name);
         let was_open = state.drop_leaf(self.cx, name, self.number);
         drop(state);
+
         if was_open && !self.cx.running().is_in_handler() {
             self.journal.wakes.wake_conductor();
         }

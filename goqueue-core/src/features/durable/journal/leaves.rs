@@ -1,4 +1,4 @@
-//! Which leaves are open, and what the handler has done with the others in this run.
+//! Tracks the steps and waits (*leaves*) of a run: which are open, which have ended, and which the handler has dropped. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,7 @@ use crate::{
 
 /// By how much the time of a wait has to change after a result, for the wait to get a new deadline.
 const MOVED_BY: Duration = Duration::from_millis(100);
-/// The same without a result in between, beyond the time that has passed. A handler may compute the time from a coarse clock.
+/// Replaces `MOVED_BY` if the handler has got no result in between, and is added to the elapsed time. A handler may compute the time from a coarse clock.
 const MOVED_FAR: Duration = Duration::from_secs(1);
 
 /// Why the handler has dropped a leaf.
@@ -177,6 +177,7 @@ impl Leaves {
             self.used.remove(&name);
             waits.push(*leaf);
         }
+
         waits.order_by_key(|leaf| leaf.number);
         waits
     }
@@ -198,6 +199,7 @@ impl Leaves {
             let inner = self.inner.entry(outer.clone()).or_default();
             inner.insert(name.clone());
         }
+
         self.used.insert(name.clone());
         self.seen.insert(name.clone());
         self.open.insert(name, leaf);
@@ -206,7 +208,7 @@ impl Leaves {
     /// Returns whether a wait that begins again needs a new deadline.
     ///
     /// In a loop around a `select!`, a sleep or a wait for a signal keeps its deadline unless the handler gives another time. A
-    /// wait for a message has a new one in each round.
+    /// wait for a message gets a new deadline in each round.
     fn is_renewed(&self, before: &Dropped, goal: &Goal) -> bool {
         let has_result = self.has_result_since(&before.leaf);
         let change = goal.time().zip(before.leaf.goal.time());
@@ -217,6 +219,7 @@ impl Leaves {
                 new.abs_diff(old) > MOVED_FAR + before.leaf.opened_at.elapsed()
             }
         });
+
         is_moved
             || match goal {
                 Goal::Signal(..) if goal.is_message() => has_result,
@@ -237,6 +240,7 @@ impl Leaves {
         let before = self.dropped.remove(name);
         let is_continued = before.is_some();
         let is_renewed = before.is_some_and(|before| self.is_renewed(&before, &goal));
+
         self.last += 1;
         self.epoch += 1;
         let leaf = Leaf {
@@ -265,6 +269,7 @@ impl Leaves {
             is_continued,
             is_live: false,
         };
+
         self.insert(name.into(), Box::new(leaf));
         self.last
     }
@@ -281,6 +286,7 @@ impl Leaves {
             rival.has_rival = true;
             has_rival = true;
         }
+
         if let Some(leaf) = self.get_mut(name) {
             leaf.origin = Some(origin);
             leaf.has_rival = has_rival;
@@ -293,12 +299,14 @@ impl Leaves {
         self.get(name).filter(|leaf| leaf.number == number)?;
         let mut leaf = self.open.remove(name)?;
         self.used.remove(name);
-        // It is only kept to compare it with a later leaf of its name, so all that may be large can go.
+
+        // The leaf is only kept for comparison with a later leaf of the same name, so free its large fields.
         leaf.waker = None;
         leaf.child = None;
         if !matches!(leaf.phase, Phase::Unread | Phase::Running | Phase::Storing) {
             leaf.phase = Phase::New;
         }
+
         let dropped = Dropped {
             cause: self.cause,
             at: Instant::now(),
@@ -343,6 +351,7 @@ impl Leaves {
                 leaf.is_overdue = matches!(leaf.phase, Phase::Ready(..));
             }
         }
+
         self.cause = Cause::Other;
     }
 
@@ -388,6 +397,7 @@ impl Leaves {
         if names.is_empty() || mem::replace(&mut self.probed_in, self.epoch) == self.epoch {
             return false;
         }
+
         let leaves = names.iter().filter_map(|name| self.get(name));
         leaves.for_each(Leaf::wake);
         true
@@ -431,13 +441,16 @@ mod tests {
         let begin = |leaves: &mut Leaves, name, goal| {
             leaves.begin(name, goal, Vec::new(), Polled::Directly, 0)
         };
+
         let number = begin(&mut leaves, "alarm", Goal::Sleep(HOUR));
         advance(HOUR / 60).await;
+
         if loses_to_leaf {
             begin(&mut leaves, "other", Goal::Step);
             let other = leaves.close("other").unwrap();
             leaves.count_result(&other);
         }
+
         leaves.drop_leaf("alarm", number).unwrap();
         begin(&mut leaves, "alarm", Goal::Sleep(time));
         leaves.get("alarm").unwrap().is_renewed
@@ -449,6 +462,7 @@ mod tests {
             assert!(!is_renewed(HOUR, loses_to_leaf).await);
             assert!(is_renewed(HOUR * 2, loses_to_leaf).await);
         }
+
         // A loop around a timer that passes the time that is left would otherwise write in each round.
         assert!(!is_renewed(HOUR - HOUR / 60, false).await);
     }

@@ -1,6 +1,6 @@
-//! Reads the records of a job's leaves, and keeps their index and their history.
+//! Reads the records of a job's steps and waits (*leaves*), and writes their index and their history. `mod.rs` defines the terms.
 //!
-//! The index names the records of the runs that have ended in order. A name that it lacks may still have a record, from a run whose
+//! The index names the records of the runs that have ended normally. A name that it lacks may still have a record, from a run whose
 //! worker was lost. So each new leaf is read as well.
 
 use std::{
@@ -42,9 +42,9 @@ pub(super) struct Records {
     pub(super) index: Option<Versioned<Index>>,
     /// Whether the stored index may differ from this one, since another process has changed it or it was never read.
     pub(super) is_outdated: bool,
-    /// The names of those that this run has written, or that others may write for it.
+    /// The names of the records that this run has written, or that other processes may write for it.
     pub(super) may_exist: BTreeSet<String>,
-    /// The names of those that it has found without the index. They may expire early, and are renewed after the run.
+    /// The names of the records that this run has found although the index lacks them. They may expire early, and are renewed after the run.
     pub(super) strays: BTreeSet<String>,
     /// How many names `may_exist` had when the index was last written or found complete.
     indexed: usize,
@@ -76,7 +76,7 @@ impl State {
             && may_exist.len() > *indexed
     }
 
-    /// Returns whether it matters for a wait if its waiter exists, and that is unknown.
+    /// Returns whether a wait needs to know if its waiter record exists, and that record has not been read.
     pub(super) fn needs_waiters(&self) -> bool {
         let unchecked = self
             .leaves
@@ -85,6 +85,7 @@ impl State {
         let mut names = unchecked
             .map(|(name, _)| name)
             .chain(self.to_leave.iter().filter(|_| !self.is_final));
+
         self.halt.is_none()
             && names.any(|name| {
                 self.known
@@ -98,17 +99,19 @@ impl State {
         let mut names = BTreeSet::new();
         let mut assumed = Vec::new();
         let is_new = self.records.is_loaded && self.log.next().is_none();
+
         for (name, leaf) in self.leaves.named() {
             let is_being_stored =
                 self.storing.contains(name) || self.values.iter().any(|(other, _)| other == name);
             if !matches!(leaf.phase, Phase::Unread) || !self.may_read(leaf) || is_being_stored {
                 continue;
             }
+
             let failure = self.log.expected_failure(name, leaf.id);
             match &leaf.goal {
                 _ if self.known.contains_key(name) => {}
                 Goal::Step => drop(names.insert(name.clone())),
-                // The write of its start finds an earlier record. But the names of rivals depend on their records.
+                // No read is needed, since writing the start reveals an earlier record. Rivals (waits for one key that are open together) must be read, since their names depend on their records.
                 Goal::Sleep(_) | Goal::SleepUntil(_) | Goal::Signal(..)
                     if is_new && failure.is_none() && !leaf.has_rival =>
                 {
@@ -118,15 +121,18 @@ impl State {
             }
             names.extend(failure);
         }
+
         let losers = self
             .to_cancel
             .iter()
             .filter(|name| !self.known.contains_key(*name) && self.halt.is_none());
         names.extend(losers.flat_map(|name| [name.clone(), start_name(name)]));
+
         for name in assumed {
             self.known.insert(name.clone(), Box::default());
             self.refresh(&name);
         }
+
         names
     }
 }
@@ -137,6 +143,7 @@ impl Work<'_> {
             let mut state = self.journal.lock();
             (state.unread(), state.records.is_loaded)
         };
+
         match (names.is_empty(), is_loaded) {
             (true, _) => Ok(()),
             (_, true) => self.read(names).await,
@@ -149,8 +156,10 @@ impl Work<'_> {
         let keys = Vec::from_iter(names.iter().map(|name| self.key(name)));
         let records = self.store.read_all_shared(keys).await?;
         let records = map_of(iter::zip(names, records));
+
         let mut state = self.journal.lock();
         self.learn(&mut state, &records)?;
+
         let is_read = |name: &str, leaf: &Leaf| leaf.has_rival && records.contains_key(name);
         let was_stored = |(name, leaf): (&String, &Leaf)| {
             is_read(name, leaf) && state.records_of(name).is_some()
@@ -158,6 +167,7 @@ impl Work<'_> {
         if state.leaves.named().any(was_stored) {
             state.rename_waits(is_read);
         }
+
         Ok(())
     }
 
@@ -173,22 +183,26 @@ impl Work<'_> {
                 .chain([index_key(job)]),
         );
         let mut records = store.read_all_shared(keys).await?;
+
         let index = records
             .pop()
             .flatten()
             .map(|record| Versioned::<Index>::decode(&index_key(job), &record));
         let mut index = index.transpose()?;
         let mut records = map_of(iter::zip(names, records));
+
         let restarts = self.cx.envelope().restarts;
         let history = decode::<History>(&history::key(job), records[history::NAME].as_ref())?;
         let stored_after = history.as_ref().map(|history| history.restarts);
         let mut history = history
             .filter(|history| history.restarts == restarts)
             .unwrap_or_default();
+
         if let Some(index) = index.as_mut().filter(|_| restarts > 0) {
             let is_former = stored_after.is_some_and(|count| count < restarts);
             Box::pin(self.delete_former_steps(index, is_former)).await?;
         }
+
         // Where a release makes a copy, the original may be delivered again after the job has started afresh.
         let names = index.iter().flat_map(|index| &index.value.names);
         if !self.cx.queue_handle().can_look_up()
@@ -199,10 +213,12 @@ impl Work<'_> {
             state.halt = Some(Halt::For(Duration::ZERO));
             return Ok(());
         }
+
         let listed = index.iter().flat_map(|index| &index.value.names);
         let rest = Vec::from_iter(listed.filter(|name| !records.contains_key(*name)).cloned());
         let keys = Vec::from_iter(rest.iter().map(|name| self.key(name)));
         records.extend(iter::zip(rest, store.read_all_shared(keys).await?));
+
         let mut halt = None;
         let mut retry_at = None;
         if history.not_before.is_some() || history.step_retry.is_some() {
@@ -216,6 +232,7 @@ impl Work<'_> {
             let retry_in = history.step_retry.as_ref().and_then(|one| left(one.due));
             retry_at = retry_in.map(|left| after(clock.answered, left));
         }
+
         if let Some(error) = history
             .death
             .as_ref()
@@ -223,25 +240,31 @@ impl Work<'_> {
         {
             halt = Some(Halt::Failed(error));
         }
+
         let mut state = self.journal.lock();
         state.records.index = index;
         state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
+
         history
             .catch_up
             .take_if(|stored| !may_continue(self.cx, stored));
         state.log.load(history, retry_at);
+
         // The histories of earlier releases do not name the step around a leaf, but the leaf's record does.
         let outer = Vec::from_iter(state.known.iter().filter_map(|(name, known)| {
             Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))
         }));
         state.log.add_outer(outer);
+
         state.records.is_loaded = true;
         state.rename_waits(|_, _| true);
         state.halt = state.halt.take().or(halt);
+
         for name in Vec::from_iter(state.leaves.named().map(|(name, _)| name.clone())) {
             state.refresh(&name);
         }
+
         Ok(())
     }
 
@@ -253,6 +276,7 @@ impl Work<'_> {
             {
                 state.records.strays.insert(name.clone());
             }
+
             let key = || self.key(name);
             if failed_step(name).is_some() {
                 state.failed.insert(
@@ -265,12 +289,14 @@ impl Work<'_> {
                 let start = records.get(&start_name(name)).and_then(Option::as_ref);
                 let ending = decode::<Ending>(&key(), record.as_ref())?;
                 let start = decode::<Start>(&key(), start)?;
+
                 if start.is_some() {
                     state.records.may_exist.insert(name.clone());
                 }
                 if ending.as_ref().is_some_and(Ending::is_dead) {
                     state.records.may_exist.insert(second_chance_name(name));
                 }
+
                 let known = Box::new(Known {
                     is_resumed: start.is_some(),
                     start,
@@ -280,6 +306,7 @@ impl Work<'_> {
                 state.known.insert(name.clone(), known);
             }
         }
+
         let is_unread = |phase: &Phase| matches!(phase, Phase::Unread);
         let leaves = state
             .leaves
@@ -288,6 +315,7 @@ impl Work<'_> {
         for name in Vec::from_iter(leaves.map(|(name, _)| name.clone())) {
             state.refresh(&name);
         }
+
         state.activity.note();
         Ok(())
     }
@@ -299,6 +327,7 @@ impl Work<'_> {
             if !state.needs_waiters() {
                 return Ok(());
             }
+
             let unknown = state
                 .known
                 .iter()
@@ -312,7 +341,9 @@ impl Work<'_> {
                 })
                 .unzip()
         };
+
         let records = self.store.read_all_shared(keys.clone()).await?;
+
         let mut state = self.journal.lock();
         for ((name, key), record) in iter::zip(iter::zip(names, &keys), records) {
             let waiter = decode::<Waiter>(key, record.as_ref())?;
@@ -325,6 +356,7 @@ impl Work<'_> {
             known.has_waiter =
                 Some(waiter.is_some_and(|waiter| waiter.child.map(|child| child.id) == own));
         }
+
         Ok(())
     }
 
@@ -334,6 +366,7 @@ impl Work<'_> {
         let job = self.cx.id();
         let count = writes.len();
         Box::pin(self.time_catch_up()).await?;
+
         let (changes, index) = {
             let mut state = self.journal.lock();
             let state = &mut *state;
@@ -348,17 +381,20 @@ impl Work<'_> {
             if pending.len() > 1 {
                 state.log.note_rivals();
             }
+
             // The application may have dropped a step because it shuts down together with its worker.
             if Shared::of(self.cx).is_none_or(|worker| worker.stop.is_cancelled()) {
                 let saved = state.log.saved_recent_drops();
                 state.log.forget_recent_drops(|id| !saved.contains(&id));
             }
+
             let changes = state.log.changes(
                 &pending,
                 &open,
                 state.catch_up_to_store(self.cx.running().run_number()),
                 self.cx.envelope().restarts,
             );
+
             let failures = changes
                 .failures
                 .iter()
@@ -371,11 +407,13 @@ impl Work<'_> {
                 state.records.may_exist.insert(name.into());
                 writes.push(write.expires_in(KEEP).tagged(&self.cx.envelope().tags));
             }
+
             (
                 changes,
                 now.and_then(|now| self.new_index(&mut state.records, now)),
             )
         };
+
         let stored = index
             .as_ref()
             .and_then(|(write, _)| write.record().cloned());
@@ -385,13 +423,16 @@ impl Work<'_> {
             self.journal.lock().records.is_outdated = true;
             index
         });
+
         let mut done = self.store.write_shared(writes).await?;
+
         let mut state = self.journal.lock();
         state.log.note_saved(changes);
         if let (Some(value), Some(stored), Some(true)) = (index, stored, done.last()) {
             (state.records.index, state.records.is_outdated) =
                 (Some(Versioned { stored, value }), false);
         }
+
         done.truncate(count);
         Ok(done)
     }
@@ -407,12 +448,14 @@ impl Work<'_> {
         {
             return None;
         }
+
         let before = records.index.as_ref();
         let renewed_at = before.map_or(Some(now), |index| index.value.renewed_at(now))?;
         let mut names = before
             .map(|index| index.value.names.clone())
             .unwrap_or_default();
         names.extend(records.may_exist.difference(&records.strays).cloned());
+
         let index = Index::new(
             self.cx.running().lease().queue.clone(),
             names,

@@ -1,4 +1,4 @@
-//! The steps and waits of one run of a job. Together they are its *leaves*.
+//! The steps and waits of one run of a job. Together they are its *leaves*. A *call* is a wait for a child job. The *history* is the stored list of the events of earlier runs, which a later run repeats. A leaf has its *turn* when it may run its code or return its result.
 //!
 //! # The rule
 //!
@@ -34,10 +34,10 @@
 //! The [`State`] of a run has three main parts: the open leaves (`leaves.rs`), what the history says (`log/`), and when the run was
 //! last active (`activity.rs`). Three actors share it:
 //!
-//! - The future of a leaf (`leaf.rs`) makes no call. It waits for its turn, to run the code of a step or to return a result.
-//! - The *conductor* (`conduct.rs`) polls the handler. Whenever that is pending, it gives the turn to one leaf (`turns.rs`). If no
+//! - The future of a leaf (`leaf.rs`) never calls the backend. It waits for its turn, to run the code of a step or to return a result.
+//! - The *conductor* (`conduct.rs`) polls the handler. Whenever the handler is pending, the conductor gives the turn to one leaf (`turns.rs`). If no
 //!   leaf can have a turn and the handler only waits, the conductor ends the run (`idle.rs`).
-//! - A task makes the calls (`work.rs`), together with the tasks of other jobs. So a future that is not polled holds no
+//! - A task calls the backend (`work.rs`), together with the tasks of other jobs. So a future that is not polled holds no
 //!   connection, and a value is stored even if its future is dropped.
 //!
 //! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach. It needs no turn, and invariants 2 to 5 do
@@ -92,7 +92,7 @@ struct Journal {
     wakes: Arc<Wakes>,
     /// Wakes the task.
     has_work: Notify,
-    /// Wakes those that wait until the task has nothing to do.
+    /// Wakes the callers that wait until the task has nothing to do.
     is_idle: Notify,
 }
 
@@ -122,7 +122,7 @@ impl Attachment for Journal {
         }
     }
 
-    /// Allows each name once more.
+    /// Lets the handler use each step name once more.
     fn restart(&self) {
         self.lock().leaves.free_all();
     }

@@ -28,6 +28,7 @@ impl State {
 
     pub(super) fn name_wait(&mut self, origin: &Origin, goal: &Goal) -> String {
         self.leaves.skip_ended_waits(&origin.base);
+
         // Releases before 0.1.5 let any wait continue a dropped one, and their records have no site.
         let is_of_other_call = |name: &String| {
             let dropped = self.leaves.dropped(name);
@@ -37,6 +38,7 @@ impl State {
         let names = self.leaves.free_names(&origin.base);
         let mut names = names.filter(|name| !is_of_other_call(name));
         let first = names.next().unwrap_or_default();
+
         let likeness = |name: &str| self.likeness(name, origin, goal);
         // Whether the earlier runs had that wait open at the same time as the first one.
         let is_beside_first = |name: &String| match (self.records_of(name), self.records_of(&first))
@@ -48,6 +50,7 @@ impl State {
             }
             (Some(_), _) => true,
         };
+
         let mut best = (likeness(&first), first.clone());
         for name in names.take_while(is_beside_first) {
             if best.0 == (true, true) {
@@ -57,6 +60,7 @@ impl State {
                 best = (likeness(&name), name);
             }
         }
+
         best.1
     }
 
@@ -71,13 +75,14 @@ impl State {
         })
     }
 
-    /// Names waits again that have begun before their records were read.
+    /// Renames the waits that have begun before their records were read.
     pub(super) fn rename_waits(&mut self, is_meant: impl Fn(&str, &Leaf) -> bool) {
         let lacks_record = |(name, leaf): (&String, &Leaf)| {
             leaf.has_rival && is_meant(name, leaf) && self.records_of(name).is_none()
         };
         let is_partial = self.leaves.named().any(lacks_record);
         let mut waits = self.leaves.take_waits(is_meant);
+
         // A lost worker may have stored only some of the waits for a key. The waits that match a record then choose first.
         waits.order_by_key(|leaf| {
             is_partial
@@ -87,6 +92,7 @@ impl State {
                     names.any(|name| self.likeness(&name, origin, &leaf.goal) == (true, true))
                 })
         });
+
         for leaf in waits {
             let name = (leaf.origin.as_ref()).map(|origin| self.name_wait(origin, &leaf.goal));
             let name = name.unwrap_or_default();
@@ -96,7 +102,7 @@ impl State {
     }
 }
 
-/// Returns whether a wait is the next round of a dropped one, and not of a wait that was open beside that. The timeout of a loop
+/// Returns whether a wait is the next round of the `dropped` wait, and not of another wait that was open at the same time. The timeout of a loop
 /// may shrink or grow a little in each round.
 fn continues(dropped: &Leaf, origin: &Origin, goal: &Goal) -> bool {
     let times = dropped.goal.time().zip(goal.time());

@@ -1,4 +1,4 @@
-//! One open step or wait: what it is for, and how far it has come.
+//! One open step or wait: what it is for, and how far it has come. `mod.rs` defines the terms.
 
 use std::{task::Waker, time::Duration};
 
@@ -38,7 +38,7 @@ impl Goal {
         matches!(self, Self::Step | Self::Child)
     }
 
-    /// Returns whether others end it.
+    /// Returns whether a sender or a child ends the wait, and needs a waiter record to find the job.
     pub(super) fn has_waiter(&self) -> bool {
         matches!(self, Self::Signal(..) | Self::Child)
     }
@@ -77,13 +77,13 @@ pub(super) struct Origin {
 /// The order of results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rank {
-    /// An earlier run has got it, at this position of its history.
+    /// An earlier run has got the result, at this position of its history.
     Listed(usize),
-    /// An earlier run has stored the value of a step that has ended then, but has not listed it.
+    /// An earlier run has stored the value of a step that has ended at this time, but has not listed it.
     Stored(Stamp),
     /// The result of a wait, and whether that came while no run was there to take it.
     Event(Stamp, bool),
-    /// A step of this run has ended then.
+    /// A step of this run has ended at this time.
     Step(Stamp),
 }
 
@@ -122,7 +122,7 @@ pub(super) enum Phase {
         /// The longest time for which its job may be snoozed.
         snooze: Duration,
     },
-    /// The result is this message, or else the timeout. It is only stored on the leaf's turn, so that a loser takes none.
+    /// The result is this message, or else the timeout. It is only stored on the leaf's turn, so that a wait that loses a `select!` uses up no message.
     Found(Option<Box<Unread>>, Rank),
     Claiming(Option<Box<Unread>>, Rank),
     Ready(Result<Box<Ending>, JobError>, Rank),
@@ -145,7 +145,7 @@ pub(super) struct Leaf {
     pub(super) origin: Option<Origin>,
     /// Whether another wait for its key has been open beside it.
     pub(super) has_rival: bool,
-    /// If it and its twins are polled in a random order, a number that it shares with those in the same branch of the `select!`.
+    /// Set if this wait and its twins (`twins.rs`) are polled in a random order. Twins in the same branch of the `select!` have the same number.
     pub(super) branch: Option<u32>,
     pub(super) child: Option<Box<NewChild>>,
     pub(super) polled: Polled,
@@ -187,7 +187,7 @@ impl Leaf {
         matches!(self.phase, Phase::GivenUp)
     }
 
-    /// If the leaf is a wait that has its result, counts that as one that came in the job's absence. Called when the handler gets
+    /// If the leaf is a wait that has its result, marks the result as having arrived in the job's absence. Called when the handler gets
     /// an earlier result from that absence, so that the steps which follow from the earlier result go first.
     pub(super) fn count_as_missed(&mut self) {
         if let Phase::Ready(_, rank) | Phase::Found(_, rank) = &mut self.phase

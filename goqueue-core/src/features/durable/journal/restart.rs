@@ -1,6 +1,6 @@
 //! Lets a job start afresh, with another payload and no steps.
 //!
-//! The driver replaces the stored job, and that one call decides. The new envelope counts the restarts, and the count is part of
+//! The driver replaces the stored job, and that single call commits the restart. The new envelope counts the restarts, and the count is part of
 //! the names of the job's records. So the former steps are out of use at once, and the next run deletes them.
 
 use std::time::Duration;
@@ -74,6 +74,7 @@ impl JobContext {
         if !can.release_without_attempt {
             return Err(queue.unsupported("restart_with on FIFO queues"));
         }
+
         let mut envelope = (**self.envelope()).clone();
         envelope.name = job.name_of_variant().into();
         check_job_name(&envelope.name)?;
@@ -82,11 +83,13 @@ impl JobContext {
             source,
         })?;
         drop(job);
+
         envelope.restarts = envelope.restarts.checked_add(1).unwrap_or(1);
         envelope
             .requires
             .retain(|word| word != CODEC && word != RESTARTED);
         envelope.requires.push(RESTARTED.into());
+
         queue.codecs().seal(&mut envelope)?;
         let body = envelope.encode();
         if body.len() > can.max_payload {
@@ -97,6 +100,7 @@ impl JobContext {
                 limit: can.max_payload,
             });
         }
+
         Ok(body)
     }
 }
@@ -119,6 +123,7 @@ pub(super) async fn finish(journal: &Journal, cx: &JobContext, decision: &mut De
         *decision = Decision::outdated_copy();
         return;
     };
+
     let queue = cx.queue_handle();
     let restart = queue.driver().restart(cx.running().lease(), body);
     match queue.within_deadline("restart a job", restart).await {
@@ -168,18 +173,22 @@ impl Work<'_> {
         if former.is_empty() {
             return Ok(());
         }
-        // The worker that has restarted the job may have been lost before it cancelled them.
+
+        // The worker that has restarted the job may have been lost before it cancelled the former children.
         if former.iter().any(|name| name.ends_with(START)) {
             family::cancel_former_children(self.cx.queue_handle(), self.cx.id(), restarts).await?;
         }
+
         let keys = Vec::from_iter(former.iter().map(|name| self.key(name)));
         self.store.forget_shared(keys).await?;
+
         let write = index.value.write(self.cx.id(), Some(&index.stored));
         let stored = write.record().cloned();
         // After a conflict, the next write of the index fails too, and the worker stores it after the run.
         if let (Some(stored), [true]) = (stored, &*self.store.write_shared(vec![write]).await?) {
             index.stored = stored;
         }
+
         Ok(())
     }
 }

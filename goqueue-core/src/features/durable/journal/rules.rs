@@ -12,8 +12,10 @@ impl State {
         for leaf in names.iter().filter_map(|name| self.leaves.get(name)) {
             debug_assert!(names.len() == 1 || leaf.can_begin(), "journal invariant 2");
             debug_assert!(!leaf.is_given_up(), "journal invariant 5");
+
             let is_broken = matches!(leaf.phase, Phase::Broken(_));
             debug_assert!(self.halt.is_none() || is_broken, "journal invariant 7");
+
             match self.log.next() {
                 _ if !leaf.can_begin() => {}
                 None => debug_assert!(self.log.is_saved(leaf.revision), "journal invariant 3"),

@@ -1,4 +1,4 @@
-//! What a run knows of its leaves.
+//! The state of a run's steps and waits (*leaves*), which their futures, the conductor and the task share. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,7 +103,7 @@ pub(super) struct State {
 
     /// The values of steps that are to be stored.
     pub(super) values: Vec<(String, Ending)>,
-    /// The names of those that are being stored.
+    /// The names of the steps whose values are being stored.
     pub(super) storing: Vec<String>,
     /// The calls whose children are to be cancelled.
     pub(super) to_cancel: Vec<String>,
@@ -119,7 +119,7 @@ pub(super) struct State {
     pub(super) suspension: Option<Suspension>,
     /// The job as it is to start afresh.
     pub(super) restart: Option<Bytes>,
-    /// Whether it has done so before this run.
+    /// Whether the job has started afresh before this run.
     pub(super) is_restarted: bool,
     /// Whether another copy of the job has started afresh since this one was stored.
     pub(super) is_outdated_copy: bool,
@@ -138,16 +138,17 @@ impl State {
         is_in_handler: bool,
     ) -> u32 {
         let is_effect = goal.needs_turn_to_begin();
-        // An effect that an earlier run has had did not keep that run from retrying the steps that have failed beside a wait.
+        // Only a new effect can cancel the retry of the steps that have failed beside a wait. A repeated effect did not cancel that retry in the earlier run.
         let mut ends_holds = is_effect && self.log.next().is_none();
         if let Some(hold) = self.log.current_hold().filter(|_| ends_holds) {
             // The handler is still in its `join!` if a leaf from before the failure is open.
             ends_holds = self.leaves.all().all(|leaf| leaf.revision >= hold.revision);
-            // Otherwise it may be or not. Only a signal, a message or the end of a child is worth giving up the retry for.
+            // Otherwise it is unknown whether the handler has left the `join!`. Only a signal, a message or the end of a child is worth giving up the retry for.
             if ends_holds && !hold.has_answer {
                 self.halt.get_or_insert(Halt::For(hold.left));
             }
         }
+
         self.log.note_begin(name, goal.is_wait(), ends_holds);
         if is_in_handler {
             self.log.note_inner(name, &within);
@@ -159,19 +160,23 @@ impl State {
                 self.log.note_effect_beside_wait();
             }
         }
+
         // A loop that drops a wait at each tick of a timer must not keep its job from being suspended.
         if self.leaves.dropped(name).is_none() {
             self.activity.note();
         }
+
         let polled = if is_in_handler {
             Polled::Directly
         } else {
             Polled::Outside
         };
         let revision = self.log.revision();
+
         // A wait that continues one from another line of code has its own deadline.
         let is_other_call = |before: &Leaf| before.origin != origin && !self.is_without_site(name);
         let is_other_call = self.leaves.dropped(name).is_some_and(is_other_call);
+
         let number = self.leaves.begin(name, goal, within, polled, revision);
         if let Some(origin) = origin {
             self.leaves.set_origin(name, origin, is_other_call);
@@ -179,6 +184,7 @@ impl State {
                 self.watch_twin(name);
             }
         }
+
         self.refresh(name);
         number
     }
@@ -190,19 +196,23 @@ impl State {
         let Some(leaf) = self.leaves.drop_leaf(name, number) else {
             return false;
         };
+
         // The end of the run or a stop has caused this drop, so a later run must not repeat it.
         if !job.is_in_handler() || (cause == Cause::Other && knows_of_stop(job)) {
             return true;
         }
+
         if leaf.was_held && cause == Cause::Other && !cx.is_last_attempt() {
             self.halt.get_or_insert(Halt::Failed(drops_held(name)));
         }
+
         let is_repeated = self.log.note_drop(name, leaf, cause, job.started.elapsed());
         // The handler may have waited long for this drop, and needs time for what follows. A loop that drops a wait at each tick
         // of a timer must not keep its job from being suspended, though.
         if is_repeated || !leaf.goal.is_wait() {
             self.activity.note();
         }
+
         self.check_loser(name);
         true
     }
@@ -214,6 +224,7 @@ impl State {
             ending.place = Some(self.leaves.place_of(leaf));
             ending.ran = Some((leaf.began_at, now_millis()));
         }
+
         self.values.push((name.into(), ending));
         self.records.may_exist.insert(name.into());
         // A leaf that takes over the name has to wait for the value.
@@ -224,6 +235,7 @@ impl State {
     pub(super) fn fail(&mut self, name: &str, error: JobError) {
         self.leaves
             .set_phase(name, Phase::Ready(Err(error), Rank::now()));
+
         // A signal that was sent before the failure must not lose against it. One check covers all waits.
         let is_pending =
             |leaf: &&mut Leaf| leaf.is_inside() && leaf.is_waiting() && leaf.goal.has_waiter();
@@ -251,6 +263,7 @@ impl State {
         if leaf.is_inside() && self.log.is_given_up(leaf) {
             return Phase::GivenUp;
         }
+
         let listed = self.log.position(leaf.id).map(Rank::Listed);
         match self
             .log
@@ -263,6 +276,7 @@ impl State {
             }
             _ => {}
         }
+
         let Some(known) = self.known.get(name) else {
             return Phase::Unread;
         };
@@ -271,11 +285,13 @@ impl State {
         if child.is_some() && self.log.is_to_retry(leaf.id) {
             return Phase::Repair;
         }
-        // Not by the number of the start, since a `select!` begins its branches in another order in each run.
+
+        // Compare with `place.last` and not with the number of the start, since a `select!` begins its branches in another order in each run.
         let needs_deadline = leaf.is_renewed
             && listed.is_none()
             && start.is_some_and(|start| start.may_renew && leaf.number > start.place.last);
         let is_over = |ending: &Ending| ending.is_timeout() || !leaf.goal.has_waiter();
+
         match (&known.ending, start) {
             (Some(ending), _) if ending.is_dropped || (needs_deadline && is_over(ending)) => {
                 Phase::New
@@ -296,6 +312,7 @@ impl State {
                         Rank::Stored(stamp_of(known))
                     }
                 });
+
                 let error = ChildError::of(name, ending).map(JobError::permanent);
                 Phase::Ready(
                     error.map_or_else(|| Ok(Box::new(ending.clone())), Err),

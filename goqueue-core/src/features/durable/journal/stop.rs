@@ -1,4 +1,6 @@
 //! Stops a run that cannot follow its history, before it has an effect that the earlier runs have decided against.
+//!
+//! A *stray* is a step or wait that only this run has dropped. `mod.rs` defines the other terms.
 
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ impl State {
             .filter(|(_, leaf)| leaf.is_given_up() && self.log.holds_back(leaf.id))
             .map(|(name, leaf)| (after(leaf.opened_at, self.patience(cx)), name.clone()));
         let (due, later): (Vec<_>, Vec<_>) = held.partition(|(until, _)| *until <= Instant::now());
+
         for (_, name) in due {
             self.log.forget_recent_drops(|id| id == Id::of(&name));
             self.refresh(&name);
@@ -45,6 +48,7 @@ impl State {
                 step.was_held = true;
             }
         }
+
         later.into_iter().map(|(until, _)| until).min()
     }
 
@@ -56,6 +60,7 @@ impl State {
             self.log.position(Id::of(&drop.name)).is_some()
                 || (drop.is_step && has_value(&drop.name))
         });
+
         let stray = stray.map(|drop| {
             if drop.was_unread {
                 (shown(&drop.name), Stray::Unread)
@@ -66,13 +71,15 @@ impl State {
         stray.or_else(|| Some((shown(self.log.starved_step()?), Stray::Starved)))
     }
 
-    /// Returns the error for a run that has such a leaf, and is about to do more than repeat results.
+    /// Returns the error for a run that has a stray, and is about to do more than repeat results.
     pub(super) fn stop_if_astray(&self) -> Option<JobError> {
         let (name, stray) = self.stray()?;
+
         // Until the history ends, the handler may yet begin such a step again.
         if stray == Stray::Starved && self.log.next().is_some() {
             return None;
         }
+
         self.leaves.all().find(|leaf| {
             let is_old = matches!(
                 leaf.phase,
@@ -83,7 +90,7 @@ impl State {
         Some(has_dropped(name, stray))
     }
 
-    /// Returns the error for a run that has such a leaf, and whose handler has succeeded. One that has not waited for the records
+    /// Returns the error for a run that has a stray, and whose handler has succeeded. A handler that has not waited for the records
     /// may simply have had nothing left to do.
     pub(super) fn stop_if_ended_astray(&self) -> Option<JobError> {
         let (name, stray) = self.stray()?;
@@ -102,6 +109,7 @@ fn has_dropped(name: &str, stray: Stray) -> JobError {
         "cannot repeat the earlier runs of the job: {what}; give the timeout around it more time, or use \
          `cx.step_with(name).timeout(…)`"
     );
+
     match stray {
         // The state store may answer sooner in the next run.
         Stray::Unread => JobError::from(text),

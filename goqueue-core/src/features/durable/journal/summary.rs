@@ -1,4 +1,4 @@
-//! What a run tells others about the steps of its job.
+//! Summarizes the steps of a running job for other features, such as the list of finished jobs.
 
 use super::{
     Journal,
@@ -20,6 +20,7 @@ pub(crate) fn steps_of(job: &RunningJob) -> Option<Vec<StepSummary>> {
         let step = StepSummary::new(name.clone(), known.start.clone(), known.ending.clone())?;
         Some(step.dropped_if(state.log.is_lost(Id::of(name))))
     });
+
     let all = state.failures.iter().cloned().chain(stored);
     state.records.is_loaded.then(|| all.collect())
 }

@@ -1,4 +1,6 @@
 //! Deletes the records that a job no longer needs, and keeps the others.
+//!
+//! A *waiter* is the record by which a sender or a child finds a waiting job. The job *leaves* a wait by deleting its waiter.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -28,7 +30,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The waiter of a wait that is over.
 struct Left {
     waiter: RecordKey,
-    /// Its message, and the key of that unless the handler has got it.
+    /// The message that the wait has claimed. It comes with the message key if the handler has not got it, so that it can be given back.
     message: Option<(inbox::Entry, Option<String>)>,
 }
 
@@ -40,6 +42,7 @@ impl State {
             .filter(|known| known.may_have_waiter())?;
         known.has_waiter = Some(false);
         let start = known.start.as_ref()?;
+
         let unread = start
             .inbox()
             .filter(|_| !self.leaves.is_used(name) && self.leaves.is_seen(name))
@@ -48,6 +51,7 @@ impl State {
             .ending
             .as_ref()
             .and_then(|ending| ending.message.clone());
+
         Some(Left {
             waiter: start.waiter_key(job, name)?,
             message: message.map(|message| (message, unread)),
@@ -58,6 +62,7 @@ impl State {
     fn to_keep(&self, delay: Duration, can_look_up: bool) -> Option<BTreeSet<String>> {
         let records = &self.records;
         let now = now_millis();
+
         // Without lookups, the index alone tells for how long the job exists.
         let is_current = records
             .index
@@ -68,16 +73,18 @@ impl State {
                     && (can_look_up
                         || now.saturating_add(millis(delay)) < index.due_at + millis(DAY))
             });
+
         let names = || records.may_exist.union(&records.strays);
         let is_needed = !is_current || !names().all(|name| records.is_indexed(name));
         (is_needed && records.kept != Some(names().count())).then(|| names().cloned().collect())
     }
 
-    /// Takes those of the waits to leave for which it is known whether they have a waiter.
+    /// Takes the waits from `to_leave`, except those for which it is still unknown whether they have a waiter.
     fn take_left(&mut self, job: JobId) -> Vec<Left> {
         if self.is_final {
             return Vec::new();
         }
+
         let is_unknown = |name: &String| {
             let known = self.known.get(name);
             known.is_some_and(|known| known.is_waiter_unknown())
@@ -85,6 +92,7 @@ impl State {
         let (unknown, names): (Vec<_>, Vec<_>) =
             self.to_leave.iter().cloned().partition(is_unknown);
         self.to_leave = unknown;
+
         Vec::from_iter(names.iter().filter_map(|name| self.left(job, name)))
     }
 
@@ -99,16 +107,19 @@ impl State {
             .filter(|(_, known)| known.may_have_waiter() && !is_pending(known));
         let ended = Vec::from_iter(ended.map(|(name, _)| name.clone()));
         let waits = Vec::from_iter(ended.iter().filter_map(|name| self.left(job, name)));
+
         (waits, self.known.values().any(|known| is_pending(known)))
     }
 
     fn take_remains(&mut self, job: JobId) -> Remains {
         let (waits, has_children) = self.take_waits(job);
+
         let mut names = mem::take(&mut self.records.may_exist);
         names.append(&mut self.records.strays);
         let index = self.records.index.take().map(|index| index.value.names);
         let has_index = (!self.records.is_outdated).then_some(index.is_some());
         names.extend(index.into_iter().flatten());
+
         Remains {
             job,
             names,
@@ -129,12 +140,13 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
                 Some(key) => inbox::give_back(queue, key, entry, job).await,
                 None => inbox::use_up(queue.store("messages")?, entry, job).await,
             });
+
     concurrent::try_join_all(Vec::from_iter(ends))
         .await
         .map(drop)
 }
 
-/// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a run, it waits for that: the next
+/// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a run, waits for the deletion: the next
 /// run may begin a dropped wait again, and must not lose its new waiter.
 pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
     let (waits, is_closing) = {
@@ -144,6 +156,7 @@ pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
     if waits.is_empty() {
         return;
     }
+
     let leave = delete_waiters(cx.queue_handle().clone(), cx.id(), waits);
     if is_closing {
         Box::pin(leave).await
@@ -158,6 +171,7 @@ async fn delete_waiters(queue: Queue, job: JobId, waits: Vec<Left>) {
         let waiters = Vec::from_iter(waits.iter().map(|left| left.waiter.clone()));
         queue.store("waits")?.forget_shared(waiters).await
     };
+
     if let Err(error) = delete.await {
         tracing::debug!(%error, "failed to delete waiters; a review does it");
     }
@@ -182,12 +196,14 @@ pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -
         JobOutcome::Dead(_) => queue.config().dead_letter.retention,
         _ => Duration::ZERO,
     };
+
     let Some(journal) = job.attachments.get::<Journal>() else {
         return Ok(());
     };
     let Some(names) = journal.lock().to_keep(delay, queue.can_look_up()) else {
         return Ok(());
     };
+
     let lease = job.lease();
     let count = names.len();
     index::keep(
@@ -198,6 +214,7 @@ pub(super) async fn keep(queue: &Queue, job: &RunningJob, outcome: JobOutcome) -
         delay,
     )
     .await?;
+
     journal.lock().records.kept = Some(count);
     Ok(())
 }
@@ -207,23 +224,27 @@ pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, Job
     let queue = &queue;
     let mut plain = Vec::new();
     let mut updates = Vec::<BoxFuture<'_, Result<()>>>::new();
+
     for (running, outcome) in jobs {
         let Some(journal) = running.attachments.get::<Journal>() else {
             continue;
         };
         work::until_idle(journal).await;
+
         if !outcome.is_final() || matches!(outcome, JobOutcome::Dead(_)) {
             updates.push(Box::pin(
                 async move { keep(queue, &running, outcome).await },
             ));
             continue;
         }
+
         match journal.lock().take_remains(running.lease().id) {
             remains if remains.is_plain() => plain.push(remains),
             remains => updates.push(Box::pin(remains.delete_alone(queue))),
         }
     }
     updates.push(Box::pin(delete(queue, plain)));
+
     let updates = Vec::from_iter(
         updates
             .into_iter()
@@ -264,6 +285,7 @@ impl Remains {
             self.names
                 .extend(index::names(queue.store("steps")?, self.job).await?);
         }
+
         end_messages(queue, self.job, &self.waits).await?;
         delete(queue, vec![self]).await
     }
@@ -285,7 +307,8 @@ async fn delete(queue: &Queue, jobs: Vec<Remains>) -> Result<()> {
         keys.extend(names.iter().map(|name| step::key(job, name)));
         indexes.extend((has_index != Some(false)).then(|| index::index_key(job)));
     }
+
     store.forget_shared(keys).await?;
-    // Last, since they are the only way to find the others.
+    // Delete the indexes last, since they are the only way to find the other records.
     store.forget_shared(indexes).await
 }

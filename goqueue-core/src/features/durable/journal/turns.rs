@@ -1,4 +1,4 @@
-//! Decides which leaf has the next turn.
+//! Decides which step or wait (*leaf*) has the next *turn*, in which it may run its code or return its result. `mod.rs` and `activity.rs` define the other terms.
 
 use std::{mem, task::Poll, time::Duration};
 
@@ -51,7 +51,7 @@ impl Leaf {
             && self.is_listening
     }
 
-    /// Returns whether the task has yet to find out if it has a result.
+    /// Returns whether the task has yet to find out if the leaf has a result.
     fn is_unclear(&self) -> bool {
         match self.phase {
             Phase::Unread | Phase::Repair | Phase::Unchecked | Phase::Claiming(..) => {
@@ -64,10 +64,11 @@ impl Leaf {
 }
 
 impl State {
-    /// Ends what only holds for one poll of the handler.
+    /// Resets the state that only applies to one poll of the handler.
     pub(super) fn end_turns(&mut self) {
         self.leaves.end_turns();
         self.log.note_pending();
+
         if self
             .leaves
             .all()
@@ -75,6 +76,7 @@ impl State {
         {
             self.log.keep_drops_and_errors();
         }
+
         self.winner = None;
         self.stop_watchdog();
     }
@@ -84,18 +86,20 @@ impl State {
         self.watchdog.take().inspect(AbortHandle::abort);
     }
 
-    /// `others` is the number of things that the handler may await besides its leaves.
+    /// Chooses the leaves that have the next turn. `others` is the number of things that the handler may await besides its leaves.
     pub(super) fn choose(&mut self, cx: &JobContext, others: usize) -> Choice {
         if self.halt.is_none() {
             let astray = self.stop_if_astray().map(Halt::Failed);
             self.halt = astray.or_else(|| self.stop_if_swapped());
         }
+
         if self.halt.is_some() {
             let broken = self.leaves.named().find(|(_, leaf)| {
                 matches!(leaf.phase, Phase::Broken(_)) && leaf.is_listening && leaf.is_inside()
             });
             return broken.map_or(Choice::None, |(name, _)| Choice::Leaves(vec![name.clone()]));
         }
+
         let held_until = self.free_held_steps(cx);
         let choice = self.choose_as_before(cx, others).unwrap_or_else(|| {
             // A starved step only stops the run at the end of the history, which may have come just now.
@@ -105,6 +109,7 @@ impl State {
                 None => self.choose_new(others),
             }
         });
+
         match (choice, held_until) {
             (Choice::None, Some(until)) if self.halt.is_none() => Choice::Linger(until),
             (Choice::Later(at), Some(until)) => Choice::Later(Some(at.unwrap_or(until).min(until))),
@@ -124,18 +129,21 @@ impl State {
             {
                 return Some(Choice::Later(None));
             }
+
             if event == Event::Pause {
                 match self.pause(id, others) {
                     Some(until) => return Some(Choice::Later(Some(until))),
                     None => continue,
                 }
             }
+
             let Some((name, leaf)) = self.leaves.named().find(|(_, leaf)| leaf.id == id) else {
                 // The handler need not come to a step whose rival had its result at once, or to a leaf in a step that has ended.
                 if event == Event::Outrun || self.is_in_ended_step(id) {
                     self.log.skip();
                     continue;
                 }
+
                 // The leaf does not come either if a step around it returns its stored error. The run then leaves the history
                 // instead of skipping the event, since a later try of that step needs to know which leaves were dropped.
                 let has_failed = |leaf: &Leaf| {
@@ -146,8 +154,10 @@ impl State {
                     self.log.diverge();
                     return None;
                 }
+
                 break;
             };
+
             match (event, &leaf.phase) {
                 (Event::Began, _) if leaf.can_begin() && !leaf.goal.is_wait() => {
                     return Some(Choice::Leaves(vec![name.clone()]));
@@ -170,15 +180,18 @@ impl State {
                 }
             }
         }
+
         // The handler has yet to come to that leaf, or to drop it.
         let is_blocked = |leaf: &Leaf| leaf.is_inside() && !matches!(leaf.phase, Phase::Running);
         if !self.leaves.all().any(is_blocked) {
             return Some(Choice::Later(None));
         }
+
         let until = after(self.activity.last()?, patience.unwrap_or(LINGER));
         if others > 0 && Instant::now() < until {
             return Some(patience.map_or(Choice::Later(Some(until)), |_| Choice::Linger(until)));
         }
+
         self.log.diverge();
         self.halt = self.stop_if_other_winner();
         self.halt.as_ref().map(|_| Choice::None)
@@ -196,6 +209,7 @@ impl State {
 
     fn choose_new(&mut self, others: usize) -> Choice {
         self.resume_catch_up();
+
         // If an earlier run has stored a wait that follows from the results so far, that run has not missed them.
         let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
             self.activity.is_follower(leaf.number)
@@ -205,18 +219,22 @@ impl State {
         if self.activity.caught_up().is_some() && self.leaves.named().any(is_stored_follower) {
             self.activity.forget_missed();
         }
+
         if let Some(until) = self.still_busy(others) {
             return Choice::Linger(until);
         }
+
         if self.probe_new_steps() {
             return Choice::Poll;
         }
+
         let results = || {
             self.leaves
                 .named()
                 .filter_map(|(name, leaf)| Some((leaf.rank()?, leaf.number, name)))
         };
         let turn = |(.., name): (Rank, u32, &String)| Choice::Leaves(vec![name.clone()]);
+
         let is_ahead = |stamp: Stamp| {
             self.activity
                 .caught_up()
@@ -230,22 +248,25 @@ impl State {
             Rank::Step(_) => false,
             _ => true,
         };
+
         let first = results().min();
         let is_any_due = results().any(|(rank, ..)| is_due(rank));
         let step = results()
             .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
             .filter(|(_, number, _)| !is_behind || self.activity.is_follower(*number))
             .min();
+
         let is_overdue = first.is_some_and(|(rank, _, name)| {
             is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
         });
         if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
-            // A value has had a check of the waits while it was stored. An error has to wait for such a check.
+            // The waits were checked while the value of a step was stored, so a value may go first. An error has to wait for such a check.
             let is_value = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Ok(_), _));
             return step
                 .filter(|(.., name)| !is_any_due && self.leaves.get(name).is_some_and(is_value))
                 .map_or(Choice::Later(None), turn);
         }
+
         // A result that is there already overtakes the calls, and the steps that were begun after its own leaf.
         let before = match first.filter(|_| is_any_due) {
             Some((Rank::Event(..), number, _)) => number,
@@ -254,6 +275,7 @@ impl State {
         };
         let goes_first =
             |leaf: &Leaf| !is_any_due || (leaf.number < before && !leaf.goal.is_wait());
+
         let new = Vec::from_iter(
             self.leaves
                 .named()
@@ -262,6 +284,7 @@ impl State {
         let saved = new
             .iter()
             .filter(|(_, leaf)| self.log.is_saved(leaf.revision));
+
         match (
             Vec::from_iter(saved.map(|(name, _)| (*name).clone())),
             first,
@@ -278,16 +301,18 @@ impl State {
         }
     }
 
-    /// Holds a result back while the handler is busy with what followed from an earlier one, for as long as the two were apart.
+    /// Holds a missed result back while the handler is busy with the consequences of an earlier result, but at most for the time that lay between the two results.
     fn catch_up(&mut self, name: String, stamp: Stamp, others: usize) -> Choice {
         self.activity.note_next_missed(stamp);
         let Some((reached, at)) = self.activity.caught_up() else {
             return Choice::Leaves(vec![name]);
         };
+
         let mut until = after(at, self.time_apart(&name, reached, stamp));
         // A running step counts as activity.
         let is_running = self.running_steps().next().is_some();
         let active_at = self.activity.last().filter(|_| !is_running);
+
         match self.steps() {
             Steps::Storing => return Choice::Later(None),
             Steps::Unknown => return Choice::Poll,
@@ -304,6 +329,7 @@ impl State {
             }
             Steps::Running | Steps::Stalled(_) => return Choice::Leaves(vec![name]),
         }
+
         if Instant::now() < until {
             Choice::Later(Some(until))
         } else {
@@ -322,6 +348,7 @@ impl State {
             self.assert_turns(names);
         }
         self.activity.note_others(others);
+
         for name in names {
             let Some(leaf) = self.leaves.get_mut(name) else {
                 continue;
@@ -330,9 +357,11 @@ impl State {
                 leaf.phase = Phase::Claiming(message.take(), *rank);
                 return false;
             }
+
             leaf.has_turn = true;
             leaf.wake();
         }
+
         true
     }
 
@@ -350,6 +379,7 @@ impl State {
             return Poll::Pending;
         };
         leaf.has_turn = false;
+
         match &mut leaf.phase {
             // `cancelled` also resolves when the worker stops or loses the job, and only a real cancellation may lead to a step.
             Phase::New if leaf.goal.needs_turn_to_begin() && is_cut_short(cx) => {
@@ -365,10 +395,12 @@ impl State {
                 if self.log.next() == Some((Event::Began, leaf.id)) {
                     self.log.skip();
                 }
+
                 // The last try had ended before the missed results.
                 if self.log.is_tried_again(leaf.id) {
                     self.activity.note_follower(leaf.number);
                 }
+
                 self.activity.note_new_work();
                 return Poll::Ready(Ok(Turn::Begin));
             }
@@ -379,6 +411,7 @@ impl State {
             Phase::Ready(..) | Phase::Broken(_) => {}
             _ => return Poll::Pending,
         }
+
         let Some(mut leaf) = self.leaves.close(name) else {
             return Poll::Pending;
         };
@@ -393,11 +426,13 @@ impl State {
             }
             _ => return Poll::Pending,
         };
+
         if leaf.is_inside() {
             let cause = result.as_ref().map_or(Cause::Error, |_| Cause::Value);
             self.leaves.set_cause(cause);
             self.note_winner(name, &leaf);
         }
+
         Poll::Ready(result.map(Turn::Ended))
     }
 
@@ -410,6 +445,7 @@ impl State {
         rank: Rank,
     ) {
         self.leaves.count_result(leaf);
+
         let is_running = |(name, other): (&String, &Leaf)| {
             matches!(other.phase, Phase::Running) && !leaf.within.contains(name)
         };
@@ -417,12 +453,14 @@ impl State {
         let has_steps = || self.leaves.named().any(is_running);
         let is_urgent = matches!(rank, Rank::Event(..)) && self.has_step_beside(leaf);
         self.activity.note_result(ends_stay, has_steps);
+
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
         let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
         if has_rivals {
             self.log.note_rivals();
         }
+
         // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
         if matches!(rank, Rank::Step(_)) && !self.activity.is_follower(leaf.number) {
             self.activity.forget_missed();
@@ -430,6 +468,7 @@ impl State {
         if let Rank::Event(stamp, was_missed) = rank {
             self.note_event(leaf, stamp, was_missed);
         }
+
         // If an earlier run had gone on after this result, the history would list it.
         if leaf.is_inside()
             && self.log.is_needed()
@@ -437,6 +476,7 @@ impl State {
         {
             self.pass_stored_numbers();
         }
+
         let stored = self
             .log
             .expected_failure(name, leaf.id)
@@ -447,6 +487,7 @@ impl State {
                 .as_ref()
                 .is_some_and(|ending| !ending.is_dropped)
         });
+
         let earlier = stored
             .map(|failed| &failed.place)
             .or(known.and_then(|known| known.place()));
@@ -456,6 +497,7 @@ impl State {
                 .filter(|_| !leaf.goal.is_wait())
                 .map_or(0, |place| place.last),
         );
+
         let place = self.leaves.place_of(leaf);
         let Some(known) = known.filter(|_| stored.is_none()) else {
             if let Some(error) = error {
@@ -467,17 +509,21 @@ impl State {
                     self.log.note_kept(error, Kept::InJoin);
                 }
             }
+
             self.leaves.free(name);
             return;
         };
+
         self.log.note_result(name, leaf, error, place);
         // A step beside this wait may run for long. If the worker were lost meanwhile, the next run would take this result for a missed one.
         if is_urgent {
             self.log.store_soon();
         }
+
         if known.may_have_waiter() {
             self.to_leave.push(name.into());
         }
+
         if let (Goal::Signal(key, _), Some(ending)) = (&leaf.goal, &known.ending)
             && inbox::key_of(key).is_none()
             && !ending.is_timeout()

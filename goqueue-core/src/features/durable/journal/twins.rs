@@ -17,7 +17,7 @@ use super::{
 use crate::{job::JobError, step::shown};
 
 const POLLS: u32 = u128::BITS;
-/// A `select!` with many branches seldom changes the order of two. So an unclear pair is watched for up to this many polls.
+/// A `select!` with many branches seldom changes the order of two given branches. So an unclear pair is watched for up to this many polls.
 const MOST_POLLS: u32 = 8 * POLLS;
 /// The longest pattern that is looked for. A `join!` with more branches changes its order so seldom that this is tolerated.
 const LONGEST_PATTERN: u32 = 32;
@@ -90,6 +90,7 @@ impl State {
         let Some(leaf) = self.leaves.get(name).filter(|leaf| leaf.has_rival) else {
             return;
         };
+
         let together = self.twins.last_before + 1..leaf.number;
         let twins = self
             .leaves
@@ -108,6 +109,7 @@ impl State {
     pub(super) fn wake_twins(&mut self) {
         self.twins.last_before = self.leaves.last();
         self.twins.polled.clear();
+
         if !self.twins.pairs.is_empty() {
             let waits = self
                 .leaves
@@ -128,9 +130,10 @@ impl State {
                 }
                 // In the poll that creates the pair, the first leaf is polled before it is watched.
                 _ if !is_complete || pair.numbers[1] > self.twins.last_before => pair.polls = 0,
-                // The handler has dropped one, or awaits them one after the other.
+                // The handler has dropped a twin, or awaits the twins one after the other.
                 _ => continue,
             }
+
             let has_enough = pair.polls > 0 && pair.polls.is_multiple_of(POLLS);
             match has_enough.then(|| breaks(pair.orders)) {
                 Some(breaks) if breaks > TOLERANCE => self.note_shuffled(pair.numbers[1]),
@@ -138,6 +141,7 @@ impl State {
                 _ => self.twins.pairs.push(pair),
             }
         }
+
         !self.twins.pairs.is_empty()
     }
 
@@ -146,10 +150,12 @@ impl State {
         let Some(leaf) = self.leaves.all().find(|leaf| leaf.number == number) else {
             return;
         };
+
         // Each message goes to one wait, so a swap always matters. All waits for a signal get the same value.
         if let Some(origin) = leaf.origin.as_ref().filter(|_| leaf.goal.is_message()) {
             self.halt.get_or_insert(ambiguity(origin));
         }
+
         let twins = self.leaves.all().filter(|other| are_alike(leaf, other));
         let twins = Vec::from_iter(twins.map(|twin| twin.number));
         for twin in self
@@ -180,6 +186,7 @@ impl State {
     /// Notes that a leaf has returned, and whether it has won against an open twin by chance.
     pub(super) fn note_winner(&mut self, name: &str, leaf: &Leaf) {
         self.winner = self.shuffled(name, leaf);
+
         let mut rivals =
             (self.leaves.named()).filter_map(|(name, rival)| self.shuffled(name, rival));
         if let Some(winner) = &self.winner
@@ -195,6 +202,7 @@ impl State {
             .leaves
             .dropped(name)
             .and_then(|leaf| self.shuffled(name, leaf));
+
         if let Some((winner, loser)) = self.winner.as_ref().zip(loser)
             && winner.is_confusable_with(&loser)
         {
@@ -202,12 +210,12 @@ impl State {
         }
     }
 
-    /// Returns the stop for a run that leaves the history, if the reason may be that another twin has won.
+    /// Returns the halt for a run that leaves the history, if the reason may be that another twin has won.
     pub(super) fn stop_if_other_winner(&self) -> Option<Halt> {
         self.twins.unsure.as_ref().map(ambiguity)
     }
 
-    /// Returns the stop for a run in which a wait is about to get the message of its twin.
+    /// Returns the halt for a run in which a wait is about to get the message of its twin.
     pub(super) fn stop_if_swapped(&self) -> Option<Halt> {
         let sites = |(name, leaf): (&String, &Leaf)| {
             (
@@ -215,12 +223,14 @@ impl State {
                 self.stored_site(name),
             )
         };
+
         let (_, leaf) = self.leaves.named().find(|&(name, leaf)| {
             let has_message =
                 matches!(&leaf.phase, Phase::Ready(Ok(ending), _) if ending.message.is_some());
             let is_other_site = || sites((name, leaf)).0 != self.stored_site(name);
             leaf.has_rival && leaf.goal.is_message() && has_message && is_other_site()
         })?;
+
         let twins = self
             .leaves
             .named()
@@ -228,6 +238,7 @@ impl State {
         let (mut own, mut stored): (Vec<_>, Vec<_>) = twins.map(sites).unzip();
         own.sort_unstable();
         stored.sort_unstable();
+
         // If the twins have the stored positions among them, no deploy has moved them. So they have begun in another order.
         leaf.origin
             .as_ref()

@@ -1,4 +1,6 @@
 //! Stores the waits of a run.
+//!
+//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,6 +24,7 @@ impl Work<'_> {
             On::Signal { key, until } => (Some(key.clone()), Some(*until)),
             _ => (None, None),
         };
+
         Waiter {
             job: self.cx.id(),
             queue: self.cx.running().lease().queue.clone(),
@@ -34,7 +37,7 @@ impl Work<'_> {
         }
     }
 
-    /// Adds the writes of a start, of which the first has a condition unless it replaces another one.
+    /// Adds the writes that store the start of a wait. The first write is a conditional insert, unless it replaces an earlier start.
     pub(super) fn add_start(
         &self,
         state: &mut State,
@@ -50,10 +53,12 @@ impl Work<'_> {
             Write::insert(key, start)
         };
         writes.push(write.tagged(&self.cx.envelope().tags).expires_in(KEEP));
+
         if known.start.is_some() {
             // The former wait may have ended unseen.
             writes.push(Write::delete(self.key(name)));
         }
+
         state
             .records
             .may_exist
@@ -71,15 +76,17 @@ impl Work<'_> {
                 earlier.extend([start_name(&name), name]);
                 continue;
             }
+
             let mut state = self.journal.lock();
             let known = state.known.entry(name.clone()).or_default();
             known.has_waiter = Some(matches!(start.on, On::Signal { .. }));
             (known.start, known.ending, known.is_resumed) = (Some(start), None, false);
         }
+
         self.read(earlier).await
     }
 
-    /// Stores the new sleeps, and waits for signals and messages. Returns the clock if there were any.
+    /// Stores the new sleeps and the new waits for signals and messages. Returns a reading of the clock if there were any.
     pub(super) async fn start_waits(&self) -> Result<Option<Reading>> {
         let new = |state: &State| {
             let new = state.leaves.named().filter(|(_, leaf)| {
@@ -97,12 +104,15 @@ impl Work<'_> {
                 )
             }))
         };
+
         let new = new(&self.journal.lock());
         if new.is_empty() {
             return Ok(None);
         }
+
         let clock = Journals::clock(self.cx).refresh(self.store).await?;
         let now = clock.time;
+
         let mut writes = Vec::new();
         let mut starts = Vec::new();
         for (name, goal, place, site) in new {
@@ -119,6 +129,7 @@ impl Work<'_> {
                 },
                 Goal::Step | Goal::Child => continue,
             };
+
             let before =
                 |state: &State| Some(state.known.get(&name)?.start.as_ref()?.first_began());
             let renews = before(&self.journal.lock());
@@ -130,6 +141,7 @@ impl Work<'_> {
                 renews,
                 on,
             };
+
             let at = writes.len();
             self.add_start(&mut self.journal.lock(), &name, &start, &mut writes);
             if let On::Signal { .. } = start.on {
@@ -137,6 +149,7 @@ impl Work<'_> {
             }
             starts.push((name, start, at));
         }
+
         let done = self.save(writes, Some(now)).await?;
         let names = Vec::from_iter(starts.iter().map(|(name, ..)| name.clone()));
         self.note_starts(Vec::from_iter(
@@ -145,6 +158,7 @@ impl Work<'_> {
                 .map(|(name, start, at)| (name, start, done[at])),
         ))
         .await?;
+
         let mut state = self.journal.lock();
         for name in names {
             if let Some(known) = state
@@ -157,6 +171,7 @@ impl Work<'_> {
             }
             state.refresh(&name);
         }
+
         Ok(Some(clock))
     }
 }

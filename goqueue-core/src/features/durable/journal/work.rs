@@ -1,4 +1,4 @@
-//! The task that makes the calls of a run.
+//! The task that calls the backend for the steps and waits (*leaves*) of a run. `mod.rs` defines the terms.
 
 use std::{future::pending, mem, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     worker::{Shared, panic_message},
 };
 
-/// When a job runs again whose wait could not reach the backend.
+/// For how long a job is snoozed if one of its waits could not reach the backend.
 pub(super) const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How often to try to store a step. Giving up repeats its effect.
 const TRIES: u32 = 10;
@@ -55,8 +55,10 @@ pub(super) fn wake(journal: &Journal, cx: &JobContext) {
     if !state.has_work() {
         return;
     }
+
     let task = mem::replace(&mut state.task, Task::Busy);
     drop(state);
+
     match task {
         Task::None => spawn(cx, run(cx.clone())),
         Task::Idle | Task::Busy => journal.has_work.notify_one(),
@@ -71,7 +73,7 @@ pub(super) fn spawn(cx: &JobContext, task: impl Future<Output = ()> + Send + 'st
     }
 }
 
-/// Has the task store what is left, and waits for that.
+/// Asks the task to store the remaining changes, and waits until it is done.
 pub(super) async fn finish(journal: &Journal, cx: &JobContext) {
     {
         let mut state = journal.lock();
@@ -81,6 +83,7 @@ pub(super) async fn finish(journal: &Journal, cx: &JobContext) {
             return;
         }
     }
+
     wake(journal, cx);
     journal.has_work.notify_one();
     until_idle(journal).await;
@@ -101,6 +104,7 @@ pub(super) async fn until_idle(journal: &Journal) {
 async fn try_again<T, F: Future<Output = Result<T>>>(write: impl Fn() -> F) -> Result<T> {
     let mut backoff = TransientBackoff::new();
     let mut tries = 2;
+
     loop {
         sleep(backoff.next_pause()).await;
         match write().await {
@@ -141,6 +145,7 @@ impl State {
                 && self.serves(leaf)
                 && !self.log.is_saved(leaf.revision)
         };
+
         let is_left = self.is_closing
             && !self.is_final
             && self.halt.is_none()
@@ -150,6 +155,7 @@ impl State {
                 .leaves
                 .all()
                 .any(|leaf| leaf.is_inside() && self.serves(leaf));
+
         self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
     }
 
@@ -172,6 +178,7 @@ impl State {
             Phase::Pushing => self.goes_on(),
             _ => false,
         };
+
         !self.values.is_empty()
             || (self.halt.is_none()
                 && (!self.to_cancel.is_empty() || (!self.to_leave.is_empty() && !self.is_final)))
@@ -196,6 +203,7 @@ impl State {
                 Phase::Waiting { deadline, .. } => Some((deadline, leaf.goal.has_waiter())),
                 _ => None,
             });
+
         waits.reduce(|(first, any), (deadline, one)| {
             (first.into_iter().chain(deadline).min(), any || one)
         })
@@ -223,6 +231,7 @@ impl State {
     fn fail_to_serve(&mut self, error: Error) {
         let postponed = error.is_transient().then_some(Halt::For(AFTER_ERROR));
         let error = JobError::from(error);
+
         let mut is_passed_on = false;
         let is_held = |leaf: &Leaf| leaf.is_inside() || leaf.goal.is_wait();
         for leaf in self
@@ -232,6 +241,7 @@ impl State {
         {
             (leaf.phase, is_passed_on) = (Phase::Broken(error.clone()), true);
         }
+
         if !is_passed_on || self.leaves.all().any(is_held) {
             self.halt
                 .get_or_insert(postponed.unwrap_or(Halt::Failed(error)));
@@ -245,12 +255,14 @@ async fn run(cx: JobContext) {
     let Some(store) = cx.queue_handle().optional_store() else {
         return;
     };
+
     let work = Work {
         journal,
         cx: &cx,
         store,
     };
     let mut pauses = None;
+
     loop {
         let watched = {
             let mut state = journal.lock();
@@ -263,6 +275,7 @@ async fn run(cx: JobContext) {
             };
             (state.task, watched.filter(|_| !has_work))
         };
+
         let polls = match watched {
             (Task::Busy, None) => false,
             (Task::Busy, Some((deadline, has_waiters))) => {
@@ -280,6 +293,7 @@ async fn run(cx: JobContext) {
                 continue;
             }
         };
+
         work.round(polls).await;
         journal.changed();
     }
@@ -306,6 +320,7 @@ impl<'a> Work<'a> {
                 }
             }
         };
+
         tokio::select! {
             biased;
             () = until(deadline) => true,
@@ -316,7 +331,7 @@ impl<'a> Work<'a> {
 
     /// Does all that is due. If it `polls`, that includes the waits that were pending at their last check.
     ///
-    /// What steps alone do not need is boxed, so that the task of a job with only steps stays small.
+    /// The futures that plain steps do not need are boxed, so that the task of a job with only steps stays small.
     async fn round(&self, polls: bool) {
         let (values, needs_saving, has_end, needs_waiters) = {
             let mut state = self.journal.lock();
@@ -325,6 +340,7 @@ impl<'a> Work<'a> {
                 state.log.note_try_to_store();
             }
             state.storing = Vec::from_iter(state.values.iter().map(|(name, _)| name.clone()));
+
             (
                 mem::take(&mut state.values),
                 state.needs_saving(),
@@ -332,27 +348,33 @@ impl<'a> Work<'a> {
                 state.needs_waiters(),
             )
         };
+
         // A signal that was sent before a step has ended must not lose against it.
         let polls = polls || !values.is_empty();
+
         let rest = async {
             if needs_saving || has_end || needs_waiters {
                 let save = async {
                     if needs_saving {
                         return self.save_history().await;
                     }
+
                     // An error must not end the run, which would then forget how the step has ended.
                     if has_end && let Err(error) = Box::pin(self.save(Vec::new(), None)).await {
                         tracing::debug!(%error, job = %self.cx.id(), "failed to store a dropped or failed step");
                     }
                     Ok(())
                 };
+
                 let (loaded, waiters, saved) =
                     Box::pin(join3(self.load(), self.read_waiters(), save)).await;
                 loaded.and(waiters).and(saved)?;
             } else {
                 self.load().await?;
             }
+
             tidy::leave(self).await;
+
             if self.journal.lock().has_waits() {
                 let served = AssertUnwindSafe(self.serve_waits(polls))
                     .catch_unwind()
@@ -364,11 +386,14 @@ impl<'a> Work<'a> {
                     Ok(())
                 })?;
             }
+
             Ok(())
         };
+
         let stored = pin!(self.store_values(&values));
         let rest = pin!(rest);
         let (stored, rest): (_, Result<()>) = join(stored, rest).await;
+
         let mut state = self.journal.lock();
         match stored {
             Ok(endings) => {
@@ -378,6 +403,7 @@ impl<'a> Work<'a> {
                         .get(name)
                         .is_some_and(|leaf| matches!(leaf.phase, Phase::Storing));
                     state.known.entry(name.clone()).or_default().ending = Some(ending.clone());
+
                     if is_own {
                         let rank = Rank::Step(own.at.unwrap_or_default());
                         let phase = Phase::Ready(Ok(Box::new(ending)), rank);
@@ -390,6 +416,7 @@ impl<'a> Work<'a> {
             Err(error) => state.fail_to_store(error),
         }
         state.storing.clear();
+
         if let Err(error) = rest {
             tracing::debug!(%error, job = %self.cx.id(), "failed to read or store steps and waits");
             state.fail_to_serve(error);
@@ -404,6 +431,7 @@ impl<'a> Work<'a> {
                 .all()
                 .any(|leaf| leaf.goal.is_wait() && is_it(&leaf.phase))
         };
+
         let mut clock = None;
         if has(|phase| matches!(phase, Phase::Repair)) {
             Box::pin(self.repair()).await?;
@@ -414,19 +442,23 @@ impl<'a> Work<'a> {
         if has(|phase| matches!(phase, Phase::Pushing)) {
             Box::pin(self.push_children()).await?;
         }
+
         if has(|phase| matches!(phase, Phase::Unchecked)) || polls {
             Box::pin(self.check(clock)).await?;
         }
         if has(|phase| matches!(phase, Phase::Claiming(..))) {
             Box::pin(self.claim()).await?;
         }
+
         if !self.journal.lock().to_cancel.is_empty() {
             Box::pin(self.cancel_children()).await?;
         }
-        // Before the job is suspended, since it may be woken at once.
+
+        // Store the index before the job is suspended, since the job may be woken at once.
         if self.journal.lock().needs_index() {
             Box::pin(self.save_index()).await?;
         }
+
         Ok(())
     }
 
@@ -437,11 +469,13 @@ impl<'a> Work<'a> {
                 .write(self.cx.id(), name)
                 .tagged(&self.cx.envelope().tags)
         }));
+
         let write = || self.store.write_shared(writes.clone());
         let done = match write().await {
             Err(error) if error.is_transient() => Box::pin(try_again(write)).await?,
             done => done?,
         };
+
         self.first_endings(values, &done).await
     }
 
@@ -456,7 +490,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Returns these endings, or those that were in the way of their writes.
+    /// Returns the stored ending for each name: the given one if its write is `done`, and otherwise the one that was stored first.
     pub(super) async fn first_endings(
         &self,
         endings: &[(String, Ending)],
@@ -471,6 +505,7 @@ impl<'a> Work<'a> {
             };
             all.push(first.unwrap_or_else(|| ending.clone()));
         }
+
         Ok(all)
     }
 }

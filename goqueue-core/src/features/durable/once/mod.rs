@@ -3,8 +3,8 @@
 //! A *receipt* is a record that the program's own transaction inserts. Its key is unique in the table, so the database lets one
 //! such transaction commit, at any isolation level. No worker reads a receipt to decide anything.
 //!
-//! Receipts expire, and the maintenance of the backend removes them. One is written with a long expiry, since it is unknown how
-//! long its job will wait. The worker that settles the job shortens or extends it.
+//! Receipts expire, and the maintenance of the backend removes them. A receipt is written with a long expiry, since it is unknown how
+//! long its job will wait. The worker that settles the job shortens or extends that expiry.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -57,7 +57,7 @@ impl Place {
     }
 }
 
-/// The receipts that one run has written or found, and whether it has last written each.
+/// The receipts that one run has written or found, each with the last answer of `once_in`.
 #[derive(Debug, Default)]
 struct Receipts(Mutex<BTreeMap<(Place, RecordKey), bool>>);
 
@@ -111,14 +111,17 @@ impl JobContext {
                 allowed: "1 to 128 bytes without control characters",
             });
         }
+
         let stored = stored_name(self.envelope().restarts, &name);
         let key = RECEIPT.key(format!("{}/{stored}", self.id()));
         let queue = self.queue_handle();
         let record = Record::new("{}");
+
         for place in [Place::Jobs, Place::State] {
             let Some(store) = place.store(queue) else {
                 continue;
             };
+
             match store
                 .insert_in(&mut connection, &key, &record, Lifetime::ExpiresIn(KEEP))
                 .await
@@ -138,10 +141,12 @@ impl JobContext {
                             "`once_in` has returned true and then false for one name in one run; in a loop, give each effect its own name"
                         );
                     }
+
                     return Ok(is_new);
                 }
             }
         }
+
         Err(queue.unsupported("once_in"))
     }
 }
@@ -160,12 +165,15 @@ impl AtEnd for ReceiptKeeper {
                 changes.extend(receipts.map(|(place, key)| (place, keep, key)));
             }
         }
+
         if changes.is_empty() {
             return;
         }
+
         // No call may contain a key twice.
         changes.sort_unstable();
         changes.dedup();
+
         let queue = shared.patient.clone();
         let task = async move {
             for alike in changes.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
@@ -190,7 +198,8 @@ fn new_expiry(queue: &Queue, run: &Run) -> Option<Duration> {
         outcome if outcome.is_final() => return Some(MONTH),
         _ => Duration::ZERO,
     };
-    // Rarely, since a write can fail a serializable transaction of the next delivery.
+
+    // Renew receipts only rarely, since a write can fail a serializable transaction of the next delivery.
     let age = run.running.lease().id.age();
     (age.saturating_add(wait) > MONTH).then(|| wait.min(LONGEST_WAIT) + KEEP)
 }

@@ -1,4 +1,4 @@
-//! The record of what a later run of a job has to repeat, and cannot tell from the results of its steps.
+//! The *history* of a job: a record of the events that a later run has to repeat, and cannot derive from the results of its steps.
 //!
 //! A handler that awaits one step or wait at a time, and catches no error, has no such record.
 
@@ -14,10 +14,11 @@ use crate::{
     system::hash,
 };
 
-/// Its name among the steps of its job. No handler can choose it, and earlier releases keep and delete it with the others.
+/// The name of the history among the steps of its job. No handler can choose it, and earlier releases keep and delete it with the others.
 pub(crate) const NAME: &str = "\u{7f}";
 /// How many events fit into the record. The limit on steps keeps a job below it.
 const MAX_EVENTS: usize = 5_000;
+/// The number of hexadecimal digits of an id in the stored events.
 const DIGITS: usize = 10;
 
 pub(crate) fn key(job: JobId) -> RecordKey {
@@ -70,7 +71,7 @@ pub(crate) enum Event {
     Held = b'H',
     /// `has_step` has returned false for it.
     Denied = b'N',
-    /// The wait has lost a race, and has not begun again. Only for those who show the job.
+    /// The wait has lost a race, and has not begun again. Only used to display the job.
     Lost = b'L',
     /// It has failed or was dropped, and is to be tried again. From here on, a run may differ from the last one.
     Again = b'A',
@@ -122,7 +123,7 @@ pub(crate) struct History {
     pub(crate) step_retry: Option<StepRetry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) catch_up: Option<CatchUp>,
-    /// The error of a step that waits for its next attempt, or that a `join!` keeps while other branches wait. Only for those who show the job.
+    /// The error of a step that waits for its next attempt, or that a `join!` keeps while other branches wait. Only used to display the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kept_error: Option<String>,
     /// Releases before 0.1.6 do not store it.
@@ -181,6 +182,7 @@ impl History {
             Result, Failure, Caught, Began, Open, Dropped, Left, Outrun, Held, Denied, Lost, Again,
             Retry, Pause, Recent,
         ];
+
         self.events
             .as_bytes()
             .chunks(1 + DIGITS)
@@ -212,7 +214,7 @@ impl History {
     }
 }
 
-/// Changes the histories of those of these jobs that have one.
+/// Changes the histories of these jobs. Skips jobs without a history.
 pub(crate) async fn edit(
     store: Store<'_>,
     jobs: &[JobId],
@@ -221,14 +223,17 @@ pub(crate) async fn edit(
     let mut jobs = jobs.to_vec();
     jobs.sort_unstable();
     jobs.dedup();
+
     let change = |job: &JobId, stored: Option<&Record>| {
         let Some(before) = decode::<History>(&key(*job), stored)? else {
             return Ok(None);
         };
+
         let mut after = before.clone();
         change(&mut after);
         Ok((after != before)
             .then(|| Write::replace(key(*job), stored, &after).expires_in(super::KEEP)))
     };
+
     store.update_all(&mut jobs, |job| key(*job), change).await
 }

@@ -1,7 +1,7 @@
 //! Keeps steps for as long as their job exists.
 //!
 //! A job may vanish unseen, for example as a dead letter whose time is over. So a job that waits with steps has
-//! an index of them, which wakes once a month. A worker then looks for the job, and renews or deletes the steps.
+//! an index of them, which is also a timer that is due once a month. A worker then looks for the job, and renews or deletes the steps.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -28,7 +28,7 @@ pub(crate) const KIND: RecordKind = RecordKind {
 
 /// In milliseconds, like the times of an index.
 const MONTH: u64 = 30 * 24 * 3_600_000;
-/// How long an index that has woken belongs to one worker.
+/// For how long one worker holds an index that is due.
 const HOLD: Duration = Duration::from_secs(3600);
 const PAGE: usize = 100;
 /// The room for names in an index, in bytes. Steps beyond it are only renewed by runs of their job.
@@ -54,9 +54,11 @@ impl Index {
     ) -> Self {
         let mut size = 0;
         names.retain(|name| {
+            // The size as JSON: the name, its escapes, two quotes and a comma.
             size += name.len() + name.matches(['"', '\\']).count() + 3;
             size <= MAX_NAMES
         });
+
         Self {
             queue,
             names,
@@ -114,6 +116,7 @@ async fn try_keep(
     let (known, mut renewed_at) =
         before.map_or_else(Default::default, |index| (index.names, index.renewed_at));
     names.extend(known.iter().cloned());
+
     if now >= renewed_at + MONTH {
         renewed_at = now;
         renew_all(store, job, names.iter()).await?;
@@ -121,6 +124,7 @@ async fn try_keep(
         // Older workers store steps for only a month.
         renew_all(store, job, names.difference(&known)).await?;
     }
+
     let due_at = now + delay.min(KEEP).as_millis() as u64;
     let index = Index::new(queue, names, renewed_at, due_at);
     store.write_one(index.write(job, stored.as_ref())).await
@@ -172,6 +176,7 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return;
         };
+
         let results = [review(self, store).await, strays::search(self, store).await];
         for error in results.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "failed to review the steps of waiting jobs");
@@ -188,13 +193,16 @@ async fn review(queue: &Queue, store: Store<'_>) -> Result<()> {
                 queue.within_deadline("review steps", check).await?;
             }
         }
+
         if !store.may_go_on(&mut pages, 1, KIND.name).await? {
             return Ok(());
         }
     }
+
     if pages.read > 1 {
         store.end_turn(KIND.name, strays::INTERVAL).await?;
     }
+
     Ok(())
 }
 
@@ -209,6 +217,7 @@ async fn check(
         stored,
         value: mut index,
     } = found;
+
     let exists = if queue.can_look_up() {
         queue.has_job(&index.queue, job).await?
     } else {
@@ -218,9 +227,11 @@ async fn check(
     if !exists {
         return delete(store, job, index.names).await;
     }
+
     renew_all(store, job, index.names.iter()).await?;
     index.renewed_at = now;
-    // After a conflict, the index of the other writer wakes just as well.
+
+    // A conflict does no harm, since the index of the other writer has a timer too.
     store
         .write_one(index.write(job, Some(&stored)))
         .await

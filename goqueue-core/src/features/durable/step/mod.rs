@@ -100,7 +100,7 @@ pub(crate) fn key(job: JobId, name: &str) -> RecordKey {
 /// Begins the names of the steps of a job that has started afresh. No handler can choose such a name.
 const RESTARTED: char = '\u{80}';
 
-/// Returns the name under which a job stores a step after this many restarts. So it never reads one from before a restart.
+/// Returns the name under which a job stores a step after this many restarts. So the job never reads a step from before a restart.
 pub(crate) fn stored_name(restarts: u32, name: &str) -> String {
     match restarts {
         0 => name.into(),

@@ -1,4 +1,4 @@
-//! Finds steps that no index renews: those of older workers, which keep them for only a month, and those of lost workers.
+//! Finds steps that no index renews: steps from workers of older releases, which store them for only a month, and steps from workers that were lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,10 +15,10 @@ use crate::{
 };
 
 const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The time between two complete searches. Less than the steps of older workers last.
+/// The time between two complete searches. It is shorter than the lifetime of the steps of older releases.
 pub(super) const INTERVAL: Duration = Duration::from_secs(20 * 24 * 3600);
 const PAGE: usize = 100;
-/// Every worker reads this many pages, and only one the others.
+/// Every worker reads this many pages. Only one worker at a time goes on to read the remaining pages.
 const FIRST_PAGES: usize = 2;
 const WORK: &str = "stray steps";
 
@@ -32,18 +32,22 @@ pub(super) async fn search(queue: &Queue, store: Store<'_>) -> Result<()> {
                 .or_default()
                 .insert(name.to_owned());
         }
+
         for ((job, expires_soon), names) in strays {
             queue
                 .within_deadline(WORK, adopt(queue, store, job, names, expires_soon))
                 .await?;
         }
+
         if !store.may_go_on(&mut pages, FIRST_PAGES, WORK).await? {
             return Ok(());
         }
     }
+
     if pages.read > FIRST_PAGES {
         store.end_turn(WORK, INTERVAL).await?;
     }
+
     Ok(())
 }
 
@@ -55,6 +59,7 @@ fn stray(record: &RecordWrite) -> Option<(JobId, &str, Duration)> {
         .id
         .split_once('/')
         .filter(|_| STEP.has(&record.key))?;
+
     Some((job.parse().ok()?, name, left))
 }
 
@@ -69,14 +74,17 @@ async fn adopt(
         // Neither the queue nor the due time of the job can be found out.
         return index::keep(store, job, QueueName::new("default")?, names, KEEP - MONTH).await;
     }
+
     for name in queue.inspect()?.queues().await? {
         if queue.has_job(&name, job).await? {
             return index::keep(store, job, name, names, Duration::ZERO).await;
         }
     }
+
     // A step of an older worker may be recent, and its job on the way to another backend.
     if expires_soon {
         return Ok(());
     }
+
     index::delete_steps(store, job, &names).await
 }

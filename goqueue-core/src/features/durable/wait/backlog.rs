@@ -1,8 +1,6 @@
 //! What a sender needs to know of the unread messages of a key.
 //!
-//! Up to one page of messages is listed. If there are more, one sender counts them and stores the room that is left. The next
-//! senders use up that room, and count again when it has run out or expired. So their cost does not grow with the number of
-//! messages. But of several senders at the same time only one can use the room, and the others count.
+//! A sender lists up to one page of messages. If there are more, it counts them and stores the *room*: the number of messages that the key may still get. Later senders decrement the room, and count again when it has run out or expired. So their cost does not grow with the number of messages. If several senders race, only one can decrement the room, and the others count.
 
 use std::time::Duration;
 
@@ -26,7 +24,7 @@ pub(crate) const ROOM: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// For how long that number lasts unused. Senders in transactions and those of earlier releases do not lower it.
+/// For how long an unused room record is kept. Senders in transactions and those of earlier releases do not lower it.
 const ROOM_KEEP: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]
@@ -49,11 +47,13 @@ impl Backlog {
         let (clock, first) = try_join(store.read_clock(), pages.next(store)).await?;
         let mut unread = first.unwrap_or_default();
         let now = clock.time;
+
         let mut is_full = false;
         if pages.has_more() {
             let newest = collect(store, inbox::entries_since(key, now));
             (unread, is_full) = try_join(newest, is_out_of_room(store, key, now)).await?;
         }
+
         let last = unread.last().map(|entry| entry.sent);
         Ok(Self { now, last, is_full })
     }
@@ -65,19 +65,23 @@ async fn is_out_of_room(store: Store<'_>, key: &str, now: u64) -> Result<bool> {
     let stored = store.read_one(&room_key).await?;
     let set = |left| Write::replace(room_key.clone(), stored.as_ref(), &Room { left });
     let room = decode::<Room>(&room_key, stored.as_ref())?;
+
     if let Some(left) = room.and_then(|room| room.left.checked_sub(1))
         && store.write_one(set(left).expires_in(ROOM_KEEP)).await?
     {
         return Ok(false);
     }
+
     let mut unread = collect(store, inbox::entries(key)).await?;
     unread.retain(|entry| entry.sent.0 + millis(MESSAGE_KEEP) > now);
     let left = MAX_UNREAD.checked_sub(unread.len() + 1);
+
     let room = Room {
         left: left.unwrap_or(0),
     };
     let write = Write::set(room_key.clone(), &room);
     store.write_one(write.expires_in(ROOM_KEEP)).await?;
+
     Ok(left.is_none())
 }
 

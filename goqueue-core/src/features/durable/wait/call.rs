@@ -1,6 +1,6 @@
-//! The parent's side of a call.
+//! The parent's side of a call, which is a wait for a child job.
 //!
-//! It stores the id of the child, pushes the child, and then registers as its caller. A run that finds the id without the caller
+//! The parent stores the id of the child, pushes the child, and then registers as its caller. A run that finds the id without the caller
 //! cannot know whether the push took effect, and looks for the child. On a backend without lookups it pushes the child again,
 //! and only one of the copies runs (`copies.rs`).
 
@@ -78,6 +78,7 @@ impl ChildError {
             Failure::Discarded { reason } => ChildEnd::Discarded(reason),
             Failure::Cancelled | Failure::TimedOut => ChildEnd::Cancelled,
         };
+
         let step = step::shown(step).into();
         Self { step, id, end }
     }
@@ -105,7 +106,7 @@ pub(crate) struct NewChild {
 impl NewChild {
     /// Runs the hooks and validates the child.
     pub(crate) fn prepare(parent: &JobContext, step: &str, job: Enqueue) -> Result<Self> {
-        // It would succeed as soon as the batch is created, before any member has run.
+        // Such a child would succeed as soon as the batch is created, before any member has run.
         if job.starts_batch().is_some() {
             return Err(job.handle().unsupported("a `BatchStart` as a child"));
         }
@@ -122,6 +123,7 @@ impl NewChild {
                 allowed: "another one than that of its parent, since each would wait for the other",
             });
         }
+
         let envelope = serde_json::from_slice(&job.body).map_err(|source| Error::Record {
             record: format!("child `{step}`"),
             source,
@@ -143,7 +145,7 @@ impl NewChild {
         }
     }
 
-    /// Pushes it as the child that the start of the call names, unless an earlier run has done so. Returns the ending of the call if
+    /// Pushes the child with the id and queue that the call has stored, unless an earlier run has done so. Returns the ending of the call if
     /// another job has its unique key.
     pub(crate) async fn push(self, child: &Child, parent: Parent) -> Result<Option<Ending>> {
         let Self {
@@ -152,6 +154,7 @@ impl NewChild {
             delay,
             inherited,
         } = self;
+
         if parent.is_repeated
             && queue.can_look_up()
             && queue
@@ -160,10 +163,12 @@ impl NewChild {
         {
             return Ok(None);
         }
+
         (envelope.id, envelope.queue) = (child.id, child.queue.clone());
         envelope.requires.push(CHILD.into());
         envelope.parent = Some(Box::new(parent));
         let prepared = queue.prepare_inheriting(envelope, delay, &inherited);
+
         Ok(match push(queue, prepared).await? {
             Enqueued::Duplicate(other) if other != child.id => {
                 let reason = format!("job {other} has its unique key");
@@ -178,9 +183,10 @@ impl NewChild {
 pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending) -> Result<()> {
     let began = Instant::now();
     let mut pause = Duration::from_millis(2);
+
     while queue.can_look_up()
         && let Some(job) = queue.within_deadline(LOOK_UP, queue.inspect()?.job(&child.queue, child.id)).await?
-        // A dead one may have been requeued.
+        // A dead child may have been requeued.
         && (job.state == JobState::Running || !ending.is_dead())
     {
         if began.elapsed() >= LEAVES_WITHIN {
@@ -190,9 +196,11 @@ pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending)
                 after: LEAVES_WITHIN,
             });
         }
+
         sleep(pause).await;
         pause *= 2;
     }
+
     Ok(())
 }
 
@@ -209,6 +217,7 @@ pub(crate) async fn take_up(
         step::key(caller.job, &caller.step),
         step::key(caller.job, &second_chance_name(&caller.step)),
     );
+
     if is_dead {
         let moved = queue
             .within_deadline(LOOK_UP, queue.moved_to(&child.queue, child.id))
@@ -224,6 +233,7 @@ pub(crate) async fn take_up(
             Err(Error::Unsupported { .. } | Error::Expired(_)) => return Ok(()),
             requeued => requeued?,
         };
+
         let is_gone = requeued == 0
             && queue.can_look_up()
             && !queue
@@ -232,17 +242,19 @@ pub(crate) async fn take_up(
         if is_gone && store.read_one(&second).await?.is_none() {
             return Ok(());
         }
+
         store
             .write_in_order([vec![caller.write()], vec![Write::delete(key)]])
             .await?;
     }
-    // After the deletion, since the worker of the child writes this record first and then tries the ending once more.
+
+    // Read this after the deletion, since the worker of the child writes this record first and then tries the ending once more.
     match store.get::<Ending>(&second).await? {
         Some(success) if success.child == Some(child.id) => store
             .write_one(success.write(caller.job, &caller.step))
             .await
             .map(drop),
-        // It may be dead again, or still, if another job has its unique key.
+        // The child may have died again, or may still be dead because another job has its unique key.
         _ if is_dead => family::check(queue, caller).await.map(drop),
         _ => Ok(()),
     }

@@ -1,7 +1,6 @@
-//! The child's side of a call.
+//! The child's side of a call, in which a parent waits for a child job.
 //!
-//! Its ending is stored and its parent woken before it leaves its queue. If its worker is lost in between, it is delivered again,
-//! finds the ending and does not run.
+//! The worker stores the child's result (its *ending*) and wakes the parent before the child leaves its queue. If the worker is lost in between, the child is delivered again, finds the ending and does not run.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -33,7 +32,7 @@ use crate::{
 
 /// The maximum number of endings to store with one call.
 const MAX_GROUP: usize = 200;
-/// For how long children are released whose ending the store refuses.
+/// The delay with which a child is released if the store refuses its ending.
 const REFUSED: Duration = Duration::from_secs(60);
 
 /// A running job that has a parent.
@@ -63,6 +62,7 @@ impl BeforeRun for Children {
         job.running()
             .attachments
             .add(Box::new(Called { parent, output }));
+
         None
     }
 }
@@ -81,6 +81,7 @@ impl BeforeRun for StoredEndings {
                 let reason = "another copy of this job has started";
                 return Ok(Err(Refusal::Surplus(Decision::discarded(reason))));
             }
+
             let key = step::key(parent.id, &parent.step);
             let ending = store.get::<Ending>(&key).await?;
             let ending = ending.filter(|ending| ending.child == Some(job.id()));
@@ -88,11 +89,12 @@ impl BeforeRun for StoredEndings {
                 Some(None) => Decision::succeeded(),
                 Some(Some(Failure::Cancelled)) => Decision::cancelled(),
                 Some(Some(Failure::Discarded { reason })) => Decision::discarded(&reason),
-                // A dead one runs, since its dead letter may have been requeued.
+                // A dead child runs, since its dead letter may have been requeued.
                 _ => return Ok(Ok(())),
             };
             Ok(Err(Refusal::Decided(decision)))
         };
+
         (job.attempt() > 1 || parent.is_repeated || parent.copy.is_some())
             .then(|| Box::pin(ask_store(shared, job.running(), admit)) as _)
     }
@@ -114,6 +116,7 @@ impl Recorder for Children {
             while runs.recv_many(&mut group, MAX_GROUP).await > 0 {
                 add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
                 record_or_release(shared, &self.0, &mut group).await;
+
                 for run in group.drain(..) {
                     onward.send(run).await;
                 }
@@ -129,6 +132,7 @@ async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
         if !error.is_transient() || shared.may_warn_of_store() {
             tracing::warn!(%error, jobs = runs.len(), "failed to pass the end of jobs on to their parents");
         }
+
         let is_stopping = shared.must_give_up();
         if is_stopping || !error.is_transient() {
             let delay = if is_stopping { Duration::ZERO } else { REFUSED };
@@ -136,12 +140,14 @@ async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
                 .for_each(|run| run.decision = Decision::released_for(delay));
             return;
         }
+
         shared.pause_briefly(&mut backoff).await;
     }
 }
 
 async fn record(queue: &Queue, clock: &Clock, runs: &[Run]) -> Result<()> {
     let store = queue.store("waits")?;
+
     let has_failed = |run: &&Run| {
         let called = run.running.attachments.get::<Called>();
         run.decision.outcome != JobOutcome::Succeeded
@@ -149,6 +155,7 @@ async fn record(queue: &Queue, clock: &Clock, runs: &[Run]) -> Result<()> {
     };
     let failed = runs.iter().filter(has_failed);
     forget_choices(store, failed.map(|run| run.running.lease().id).collect()).await?;
+
     let now = clock.estimate(store).await?;
     end_calls(
         queue,
@@ -166,6 +173,7 @@ fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
         JobOutcome::Discarded => Some(Failure::Discarded { reason: error }),
         _ => Some(Failure::Cancelled),
     };
+
     let ending = match failure {
         Some(failure) => Ending::failed(failure),
         None => Ending::of(called.output.lock().clone().unwrap_or_default()),
@@ -176,12 +184,14 @@ fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
         .envelope()
         .map(|job| job.tags.clone())
         .unwrap_or_default();
+
     Some((called.parent.clone(), ending))
 }
 
 /// Stores the endings of children, and wakes their parents.
 pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Result<()> {
     let store = queue.store("waits")?;
+
     // A parent that is retried from a call has cancelled the former child. That end is not the result of the new call.
     let failed = ends.iter().filter(|(_, ending)| ending.failure.is_some());
     let mut keys = Vec::from_iter(failed.map(|(parent, _)| start_key(parent.id, &parent.step)));
@@ -189,6 +199,7 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     keys.dedup();
     let starts = store.get_all::<Start>(&keys).await?;
     let starts = map_of(keys.into_iter().zip(starts));
+
     let mut current = BTreeMap::new();
     let mut parents = Vec::new();
     for (parent, ending) in ends {
@@ -204,15 +215,18 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
             });
         }
     }
+
     let write = |(parent, ending): &(&Parent, &Ending)| ending.write(parent.id, &parent.step);
     let done = store
         .write(Vec::from_iter(current.values().map(write)))
         .await?;
+
     for ((parent, ending), is_done) in current.into_values().zip(done) {
         if !is_done && ending.failure.is_none() {
             note_second_chance(store, parent, ending).await?;
         }
     }
+
     wake(queue, &parents).await
 }
 
@@ -232,6 +246,7 @@ async fn note_second_chance(store: Store<'_>, parent: &Parent, success: &Ending)
             )
             .await?;
     }
+
     // The parent may have deleted the first ending just now.
     store
         .write_one(success.write(parent.id, &parent.step))

@@ -36,13 +36,15 @@ struct Choice {
 pub(super) async fn is_chosen(store: Store<'_>, child: &Envelope, copy: u64) -> Result<bool> {
     let key = CHOICE.key(child.id.to_string());
     let restarts = child.restarts;
+
     loop {
         let stored = store.read_one(&key).await?;
         let choice = decode::<Choice>(&key, stored.as_ref())?;
         if choice.is_some_and(|other| other.copy != copy && other.restarts >= restarts) {
             return Ok(false);
         }
-        // Written in each run, so that it does not expire during one.
+
+        // Each run writes the choice again, so that it does not expire during the run.
         let write = Write::replace(key.clone(), stored.as_ref(), &Choice { copy, restarts });
         if store.write_one(write.expires_in(KEEP)).await? {
             return Ok(true);

@@ -38,8 +38,10 @@ impl WaitCounts {
                     }
                 }
             }
+
             counts.has_more |= !pages.is_done();
         }
+
         Ok(counts)
     }
 

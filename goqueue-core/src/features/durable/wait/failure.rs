@@ -62,6 +62,7 @@ impl Failed {
             JobErrorKind::Snooze(delay) => Kind::Snooze(millis(delay)),
             JobErrorKind::Discard => Kind::Discard,
         };
+
         let text = error.message();
         let call = error.source_as::<ChildError>();
         Self {
@@ -81,6 +82,7 @@ impl Failed {
         {
             return JobError::permanent(error);
         }
+
         let kind = match self.kind {
             Kind::Retry => JobErrorKind::Retry,
             Kind::RetryIn(delay) => JobErrorKind::RetryIn(Duration::from_millis(delay)),

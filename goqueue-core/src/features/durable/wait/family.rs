@@ -1,7 +1,6 @@
-//! The ends of parents and children that no worker sees.
+//! Handles parents and children that end outside of a worker, for example because they are removed.
 //!
-//! The process that removes a job passes that on. A review finds the calls whose parent or child has gone in another way, such as
-//! through an earlier release.
+//! The process that removes a job notifies its parent and cancels its children. A periodic *review* finds the calls whose parent or child has gone in another way, such as through an earlier release. `record.rs` defines the records.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -56,6 +55,7 @@ impl OnEnd for Parents {
                     Ending::failed(Failure::Cancelled).of_child(job.id),
                 ))
             };
+
             end_calls_now(queue, Vec::from_iter(ends.live().iter().filter_map(call))).await
         })
     }
@@ -83,6 +83,7 @@ impl OnEnd for RemovedWaits {
                     indexed.push(job);
                 }
             }
+
             // The worker of a job that has run may have been lost before it stored the index.
             let has_run = ends.jobs.iter().filter(|job| job.has_run).map(|job| job.id);
             // A job that a mover has taken still needs its steps.
@@ -105,6 +106,7 @@ pub(crate) async fn leave(
 ) -> Result<()> {
     let abandon = |caller: Waiter| async move { abandon(queue, &caller).await };
     for_callers(queue, parents, abandon).await?;
+
     for_each(Vec::from_iter(
         indexed.iter().map(|job| delete_records(queue, *job)),
     ))
@@ -120,6 +122,7 @@ async fn for_each(work: Vec<impl Future<Output = Result<()>> + Send>) -> Result<
 pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
     let store = queue.store("waits")?;
     let names = index::names(store, job).await?;
+
     let waits = names.iter().filter_map(|name| name.strip_suffix(START));
     let waits = Vec::from_iter(waits);
     let keys = Vec::from_iter(waits.iter().map(|name| start_key(job, name)));
@@ -130,6 +133,7 @@ pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
             .waiter_key(job, name)
     };
     let starts = waits.iter().zip(&keys).zip(store.read(&keys).await?);
+
     store
         .forget(&Vec::from_iter(starts.filter_map(waiter)))
         .await?;
@@ -153,6 +157,7 @@ pub(crate) async fn are_late_outputs(
             _ => return Ok(false),
         }
     }
+
     Ok(store.read(&starts).await?.iter().all(Option::is_none))
 }
 
@@ -164,7 +169,7 @@ pub(crate) fn cancel_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()>
     })
 }
 
-/// Cancels the children that a job has called before it started afresh for this number of times.
+/// Cancels the children that a job has called before its restart with the number `restarts`.
 pub(crate) fn cancel_former_children(
     queue: &Queue,
     parent: JobId,
@@ -204,6 +209,7 @@ async fn for_callers<F: Future<Output = Result<()>> + Send>(
             visit(caller).await
         }
     };
+
     let of_parent = async |parent: JobId| {
         let mut callers = <Waiters>::new(CALLER, format!("{parent}/"));
         let mut result = Ok(());
@@ -215,6 +221,7 @@ async fn for_callers<F: Future<Output = Result<()>> + Send>(
         }
         result
     };
+
     let result = for_each(Vec::from_iter(parents.into_iter().map(of_parent))).await;
     let blocking = std::mem::take(&mut *blocking.lock());
     result.and(for_each(Vec::from_iter(blocking.into_iter().map(&visit))).await)
@@ -224,6 +231,7 @@ async fn may_block(queue: &Queue, caller: &Waiter) -> Result<bool> {
     let Some(child) = caller.child.as_ref().filter(|_| queue.can_look_up()) else {
         return Ok(false);
     };
+
     let found = queue.look_up(&child.queue, child.id).await?;
     Ok(found.is_some_and(|info| {
         let job = Envelope::decode(&info.body).ok();
@@ -247,6 +255,7 @@ async fn cancel_child(queue: &Queue, waiter: &Waiter) -> Result<()> {
     {
         queue.job(child.queue.as_str(), child.id).cancel().await?;
     }
+
     Ok(())
 }
 
@@ -258,6 +267,7 @@ async fn end(queue: &Queue, caller: &Waiter, child: &Child, failure: Failure) ->
         is_repeated: false,
         copy: None,
     };
+
     let ending = Ending::failed(failure).of_child(child.id);
     end_calls_now(queue, vec![(parent, ending)]).await
 }
@@ -266,25 +276,29 @@ async fn end_calls_now(queue: &Queue, mut ends: Vec<(Parent, Ending)>) -> Result
     if ends.is_empty() {
         return Ok(());
     }
+
     let now = queue.store("waits")?.now().await?;
     for (_, ending) in &mut ends {
         ending.at = Some(Stamp::new(now));
     }
+
     end_calls(queue, &ends).await
 }
 
-/// Abandons a wait whose job is gone, and ends a call whose child is. Returns whether the job is there.
+/// Abandons a wait whose job is gone, and ends a call whose child is gone. Returns whether the job still exists.
 pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
     let keys = [
         start_key(waiter.job, &waiter.step),
         step::key(waiter.job, &waiter.step),
     ];
     let records = queue.store("waits")?.read(&keys).await?;
+
     // Without lookups, a job is there for as long as its steps are.
     let job = queue.within_deadline(CHECK, queue.has_job(&waiter.queue, waiter.job));
     if records[0].is_none() || (queue.can_look_up() && !job.await?) {
         return abandon(queue, waiter).await.map(|()| false);
     }
+
     if let Some(child) = waiter
         .child
         .as_ref()
@@ -293,9 +307,10 @@ pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
             .within_deadline(CHECK, failure_of(queue, child))
             .await?
     {
-        // A child that has run has stored its ending before it left its queue, and that one stays.
+        // A child that has run has stored its ending before it left its queue, and this write does not replace that ending.
         end(queue, waiter, child, failure).await?;
     }
+
     Ok(true)
 }
 
@@ -305,6 +320,7 @@ async fn failure_of(queue: &Queue, child: &Child) -> Result<Option<Failure>> {
     if inspect.job(&child.queue, child.id).await?.is_some() {
         return Ok(None);
     }
+
     let moved = queue.moved_to(&child.queue, child.id).await?;
     let name = moved.as_ref().unwrap_or(&child.queue);
     Ok(match inspect.dead_letter(name, child.id).await? {
@@ -317,13 +333,14 @@ async fn failure_of(queue: &Queue, child: &Child) -> Result<Option<Failure>> {
     })
 }
 
-/// Checks the waiters that are due for it. Every worker reads the first page, and one a day the others.
+/// Checks the waiters that are due for a review. Every worker reads the first page, and one worker a day reads the remaining pages.
 pub(super) async fn review(queue: &Queue) {
     for (kind, pause) in [(CALLER, None), (WAITER, Some(SIGNAL_REVIEWS))] {
         if let Err(error) = review_kind(queue, kind, pause).await {
             tracing::debug!(%error, "failed to review waiting jobs");
         }
     }
+
     if let Some(store) = queue.optional_store()
         && let Err(error) = inbox::review(store).await
     {
@@ -335,6 +352,7 @@ async fn review_kind(queue: &Queue, kind: RecordKind, pause: Option<Duration>) -
     let (mut pages, Some(store)) = (Pages::of(100), queue.optional_store()) else {
         return Ok(());
     };
+
     while let Some(due) = store.next_due::<Waiter>(kind, &mut pages, HOLD).await? {
         for (key, waiter) in due.timers {
             if check(queue, &waiter.value).await? {
@@ -344,10 +362,12 @@ async fn review_kind(queue: &Queue, kind: RecordKind, pause: Option<Duration>) -
                     .await?;
             }
         }
+
         if !store.may_go_on(&mut pages, 1, kind.name).await? {
             return Ok(());
         }
     }
+
     match pause {
         Some(pause) if pages.read > 1 => store.end_turn(kind.name, pause).await,
         _ => Ok(()),

@@ -1,7 +1,7 @@
 //! Finds the dead letters whose handlers have run further steps after a failure that a retry would try again.
 //!
 //! Such steps often undo the earlier ones, as in a saga. A retry keeps the values of both, so it would go on with work that no longer
-//! exists. The command and the dashboard ask first.
+//! exists. The command and the dashboard ask for confirmation first.
 
 use std::collections::BTreeSet;
 
@@ -40,12 +40,12 @@ pub struct FollowedFailure {
     pub step: String,
     /// The steps and calls that have succeeded before, in their order. For the step of a child, this is only its call.
     pub earlier: Vec<String>,
-    /// Those that have followed.
+    /// The steps and calls that have followed the failure.
     pub later: Vec<String>,
 }
 
 impl Queue {
-    /// Returns the [`FollowedFailure`] of each of these dead letters that has one. Others cost no call of their own. For the command and the
+    /// Returns the [`FollowedFailure`] of each of these dead letters that has one. The other dead letters cost no extra call to the store. For the command and the
     /// dashboard; not part of the public API.
     ///
     /// # Errors
@@ -68,11 +68,13 @@ fn search<'a>(
     Box::pin(async move {
         let keys = Vec::from_iter(jobs.iter().copied().map(history::key));
         let histories = store.get_all::<History>(&keys).await?;
+
         let searches = jobs.iter().zip(histories).filter_map(|(job, history)| {
             let history = history?;
             let has_later_results = !results_after(&history, |_| true).is_empty();
             let retries_children =
                 generations > 0 && history.with(|event| event == Event::Retry).next().is_some();
+
             (has_later_results || retries_children).then_some(async move {
                 let steps = queue.steps(*job).await?;
                 match find(store, *job, &history, &steps).await? {
@@ -84,6 +86,7 @@ fn search<'a>(
                 }
             })
         });
+
         let found = concurrent::try_buffered(AT_ONCE, Vec::from_iter(searches)).await?;
         Ok(found.into_iter().flatten().collect())
     })
@@ -104,8 +107,10 @@ async fn find_in_children(
         }
         _ => None,
     }));
+
     let children = Vec::from_iter(calls.keys().copied());
     let found = search(queue, store, &children, generations).await?;
+
     Ok(found.into_iter().next().map(|child| FollowedFailure {
         job,
         step: format!("{} > {}", calls[&child.job], child.step),
@@ -114,7 +119,7 @@ async fn find_in_children(
     }))
 }
 
-/// Returns the leaves whose results the handler has got after the first of some leaves that a retry tries again.
+/// Finds the first step or wait that matches `is_meant` and that a retry tries again. Returns the ids of the results that the handler has got after it.
 fn results_after(history: &History, is_meant: impl Fn(Id) -> bool) -> BTreeSet<Id> {
     let rest =
         (history.events()).skip_while(|(event, id)| *event != Event::Again || !is_meant(*id));
@@ -128,6 +133,7 @@ async fn find(
     steps: &[StepInfo],
 ) -> Result<Option<FollowedFailure>> {
     let done = Vec::from_iter(steps.iter().filter(|step| is_done(step)));
+
     let mut failures = failed_steps(store, job).await?;
     let calls = steps
         .iter()
@@ -142,10 +148,12 @@ async fn find(
         let is_later = |other: &&StepInfo| {
             results.contains(&Id::of(&other.name)) && other.place.number > place.last
         };
+
         let names =
             |steps: Vec<&StepInfo>| Vec::from_iter(steps.iter().map(|step| step.name.clone()));
         let (later, earlier): (Vec<_>, Vec<_>) = done.iter().copied().partition(is_later);
         let has_succeeded_since = done.iter().any(|other| other.name == step);
+
         (!later.is_empty() && !has_succeeded_since).then(|| FollowedFailure {
             job,
             earlier: names(earlier),
@@ -153,6 +161,7 @@ async fn find(
             step,
         })
     };
+
     let all = failures.into_iter().filter_map(followed);
     Ok(all.max_by_key(|failure| failure.later.len()))
 }
@@ -166,8 +175,10 @@ fn is_done(step: &StepInfo) -> bool {
 async fn failed_steps(store: Store<'_>, job: JobId) -> Result<Vec<(String, Place)>> {
     let mut names = Vec::from_iter(index::names(store, job).await?);
     names.retain(|name| failed_step(name).is_some());
+
     let keys = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
     let records = names.iter().zip(store.get_all::<Failed>(&keys).await?);
+
     let failure = |(name, failed): (&String, Option<Failed>)| {
         Some((shown(failed_step(name)?).into(), failed?.place))
     };

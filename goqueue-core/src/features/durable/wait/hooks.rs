@@ -21,7 +21,7 @@ use crate::{
     },
 };
 
-/// How often a worker checks at least for timers. One that a transaction has set does not change the alarm.
+/// The longest time between two checks for timers. A timer that a transaction has set does not change the alarm, which tells workers of new timers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// Wakes waiting jobs, and cleans up after those that have ended.
@@ -40,6 +40,7 @@ impl AtEnd for Waits {
             };
             shared.tasks.spawn(task.boxed());
         }
+
         let cancelled = runs
             .iter()
             .filter(|run| run.decision.outcome == JobOutcome::Cancelled);
@@ -55,13 +56,14 @@ impl AtEnd for Waits {
     }
 }
 
-/// Cleans up after cancelled jobs, each with whether it has run before. Most were dropped without a journal, which would do that.
+/// Cleans up after cancelled jobs. Each comes with a flag for whether it has run before. Most were dropped before they had a journal, which would otherwise clean up.
 async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
     let ids = Vec::from_iter(jobs.iter().map(|(id, _)| *id));
     let indexed = index::indexed(queue.store("waits")?, &ids).await?;
     let has_run = jobs
         .into_iter()
         .filter_map(|(id, has_run)| has_run.then_some(id));
+
     family::leave(
         queue,
         has_run.chain(indexed.iter().copied()).collect(),
@@ -76,6 +78,7 @@ impl Background for Waits {
             let what = "the timers of waiting jobs";
             let fire = || fire_due(&shared.patient);
             let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
+
             let reviews = async {
                 sleep(FIRST_REVIEW).await;
                 loop {
@@ -85,6 +88,7 @@ impl Background for Waits {
                     );
                 }
             };
+
             shared
                 .until_settled(async { tokio::join!(biased; timers, reviews) })
                 .await;

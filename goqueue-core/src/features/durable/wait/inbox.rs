@@ -53,7 +53,7 @@ const HOLD: Duration = Duration::from_secs(300);
 /// The time between two complete searches for such entries.
 const REVIEWS: Duration = Duration::from_secs(20 * 24 * 3600);
 
-/// Returns what the waiters for the messages of a key have as the key of their signal. No signal can have it.
+/// Returns the signal key under which jobs wait for the messages of `key`. No real signal can have that key.
 pub(crate) fn signal_of(key: &str) -> String {
     format!("{START}{key}")
 }
@@ -147,7 +147,7 @@ pub(crate) struct Unread {
     body: Versioned<Body>,
 }
 
-/// Returns the oldest message that is free. One that this call has claimed comes first, since no other call can take it.
+/// Returns the oldest message that is free. A message that this call has claimed comes first, since no other call can take it.
 ///
 /// A claim is near the front, unless earlier messages were stored late or given back. Without `searches_all`, it is only
 /// found if it is read together with the first free message.
@@ -159,11 +159,13 @@ pub(crate) async fn first(
 ) -> Result<Option<Unread>> {
     let mut entries = entries(key);
     let mut free = None;
+
     while let Some(page) = entries.next(store).await? {
-        // Few at a time, since they may be large.
+        // Read few messages at a time, since they may be large.
         for entries in page.chunks(4) {
             let keys = Vec::from_iter(entries.iter().map(Entry::body_key));
             let records = store.read_all_shared(keys).await?;
+
             let mut stale = Vec::new();
             let mut own = None;
             for (entry, record) in iter::zip(entries, records) {
@@ -173,6 +175,7 @@ pub(crate) async fn first(
                     stale.push(entry.key());
                     continue;
                 };
+
                 let found = match &body.value.receiver {
                     _ if body.value.key != key => continue,
                     None => &mut free,
@@ -184,12 +187,14 @@ pub(crate) async fn first(
                     body,
                 });
             }
+
             store.forget(&stale).await?;
             if own.is_some() || (free.is_some() && !searches_all) {
                 return Ok(own.or(free));
             }
         }
     }
+
     Ok(free)
 }
 
@@ -216,9 +221,11 @@ impl Unread {
                 value: mut body,
             },
         } = self;
+
         body.receiver = Some((job, name.into()));
         let write = Write::replace(entry.body_key(), Some(&stored), &body).expires_in(MESSAGE_KEEP);
         let is_claimed = store.write_shared(vec![write]).await? == [true];
+
         let Body { value, encoded, .. } = body;
         let mut ending = Ending::of(StoredValue { value, encoded }).at(entry.sent);
         ending.message = Some(entry);
@@ -236,16 +243,18 @@ pub(crate) async fn use_up(store: Store<'_>, entry: &Entry, job: JobId) -> Resul
             Write::delete_if(entry.body_key(), stored.version)
         }
     };
+
     change_claimed(store, entry, job, change).await?;
     store.forget_shared(vec![entry.key()]).await
 }
 
-/// Leaves a message to other calls, since the handler has dropped the one that had claimed it.
+/// Leaves a message to other calls, since the handler has dropped the call that had claimed it.
 pub(crate) async fn give_back(queue: &Queue, key: &str, entry: &Entry, job: JobId) -> Result<()> {
     let change = |stored: &Record, mut body: Body| {
         body.receiver = None;
         Write::replace(entry.body_key(), Some(stored), &body).expires_in(MESSAGE_KEEP)
     };
+
     change_claimed(queue.store("messages")?, entry, job, change).await?;
     wake_receiver(queue, key).await
 }
@@ -267,6 +276,7 @@ async fn change_claimed(
     {
         store.write_shared(vec![change(&stored, body)]).await?;
     }
+
     Ok(())
 }
 
@@ -277,9 +287,11 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
     if sleepers.iter().all(|one| one.job == sleepers[0].job) || !queue.can_look_up() {
         return wake(queue, &sleepers).await;
     }
+
     let timer = Timer::of_untaken_messages(key).write(Timer::new_key());
     queue.store("messages")?.write_one(timer).await?;
-    // From a random one on, since the first ones may be awake already for earlier messages.
+
+    // Start at a random job, since the first jobs may be awake already for earlier messages.
     let first = (random_uuid().as_u128() % sleepers.len() as u128) as usize;
     let (earlier, later) = sleepers.split_at(first);
     for sleeper in later.iter().chain(earlier).take(MAX_TRIES) {
@@ -287,18 +299,21 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
             return Ok(());
         }
     }
+
     wake(queue, &sleepers).await
 }
 
-/// Wakes all jobs that wait for a message, if there is one that none has claimed in time.
+/// Wakes all jobs that wait for a message, if no job has claimed the oldest free message in time.
 pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
     let store = queue.store("messages")?;
     let Some(oldest) = first(store, key, None, false).await? else {
         return Ok(());
     };
+
     if store.now().await? >= oldest.sent().0 + millis(REPEAT / 2) {
         return wake(queue, &receivers(queue, key).await?).await;
     }
+
     let timer = Timer::of_untaken_messages(key).write(Timer::new_key());
     store.write_one(timer).await.map(drop)
 }
@@ -306,12 +321,14 @@ pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
 async fn receivers(queue: &Queue, key: &str) -> Result<Vec<Sleeper>> {
     let store = queue.store("messages")?;
     let signal = signal_of(key);
+
     let mut waiters = <Waiters>::new(WAITER, waiter_prefix(&signal));
     let mut sleepers = Vec::new();
     while let Some(mut page) = waiters.next(store).await? {
         page.retain(|waiter| waiter.signal.as_ref() == Some(&signal));
         sleepers.extend(page.iter().map(Sleeper::from));
     }
+
     Ok(sleepers)
 }
 
@@ -322,10 +339,12 @@ pub(super) async fn review(store: Store<'_>) -> Result<()> {
         store
             .forget(&Vec::from_iter(due.timers.into_iter().map(|(key, _)| key)))
             .await?;
+
         if !store.may_go_on(&mut pages, 1, ENTRY.name).await? {
             return Ok(());
         }
     }
+
     match pages.read {
         ..=1 => Ok(()),
         _ => store.end_turn(ENTRY.name, REVIEWS).await,

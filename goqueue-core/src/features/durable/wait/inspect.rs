@@ -32,8 +32,7 @@ use crate::{
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StepInfo {
-    /// Its name. That of a wait for a signal is `signal:KEY`, and `signal:KEY#2` for the second one. Those of waits for
-    /// messages begin with `message:`.
+    /// Its name. A wait for a signal is named `signal:KEY`, and `signal:KEY#2` for the second one. The names of waits for messages begin with `message:`.
     pub name: String,
     /// What it is.
     pub kind: StepKind,
@@ -125,7 +124,7 @@ impl StepInfo {
 }
 
 impl Queue {
-    /// Returns the steps and waits of a job that is waiting or dead, in the order in which they began. A run adds its own when it
+    /// Returns the steps and waits of a job that is waiting or dead, in the order in which they began. A run adds its steps when it
     /// begins to wait or has ended, and they are deleted when the job is done. Empty without a state store.
     ///
     /// # Errors
@@ -137,8 +136,7 @@ impl Queue {
 
     /// Gives each scheduled job with steps an error exactly if it waits for a retry, or its handler keeps the error of a step.
     ///
-    /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. Those of 0.1.4 and
-    /// earlier never did, so that a job which has since gone into a wait still has one. The error of a step beside a wait
+    /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. The drivers of 0.1.4 and earlier never cleared it, so a job that has since begun a wait may still have an old error. The error of a step beside a wait
     /// is only in the history.
     #[doc(hidden)]
     pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
@@ -147,10 +145,12 @@ impl Queue {
         let Some(store) = self.optional_store().filter(|_| !ids.is_empty()) else {
             return Ok(());
         };
+
         let with_steps = index::indexed(store, &ids).await?;
         let keys = Vec::from_iter(with_steps.iter().copied().map(history::key));
         let histories = store.get_all::<History>(&keys).await?;
         let histories = map_of(with_steps.into_iter().zip(histories));
+
         let correct = async |job: &mut JobInfo| {
             let history = histories[&job.id].as_ref();
             let of_step = history.and_then(|history| match &history.step_retry {
@@ -158,6 +158,7 @@ impl Queue {
                 None => history.kept_error.as_ref(),
             });
             let is_waiting = |step: &StepInfo| matches!(step.state, StepState::Waiting);
+
             match (
                 history.and_then(|history| history.not_before),
                 &job.last_error,
@@ -172,8 +173,10 @@ impl Queue {
                 }
                 _ => {}
             }
+
             Ok(())
         };
+
         let is_meant = |job: &&mut JobInfo| {
             job.state == JobState::Scheduled && histories.contains_key(&job.id)
         };
@@ -185,6 +188,7 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(Vec::new());
         };
+
         let all = index::names(store, job).await?;
         let history = if all.contains(history::NAME) {
             store.get::<History>(&history::key(job)).await?
@@ -193,12 +197,14 @@ impl Queue {
         };
         let history = history.unwrap_or_default();
         let lost = set_of(history.with(|event| event == Event::Lost));
+
         let (others, names): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|name| name.ends_with(START));
         let endings = Vec::from_iter(names.iter().map(|name| step::key(job, name)));
         let starts = Vec::from_iter(names.iter().map(|name| start_key(job, name)));
         let starts = store.get_all(&starts).await?;
         let endings = store.get_all(&endings).await?;
+
         let mut steps = Vec::new();
         let mut failed = failed_steps(store, job, &others, &history).await?;
         for ((name, start), ending) in names.into_iter().zip(starts).zip(endings) {
@@ -207,10 +213,12 @@ impl Queue {
                 steps.push(step.dropped_if(lost.contains(&Id::of(&name))));
             }
         }
+
         let failed = failed.into_iter();
         steps.extend(
             failed.map(|(name, one)| StepSummary::failed(name, one.place, &one.text, one.at)),
         );
+
         steps.order_by_key(|step| step.place.number);
         Ok(steps)
     }
@@ -224,6 +232,7 @@ impl Queue {
         if let Some(steps) = from_step(self.steps(job).await?, step) {
             return Ok(steps);
         }
+
         // A step that was given up has no record, and the later ones did not depend on its value.
         let history = match self.optional_store() {
             Some(store) => store.get::<History>(&history::key(job)).await?,
@@ -237,6 +246,7 @@ impl Queue {
                 allowed: "one that the job has stored",
             });
         }
+
         Ok(vec![StepInfo {
             name: step.into(),
             kind: StepKind::Step,
@@ -258,11 +268,13 @@ impl Queue {
         let queue = QueueName::new(queue)?;
         let store = self.store("steps")?;
         let inspect = self.inspect()?;
+
         match inspect.dead_letter(&queue, job).await? {
             None => return Ok(false),
             Some(letter) if self.has_expired(&letter.body) => return Err(Error::Expired(job)),
             Some(_) => {}
         }
+
         let forgotten = self.steps_from(job, step).await?;
         let waiters = Vec::from_iter(forgotten.iter().filter_map(|step| step.waiter_key(job)));
         for waiter in store
@@ -273,6 +285,7 @@ impl Queue {
         {
             family::abandon(self, &waiter).await?;
         }
+
         let ids = set_of(forgotten.iter().map(|step| Id::of(&step.name)));
         let (given, others): (Vec<_>, _) = forgotten.into_iter().partition(|one| one.name == step);
         // The given step goes last, so that a call that has failed can be repeated.
@@ -285,9 +298,11 @@ impl Queue {
             });
             let starts = set_of(names.flatten());
             let endings = set_of(steps.iter().map(|step| step.stored_name.clone()));
+
             index::delete_steps(store, job, &starts).await?;
             index::delete_steps(store, job, &endings).await?;
         }
+
         let forget = |history: &mut History| {
             let mut events = Vec::from_iter(history.events());
             let mut follows_result = false;
@@ -300,9 +315,11 @@ impl Queue {
                     *event = Event::Again;
                 }
             }
+
             history.set_events(events);
         };
         history::edit(store, &[job], forget).await?;
+
         Ok(inspect
             .requeue_dead(&queue, Selection::Ids(vec![job]))
             .await?
@@ -310,7 +327,7 @@ impl Queue {
     }
 }
 
-/// Returns a failure of each step that later runs get again. `names` are those of records.
+/// Returns a failure of each step that later runs get again. `names` are the names of records, not of steps.
 async fn failed_steps(
     store: Store<'_>,
     job: JobId,
@@ -322,6 +339,7 @@ async fn failed_steps(
             .iter()
             .filter_map(|name| Some((failed_step(name)?, name))),
     );
+
     // A dead letter also shows the failure that its retry would try again.
     let is_shown = |event| match event {
         Event::Again => history.death.is_some(),
@@ -330,6 +348,7 @@ async fn failed_steps(
     let failed = history.with(is_shown);
     let failed = set_of(failed);
     names.retain(|(step, _)| failed.contains(&Id::of(step)));
+
     let keys = Vec::from_iter(names.iter().map(|(_, name)| step::key(job, name)));
     let found = names.into_iter().zip(store.get_all(&keys).await?);
     Ok(found
@@ -341,11 +360,13 @@ async fn failed_steps(
 fn from_step(mut steps: Vec<StepInfo>, name: &str) -> Option<Vec<StepInfo>> {
     let find = |name: &str| steps.iter().find(|step| step.name == name);
     let first = find(name)?;
+
     let most = steps.len();
     let around = |step: &&StepInfo| find(step::shown(step.place.within.as_ref()?));
     let outer = std::iter::successors(Some(first), around);
     let number = first.place.number;
     let outer = Vec::from_iter(outer.take(most).map(|step| step.name.clone()));
+
     steps.retain(|step| step.place.number >= number || outer.contains(&step.name));
     Some(steps)
 }

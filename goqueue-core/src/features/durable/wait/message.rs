@@ -25,7 +25,7 @@ use crate::{
 ///
 /// # Errors
 /// An invalid key or id, a value of more than [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON, a key that has
-/// [`MAX_UNREAD`](super::MAX_UNREAD) unread messages, or the error of the state store. After that, the message may have been sent nevertheless. With
+/// [`MAX_UNREAD`](super::MAX_UNREAD) unread messages, or the error of the state store. After an error of the store, the message may have been sent nevertheless. With
 /// an id, sending it again is safe.
 #[must_use = "a message is sent when this is awaited"]
 #[derive(Debug)]
@@ -66,12 +66,14 @@ impl Message {
             value,
             id,
         } = self;
+
         check_key("message key", &key)?;
         let own = match &id {
             Some(id) => check_key("message id", id).map(|()| format!("id/{id}"))?,
             None => random_uuid().to_string(),
         };
         let value = encode_value(&queue, &format!("message `{key}`"), value)?;
+
         Ok((
             waiter_prefix(&key) + &own,
             Body::new(key, value, id.is_some()),
@@ -82,11 +84,13 @@ impl Message {
         let queue = &self.queue.clone();
         let key = &self.key.clone();
         let (id, body) = self.prepare()?;
+
         let store = queue.store("messages")?;
         let Backlog { now, last, is_full } = Backlog::of(store, key).await?;
-        // Another process may have sent one in the same millisecond.
+        // Another process may have sent a message in the same millisecond.
         let after_last = last.map(|sent| Stamp(sent.0, sent.1 + 1));
         let entry = Entry::new(key, id, Stamp::new(now).max(after_last.unwrap_or_default()));
+
         if is_full {
             return match store.read_one(&entry.body_key()).await? {
                 Some(_) => Ok(false),
@@ -97,10 +101,11 @@ impl Message {
                 }),
             };
         }
+
         let timer = Timer::new_key();
         let writes = [
             vec![Write::insert(entry.body_key(), &body).expires_in(MESSAGE_KEEP)],
-            // Also for a repeat, since the first sender may have been lost before it.
+            // A repeated send writes the entry too, since the first sender may have crashed before writing it.
             vec![
                 Write::insert(entry.key(), &entry)
                     .listed()
@@ -109,6 +114,7 @@ impl Message {
             ],
         ];
         let is_first = store.write_in_order(writes).await?[0];
+
         let finish = async {
             let mut done = vec![timer];
             // Of two repeats at the same time, the earlier one keeps its entry.
@@ -125,12 +131,14 @@ impl Message {
             {
                 done.push(entry.key());
             }
+
             inbox::wake_receiver(queue, key).await?;
             store.forget(&done).await
         };
         if let Err(error) = finish.await {
             tracing::debug!(%error, "failed to wake the receivers of a message; a worker does it");
         }
+
         Ok(is_first)
     }
 }

@@ -60,7 +60,7 @@
 //!
 //! A drain waits for jobs that linger. In a test, that takes no time under `#[tokio::test(start_paused = true)]`.
 
-// This folder has the records of waits, and all who end them. The job's own side is in `journal/`.
+// This folder has the records of waits, and the code that ends waits. The job's own side is in `journal/`.
 //
 // No call changes a job and a record at once, so each side writes first and reads afterwards:
 //

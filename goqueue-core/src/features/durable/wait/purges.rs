@@ -1,7 +1,6 @@
-//! The purges of queues whose jobs cannot be looked up. Parents read about them when they check their calls.
+//! Records the purges of queues whose jobs cannot be looked up. A parent reads these records to learn that its child may be gone.
 //!
-//! A purge also removes jobs that arrive while it lasts, so its end is stored. Its caller may be lost before that. So it also
-//! stores a heartbeat, and one that has stopped without an end counts as the end.
+//! A purge also removes jobs that arrive while it lasts, so its end is stored. The purging process may crash before that, so it also stores a heartbeat. If the heartbeat stops without an end, the last heartbeat counts as the end.
 
 use std::time::Duration;
 
@@ -78,8 +77,10 @@ pub(crate) async fn noted(
     let Some(store) = queue.optional_store().filter(|_| !queue.can_look_up()) else {
         return purge.await;
     };
+
     let earlier = store.get(&beat_key(name)).await.unwrap_or_default();
     set_now(store, beat_key(name)).await;
+
     let beat = async {
         loop {
             sleep(BEAT).await;
@@ -91,11 +92,13 @@ pub(crate) async fn noted(
         purged = purge => purged,
         never = beat => never,
     };
+
     match purged {
-        // It has removed nothing, but an earlier purge may have lost its caller.
+        // Restore the earlier heartbeat. This purge has removed nothing, but an earlier purge may have lost its caller.
         Err(Error::Unsupported { .. }) => set(store, beat_key(name), earlier).await,
         _ => set_now(store, end_key(name)).await,
     }
+
     purged
 }
 
@@ -104,10 +107,12 @@ pub(crate) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> 
     if queue.can_look_up() {
         return Ok(false);
     }
+
     let keys = [end_key(&child.queue), beat_key(&child.queue)];
     let records = queue.store("waits")?.read_all_shared(keys.to_vec()).await?;
     let moment = |at: usize| decode::<Moment>(&keys[at], records[at].as_ref());
     let [end, beat] = [moment(0)?, moment(1)?].map(|moment| moment.map(|one| one.first_later));
+
     let lost = beat.filter(|beat| Some(*beat) > end && beat.age() > LOST);
     Ok(Some(child.id) < end || lost.is_some_and(|beat| child.id.age() + UNSEEN > beat.age()))
 }

@@ -1,7 +1,7 @@
 //! The records of a wait.
 //!
-//! Its start and its ending are steps of the job, and are kept and deleted with the others. Each is written only if it is
-//! absent, so a wait has one deadline and one result, however many try to end it.
+//! The *start* says what the wait is for, and the *ending* is its result. Both are stored, kept and deleted like the steps of the job. Each is written only if it is
+//! absent, so a wait has one deadline and one result, however many processes try to end it.
 
 use std::{
     marker::PhantomData,
@@ -40,7 +40,7 @@ pub(crate) const CALLER: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// Follows the name of a wait in that of its start. No handler can choose such a name.
+/// The suffix that turns the name of a wait into the name of its start. No handler can choose such a name.
 pub(crate) const START: char = '\u{7f}';
 
 pub(crate) fn start_name(name: &str) -> String {
@@ -73,7 +73,7 @@ pub(crate) fn start_key(job: JobId, name: &str) -> RecordKey {
     step::key(job, &start_name(name))
 }
 
-/// Times are in milliseconds since the Unix epoch, by the clock of the store. A call has that of its worker.
+/// Times are in milliseconds since the Unix epoch, by the clock of the store. A call uses the clock of its worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
     pub(crate) place: Place,
@@ -166,7 +166,7 @@ pub(crate) struct Ending {
     pub(crate) failure: Option<Failure>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) child: Option<JobId>,
-    /// Only a step has it here.
+    /// Only set for a step. A wait has its place in its start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) place: Option<Place>,
     /// When the code of a step began and ended, by the clock of its worker.
@@ -276,7 +276,7 @@ pub(crate) struct Waiter {
     /// The deadline of a wait for a signal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) until: Option<u64>,
-    /// It was pushed before this record was written.
+    /// The child was pushed before this record was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) child: Option<Child>,
 }
@@ -332,10 +332,11 @@ pub(crate) struct Waiters<T = Waiter> {
 
 impl<T: DeserializeOwned> Waiters<T> {
     pub(crate) fn new(kind: RecordKind, prefix: String) -> Self {
-        // Mostly there is one, and the rest of a page is read in vain.
+        // The first page is small, since usually only one record has the prefix.
         let limit = 4;
         let after = Some(prefix.clone()).filter(|id| !id.is_empty());
         let next = Some(PageRequest { limit, after });
+
         Self {
             kind,
             prefix,
@@ -362,9 +363,11 @@ impl<T: DeserializeOwned> Waiters<T> {
         let Some(request) = self.next.take() else {
             return Ok(None);
         };
+
         let mut page = store.list(self.kind, request).await?;
         page.items
             .retain(|(key, _)| key.id.starts_with(&self.prefix));
+
         self.next = page
             .next
             .filter(|id| id.starts_with(&self.prefix))
@@ -372,6 +375,7 @@ impl<T: DeserializeOwned> Waiters<T> {
                 limit: 200,
                 after: Some(id),
             });
+
         let waiters = page.items.iter().filter_map(|(key, record)| {
             Versioned::decode_or_warn(key, record).map(|found| found.value)
         });

@@ -43,6 +43,7 @@ pub(crate) fn check_key(what: &'static str, key: &str) -> Result<()> {
     if is_name(key) {
         return Ok(());
     }
+
     Err(Error::Invalid {
         what,
         given: key.into(),
@@ -50,7 +51,7 @@ pub(crate) fn check_key(what: &'static str, key: &str) -> Result<()> {
     })
 }
 
-/// Checks and encodes the value of a signal or a message. `of` names that in errors.
+/// Checks and encodes the value of a signal or a message. `of` names the signal or message in errors.
 pub(super) fn encode_value(
     queue: &Queue,
     of: &str,
@@ -61,12 +62,14 @@ pub(super) fn encode_value(
         given: format!("{given} for {of}"),
         allowed,
     };
+
     let value =
         value.map_err(|error| invalid(format!("\"{error}\""), "one that serializes to JSON"))?;
     if value.get().len() > MAX_OUTPUT {
         let size = format!("{} bytes", value.get().len());
         return Err(invalid(size, "at most 49152 bytes as JSON"));
     }
+
     let stored = StoredValue::of_json(queue.codecs(), value).map_err(|source| Error::Codec {
         action: format!("encode the value of {of}"),
         source,
@@ -75,6 +78,7 @@ pub(super) fn encode_value(
         let size = format!("{} bytes", stored.encoded_size());
         return Err(invalid(size, "at most 62464 bytes once encoded"));
     }
+
     Ok(stored)
 }
 
@@ -118,8 +122,7 @@ impl Sent {
 /// A signal from [`Queue::signal`]. Awaiting it sends it, and returns whether it is the first one with its key.
 ///
 /// # Errors
-/// An invalid key or time to keep, a value of more than [`MAX_OUTPUT`] bytes as JSON, or the error of the state store. After
-/// that, the signal may have been sent nevertheless, and sending it again is safe.
+/// An invalid key or time to keep, a value of more than [`MAX_OUTPUT`] bytes as JSON, or the error of the state store. After an error of the store, the signal may have been sent nevertheless, and sending it again is safe.
 #[must_use = "a signal is sent when this is awaited"]
 #[derive(Debug)]
 pub struct Signal {
@@ -148,6 +151,7 @@ impl Queue {
     /// An invalid key, or the error of the state store.
     pub async fn delete_signal(&self, key: impl AsRef<str>) -> Result<bool> {
         check_key("signal key", key.as_ref())?;
+
         let store = self.store("signals")?;
         let key = signal_key(key.as_ref());
         match store.read_one(&key).await? {
@@ -178,6 +182,7 @@ impl Signal {
             value,
             keep,
         } = self;
+
         check_key("signal key", &key)?;
         if !(Duration::from_millis(1)..=LONGEST_KEEP).contains(&keep) {
             return Err(Error::InvalidSetting {
@@ -186,6 +191,7 @@ impl Signal {
                 allowed: "1ms to 10 years",
             });
         }
+
         let StoredValue { value, encoded } =
             encode_value(&queue, &format!("signal `{key}`"), value)?;
         let sent = Sent {
@@ -203,15 +209,18 @@ impl Signal {
         let Outgoing { mut sent, keep } = self.prepare()?;
         let timer = Timer::new_key();
         let store = queue.store("signals")?;
-        // Those that wait already are listed at the same time, to wake them sooner.
+
+        // List the existing waiters while reading the clock, to wake them sooner.
         let mut waiters = Waiters::new(WAITER, waiter_prefix(&sent.key));
         let (clock, early) = join(store.read_clock(), waiters.next(store)).await;
         sent.at = Some(Stamp::new(clock?.time));
+
         let writes = vec![
             sent.write(keep),
             Timer::of(sent.clone()).write(timer.clone()),
         ];
         let is_first = store.write(writes).await?[0];
+
         let finish = async {
             if is_first {
                 let early = early.ok().flatten().unwrap_or_default();
@@ -224,6 +233,7 @@ impl Signal {
         if let Err(error) = finish.await {
             tracing::debug!(%error, "failed to deliver a signal; a worker does it");
         }
+
         Ok(is_first)
     }
 }
@@ -245,6 +255,7 @@ pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
             .write_one(sent.write(Duration::from_millis(keep)))
             .await?;
     }
+
     let first = queue
         .store("signals")?
         .get::<Ending>(&signal_key(&sent.key))
@@ -268,14 +279,17 @@ async fn deliver(queue: &Queue, key: &str, signal: &Ending, known: Vec<Waiter>) 
         let ending = signal.clone().unless_after(one.until.unwrap_or(u64::MAX));
         ending.write(one.job, &one.step)
     };
+
     while let Some(mut page) = next {
         page.retain(|waiter| waiter.signal.as_deref() == Some(key));
         store.write(Vec::from_iter(page.iter().map(end))).await?;
         wake(queue, &Vec::from_iter(page.iter().map(Sleeper::from))).await?;
+
         next = waiters.next(store).await?;
         if let Some(page) = &mut next {
             page.retain(|waiter| !done.contains(&waiter.key()));
         }
     }
+
     Ok(())
 }

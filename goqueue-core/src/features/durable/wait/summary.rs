@@ -1,4 +1,4 @@
-//! All that the records of one step say about it. A finished job keeps these, since the records are deleted with the job.
+//! Summaries of the records of steps. A finished job keeps the summaries, since the records are deleted with the job.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -64,11 +64,13 @@ impl StepSummary {
                 )
             }
         };
+
         let ended_at = ending.as_ref().and_then(|ending| {
             let at = ending.at.map(|at| at.0).or(ending.ran.map(|ran| ran.1))?;
             // A signal or a message may have been sent before the wait.
             Some(at.max(began_at.unwrap_or_default()))
         });
+
         let end = ending.map(
             |mut ending| match (ending.failure.take(), ending.into_value()) {
                 (Some(failure), _) => End::Failed(failure),
@@ -84,6 +86,7 @@ impl StepSummary {
                 }
             },
         );
+
         Some(Self {
             name,
             place,
@@ -119,9 +122,10 @@ impl StepSummary {
         }
     }
 
-    /// Returns the steps as a job keeps them that has ended at this time, by the clock of its worker.
+    /// Sorts and shortens the steps for a finished job. `ended_at` is the end of the job, by the clock of its worker.
     pub(crate) fn for_keeping(mut steps: Vec<Self>, ended_at: u64) -> Vec<Self> {
         steps.order_by_key(|step| step.place.number);
+
         let mut room = KEPT_OF_ALL;
         for step in &mut steps {
             for time in [&mut step.began_at, &mut step.ended_at]
@@ -130,10 +134,12 @@ impl StepSummary {
             {
                 *time = ended_at.min(*time);
             }
+
             if let Some(end) = &mut step.end {
                 room = room.saturating_sub(end.shorten(room.min(KEPT_OF_ONE)));
             }
         }
+
         steps
     }
 
@@ -155,6 +161,7 @@ impl StepSummary {
                 name: child.name,
             },
         };
+
         let done = |value, encoded| {
             let json = StoredValue { value, encoded }.json(codecs);
             json.map_or_else(StepState::Unreadable, StepState::Done)
@@ -171,6 +178,7 @@ impl StepSummary {
             }
             (Some(End::Failed(_)), _) => StepState::TimedOut,
         };
+
         StepInfo {
             name: shown(&self.name).into(),
             stored_name: self.name,
@@ -195,17 +203,20 @@ impl End {
             ) => {
                 if text.len() > most {
                     let start = &text[..text.floor_char_boundary(most)];
-                    // The password in half of a URL could not be recognized and hidden.
+                    // Cut at white space, since the password in half of a URL could not be recognized and hidden.
                     *text = format!("{}…", start.trim_end_matches(|c: char| !c.is_whitespace()));
                 }
+
                 *text = text.replace('\0', "\u{fffd}");
                 return text.len();
             }
             Self::NotKept | Self::Failed(_) => 0,
         };
+
         if size <= most {
             return size;
         }
+
         *self = Self::NotKept;
         0
     }

@@ -1,7 +1,7 @@
 //! Sends signals and messages in the program's own transaction.
 //!
-//! The transaction stores the value and a timer, and takes no lock on a job. No call tells of the commit, so the sending process
-//! watches for the timer for a while and fires it early. Otherwise a worker does.
+//! The transaction stores the value and a timer, and takes no lock on a job. The queue is not notified of the commit, so the sending process
+//! watches for the timer for a while and fires it early. Otherwise a worker fires it.
 //!
 //! The time of sending is by the clock of this process. Asking the store would need a second connection while the first is held.
 
@@ -42,9 +42,11 @@ impl Signal {
             operation: "send a signal in a transaction",
             unsupported: "a signal in a transaction outside of its state store",
         };
+
         Box::pin(async move {
             let Outgoing { mut sent, keep } = self.prepare()?;
             sent.at = Some(Stamp::new(now_millis()));
+
             if !sender
                 .insert(
                     &signal_key(&sent.key),
@@ -53,9 +55,10 @@ impl Signal {
                 )
                 .await?
             {
-                // The record in its way may have expired.
+                // The existing record with this key may have expired.
                 sent.keep = Some(millis(keep));
             }
+
             sender.finish(Timer::of(sent)).await
         })
     }
@@ -79,10 +82,12 @@ impl Message {
             operation: "send a message in a transaction",
             unsupported: "a message in a transaction outside of its state store",
         };
+
         Box::pin(async move {
             let key = self.key.clone();
             let (id, body) = self.prepare()?;
             let entry = Entry::new(&key, id, Stamp::new(now_millis()));
+
             if !sender
                 .insert(
                     &entry.body_key(),
@@ -93,6 +98,7 @@ impl Message {
             {
                 return Ok(false);
             }
+
             sender
                 .insert(
                     &entry.key(),
@@ -125,6 +131,7 @@ impl Sender<'_> {
         let inserted = store
             .insert_in(&mut self.connection, key, &record, lifetime)
             .await;
+
         inserted.map_err(|mut error| {
             match &mut error {
                 Error::Unsupported { .. } => return self.queue.unsupported(self.unsupported),
@@ -139,6 +146,7 @@ impl Sender<'_> {
         let key = Timer::new_key();
         self.insert(&key, encode(&timer), Lifetime::WakesIn(REPEAT))
             .await?;
+
         let queue = self.queue;
         let task = async move {
             if let Err(error) = fire_after_commit(&queue, key).await {
@@ -146,6 +154,7 @@ impl Sender<'_> {
             }
         };
         tokio::spawn(task.boxed());
+
         Ok(())
     }
 }
@@ -154,6 +163,7 @@ async fn fire_after_commit(queue: &Queue, key: RecordKey) -> Result<()> {
     let Some(record) = queue.store("signals")?.committed(&key).await? else {
         return Ok(());
     };
+
     let timer = Versioned::decode(&key, &record)?.value;
     fire(queue, key, timer).await
 }

@@ -43,16 +43,19 @@ impl Queue {
         } else {
             key.into()
         };
+
         let store = self.store("signals")?;
         let mut jobs = Vec::<WaitingJob>::new();
         let mut waiters = Waiters::<Waiter>::new(WAITER, waiter_prefix(&key));
         let now = store.now().await?;
+
         while jobs.len() < most
             && let Some(mut page) = waiters.next(store).await?
         {
             page.retain(|one| {
                 one.signal.as_ref() == Some(&key) && one.until.is_none_or(|until| now <= until)
             });
+
             // A waiter stays until its job has read the ending.
             let endings = Vec::from_iter(page.iter().map(|one| step::key(one.job, &one.step)));
             let all = page.into_iter().zip(store.read(&endings).await?);
@@ -67,6 +70,7 @@ impl Queue {
             );
             jobs.dedup_by_key(|job| job.id);
         }
+
         jobs.truncate(most);
         Ok(jobs)
     }

@@ -1,4 +1,4 @@
-//! Makes jobs due whose waits have ended, and the timers that repeat it.
+//! Wakes jobs whose waits have ended, by making them due. Timers repeat a wake that may have had no effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -111,11 +111,12 @@ impl Timer {
     }
 }
 
-/// Makes jobs due. Leaves those to a timer that may be running, or that an error has left asleep.
+/// Makes jobs due. Sets a timer for jobs that may be running, or that could not be woken because of an error.
 pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
     if !queue.can_look_up() {
         return Ok(());
     }
+
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
     for sleeper in sleepers {
         queues
@@ -123,16 +124,18 @@ pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
             .or_default()
             .insert(sleeper.job);
     }
+
     let mut left = Vec::new();
     for (name, jobs) in queues {
         let jobs = Vec::from_iter(jobs);
         if run_now(queue, name, &jobs).await.ok() != Some(jobs.len() as u64) {
-            // Those that are running read their endings at once.
+            // The announcement makes running jobs read their endings at once.
             jobs.iter()
                 .for_each(|job| queue.announce(&history::key(*job)));
             left.extend(sleepers.iter().filter(|sleeper| sleeper.queue == *name));
         }
     }
+
     wake_later(queue, &left).await
 }
 
@@ -146,12 +149,12 @@ async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
         };
         timer.write(Timer::new_key())
     };
+
     let timers = Vec::from_iter(sleepers.chunks(CHUNK).map(timer));
     queue.store("waits")?.write(timers).await.map(drop)
 }
 
-/// Lets a timer wake those of these jobs whose waits have ended. A copy has the id of its job, and a backend may have found it
-/// first.
+/// Sets a timer that wakes these jobs if their waits have ended. A surplus copy has the id of its job, so the backend may have woken the copy instead.
 pub(super) async fn wake_copied(queue: &Queue, jobs: &[JobId]) -> Result<()> {
     let timer = |jobs: &[JobId]| {
         let timer = Timer {
@@ -160,6 +163,7 @@ pub(super) async fn wake_copied(queue: &Queue, jobs: &[JobId]) -> Result<()> {
         };
         timer.write(Timer::new_key())
     };
+
     let timers = Vec::from_iter(jobs.chunks(CHUNK).map(timer));
     queue.store("waits")?.write(timers).await.map(drop)
 }
@@ -172,11 +176,12 @@ pub(crate) async fn run_now(queue: &Queue, name: &QueueName, jobs: &[JobId]) -> 
         .await
 }
 
-/// Fires the timers that are due, and that no other worker has. Returns the time until the next one is.
+/// Fires the timers that are due, and that no other worker has. Returns the time until the next timer is due.
 pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     let Some(store) = queue.optional_store() else {
         return Ok(None);
     };
+
     let mut pages = Pages::of(PAGE);
     while let Some(due) = store.next_due::<Timer>(TIMER, &mut pages, HOLD).await? {
         let fires = due
@@ -191,11 +196,13 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
             tracing::debug!(%error, "failed to wake waiting jobs; retrying");
         }
     }
+
     Ok(pages.until_due())
 }
 
 pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<()> {
     let store = queue.store("waits")?;
+
     if let Some(sent) = timer.signal {
         deliver_late(queue, sent).await?;
     }
@@ -204,6 +211,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
         Some(key) => inbox::wake_receiver(queue, &key).await?,
         None => {}
     }
+
     let mut keys = Vec::from_iter(
         timer
             .waiters
@@ -213,6 +221,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
     for job in set_of(timer.copied) {
         keys.extend(ended_waits(queue, job).await?);
     }
+
     let mut states = BTreeMap::new();
     let mut is_done = true;
     for waiter in store.get_all::<Waiter>(&keys).await?.into_iter().flatten() {
@@ -221,15 +230,18 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
             None => wake_one(queue, &waiter).await?,
         };
         states.insert(waiter.job, state);
+
         match state {
             Some(JobState::Running) => is_done = false,
             Some(_) => {}
             None => drop(family::check(queue, &waiter).await?),
         }
     }
+
     if is_done {
         store.forget(&[key]).await?;
     }
+
     Ok(())
 }
 
@@ -238,6 +250,7 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     let steps = queue.steps(job).await?.into_iter();
     let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
     let mut keys = set_of(ended.filter_map(|step| step.waiter_key(job)));
+
     // The list of steps is not stored again after an error. Calls can be found without it.
     let store = queue.store("waits")?;
     let mut callers = <Waiters>::new(CALLER, format!("{job}/"));
@@ -246,6 +259,7 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
         let found = page.iter().zip(store.read(&endings).await?);
         keys.extend(found.filter_map(|(caller, ending)| ending.map(|_| caller.key())));
     }
+
     Ok(keys)
 }
 
@@ -254,16 +268,19 @@ async fn wake_one(queue: &Queue, waiter: &Waiter) -> Result<Option<JobState>> {
     if !queue.can_look_up() {
         return Ok(Some(JobState::Ready));
     }
+
     let Some((name, job)) = queue.follow(&waiter.queue, waiter.job).await? else {
         return Ok(None);
     };
+
     if job.state == JobState::Scheduled {
         match run_now(queue, &name, &[waiter.job]).await {
-            // It has started or moved since the lookup, so the timer has to look again.
+            // The job has started or moved since the lookup, so the timer has to look again.
             Ok(0) => return Ok(Some(JobState::Running)),
             Ok(_) | Err(Error::Unsupported { .. }) => {}
             Err(error) => return Err(error),
         }
     }
+
     Ok(Some(job.state))
 }

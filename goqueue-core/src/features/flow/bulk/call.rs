@@ -1,4 +1,6 @@
 //! Calls a bulk handler until each job has a result of its own.
+//!
+//! If a call fails, its jobs are split into two *parts*, and each part gets its own call.
 
 use std::{
     future::poll_fn,
@@ -25,10 +27,11 @@ use crate::{
 const PROBES: u32 = 3;
 
 pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
-    // Twice as many failures in a row as one bad job causes are an outage.
+    // One bad job fails one call for each split. Twice that many failures in a row count as an outage.
     let most_failures = 2 * (jobs.len().ilog2() + 2);
     let mut failures = 0;
     let mut parts = vec![jobs];
+
     while let Some(mut jobs) = parts.pop() {
         jobs.retain(|job| {
             !job.reply.is_closed() && !job.cx.is_cancelled() && shared.may_still_start(&job.cx)
@@ -36,6 +39,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
         if jobs.is_empty() {
             continue;
         }
+
         let members: Members = jobs
             .iter()
             .map(|job| (job.cx.clone(), OnceLock::new()))
@@ -44,6 +48,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
             parts.push(jobs);
             continue;
         };
+
         let for_all = applies_to_all(&result, &jobs).then(|| result.clone());
         let mut open = Vec::new();
         for (job, (_, error)) in jobs.into_iter().zip(&*members) {
@@ -52,8 +57,10 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
                 None => open.push(job),
             }
         }
+
         let second = open.split_off(open.len() / 2);
         parts.extend([second, open]);
+
         failures = if may_be_outage(&result) {
             failures + 1
         } else {
@@ -64,6 +71,7 @@ pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
             Some(left @ ..=PROBES) => probe(&mut parts, PROBES - left),
             _ => {}
         }
+
         // A handler that fails without waiting must not keep the thread.
         yield_now().await;
     }
@@ -74,8 +82,7 @@ fn may_be_outage(result: &JobResult) -> bool {
     matches!(kind, Some(JobErrorKind::Retry | JobErrorKind::RetryIn(_)))
 }
 
-/// Gives the next call to one job, from another region for each `number`. The failures so far may come from a row of
-/// bad jobs.
+/// Picks a single job for the next call, from a different region of the list for each `number`. The failures so far may come from a series of bad jobs and not from an outage.
 fn probe(parts: &mut Vec<Vec<Waiting>>, number: u32) {
     let mut at = parts.iter().map(Vec::len).sum::<usize>() * number as usize / PROBES as usize;
     for part in &mut *parts {
@@ -98,6 +105,7 @@ fn give_up(parts: Vec<Vec<Waiting>>, result: &JobResult) -> Vec<Vec<Waiting>> {
             drop(job.reply.send(result.clone()));
         }
     }
+
     calls
 }
 
@@ -124,6 +132,7 @@ async fn call(
             .iter()
             .for_each(|value| value.restart());
     }
+
     let limit = jobs
         .iter()
         .filter_map(|job| job.cx.timeout())
@@ -143,6 +152,7 @@ async fn call(
         ended = timeout(limit, handler) => ended,
         _ = dropped.next() => return None,
     };
+
     Some(match ended {
         Ok(Ok(result)) => result,
         Ok(Err(panic)) => Err(format!("panicked: {}", panic_message(&*panic)).into()),

@@ -1,4 +1,4 @@
-//! Gathers jobs for calls. A job keeps its slot until a call has room for it, so a worker never holds more jobs than its calls
+//! Gathers jobs for the calls of bulk handlers. A job keeps its slot until a call has room for it, so a worker never holds more jobs than its calls
 //! and slots can take.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -49,6 +49,7 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         if cx.is_last_attempt() && cx.running().run_number() > 1 {
             kind.most = 1;
         }
+
         // A call does not wait for jobs that cannot come.
         if cx.running().has_turn() {
             kind.most = 1;
@@ -56,8 +57,10 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         for value in cx.running().attachments.iter() {
             kind.most = kind.most.min(value.most_within(kind.wait));
         }
-        // Each call has the timeout.
+
+        // The job's timeout applies to each call of the handler, and not to the whole run.
         cx.running().take_over_timeout();
+
         let result = cx.state::<Gatherer>()?.add(&cx, kind);
         result
             .await
@@ -97,12 +100,14 @@ impl Gatherer {
             }
             sender
         });
+
         let (reply, result) = oneshot::channel();
         // Fails if the worker is stopping.
         let _ = collector.send(Waiting {
             cx: cx.clone(),
             reply,
         });
+
         result
     }
 }
@@ -124,6 +129,7 @@ async fn collect(
                 break slot;
             }
         };
+
         first.cx.running().free_slot();
         let mut jobs = vec![first];
         let fill = async {
@@ -135,6 +141,7 @@ async fn collect(
             }
         };
         let _ = timeout(kind.wait, fill).await;
+
         let worker = Arc::clone(&shared);
         let task = async move {
             call::run(kind, jobs, &worker).await;

@@ -1,3 +1,5 @@
+//! The jobs that a bulk handler gets in one call.
+
 use std::{
     ops::Deref,
     sync::{Arc, OnceLock},

@@ -1,7 +1,7 @@
-//! Holds of groups: one record for each queue, which workers read with their poll.
+//! A *hold* pauses one group of a queue. Each queue has one record with its holds, which workers read with their regular poll.
 //!
 //! A worker *parks* a job of a held group: it releases the job with a delay, and the job keeps its place. So the backlog behind
-//! it stays blocked, and no claim has to know of holds. A resume makes the parked jobs due. If that is lost, they come back by
+//! it stays blocked, and no claim has to know of holds. A resume makes the parked jobs due. If that call fails, the jobs come back by
 //! themselves after [`LONGEST_PARKING`].
 
 mod worker;
@@ -77,7 +77,7 @@ fn write(entry: &Entry<Holds>, now: u64) -> Write {
 
 impl Queue {
     /// Keeps all workers from starting the jobs of a group for this long, at most 366 days, or with `None` until
-    /// [`resume_group`](Queue::resume_group). They follow within two seconds. Running jobs and other groups continue, and no job
+    /// [`resume_group`](Queue::resume_group). Workers apply the hold within two seconds. Running jobs and other groups continue, and no job
     /// spends an attempt. A longer hold is not shortened.
     ///
     /// A hold costs the same for any backlog, and no call while no group is held. It does not stop a job that a bulk handler
@@ -105,6 +105,7 @@ impl Queue {
     pub async fn resume_group(&self, queue: &str, key: &str) -> Result<bool> {
         let queue = QueueName::new(queue)?;
         let store = self.store_of_holds(key)?;
+
         let resume = async {
             let now = store.now().await?;
             let end = |mut entry: Entry<Holds>| async move {
@@ -116,7 +117,8 @@ impl Queue {
         };
         let was_held = self.within_deadline("resume a group", Box::pin(resume));
         let was_held = was_held.await?;
-        // Also without a hold, so that a call that has failed can be repeated.
+
+        // Wake the group even if it had no hold, so that a call that has failed can be repeated.
         self.wake_group(&queue, key).await?;
         Ok(was_held)
     }
@@ -129,12 +131,15 @@ impl Queue {
     ) -> Result<GroupHold> {
         let store = self.store_of_holds(key)?;
         let called = Instant::now();
+
         let hold = async {
             let clock = store.read_clock().await?;
             let now = clock.time;
+
             // Rounded up, so that many jobs that fail together need few writes.
             let end = |time: Duration| clock.latest(called).max(now) + millis(time.min(LONGEST));
             let until = duration.map(|time| (end(time) + 1).next_multiple_of(100));
+
             let hold = |mut entry: Entry<Holds>| async move {
                 entry.value.expire(now);
                 let before = entry.value.groups.get(key).copied();
@@ -143,8 +148,9 @@ impl Queue {
                 if let Some(longer) = before.filter(|before| before.end() >= hold.end()) {
                     return Ok((None, longer));
                 }
+
                 entry.value.groups.insert(key.into(), hold);
-                // The rest is room for the fields of later releases.
+                // The last 4 KiB are reserved for the fields of later releases.
                 if encode(&entry.value).value.len() > MAX_RECORD - 4_096 {
                     return Err(Error::Invalid {
                         what: "number of held groups",
@@ -152,10 +158,12 @@ impl Queue {
                         allowed: "as many as fit into 60 KiB with their keys; pause the queue instead",
                     });
                 }
+
                 Ok((Some(write(&entry, now)), hold))
             };
             store.update(holds_key(queue), hold).await
         };
+
         self.within_deadline("hold a group", Box::pin(hold)).await
     }
 
@@ -171,7 +179,7 @@ impl Queue {
         self.within_deadline("resume a group", wake).await
     }
 
-    /// Returns the calls of a driver whose groups have places, or an error that names the feature which needs them.
+    /// Returns the driver's operations on blocked jobs if it supports group limits. Otherwise returns an error that names `feature`.
     pub(crate) fn with_groups(&self, feature: &'static str) -> Result<&dyn Blocking> {
         let has_places = self.driver().routing_for(Feature::GroupLimits).is_some();
         let blocking = self.driver().inspect().and_then(|all| all.blocking());
@@ -189,7 +197,7 @@ impl Queue {
         Ok(all?.remove(0))
     }
 
-    /// Likewise for several queues, with one read.
+    /// Returns the held groups of several queues, with one read.
     pub(crate) async fn holds_of(
         &self,
         queues: &[QueueName],
@@ -197,15 +205,18 @@ impl Queue {
         let (Some(store), Ok(_)) = (self.optional_store(), self.with_groups("groups")) else {
             return Ok(vec![BTreeMap::new(); queues.len()]);
         };
+
         let keys = Vec::from_iter(queues.iter().map(holds_key));
         let mut all = Vec::new();
         for (key, record) in keys.iter().zip(store.read_repeated(&keys).await?) {
             all.push(decode::<Holds>(key, record.as_ref())?.unwrap_or_default());
         }
+
         if (all.iter().flat_map(|holds| holds.groups.values())).any(|hold| hold.until.is_some()) {
             let now = store.now().await?;
             all.iter_mut().for_each(|holds| holds.expire(now));
         }
+
         Ok(all.into_iter().map(|holds| holds.groups).collect())
     }
 }

@@ -1,7 +1,6 @@
 //! Applies the holds of groups in a worker.
 //!
-//! A resume ends the hold, and then makes the parked jobs due. It misses a job that a worker is just parking. So the worker
-//! parks the job, and then looks at the hold again with its next poll.
+//! A worker *parks* a job of a held group by releasing it with a delay. A resume ends the hold, and then makes the parked jobs due. It misses a job that a worker is parking at that moment. So after parking a job, the worker checks the hold again with its next poll.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -50,7 +49,7 @@ struct State {
     read: BTreeMap<QueueName, (u64, Holds)>,
     /// The holds that jobs of this worker have stored, and when. An earlier read does not have them.
     own: BTreeMap<(QueueName, String), (GroupHold, Instant)>,
-    /// The holds for which jobs were parked since the last look.
+    /// The holds for which jobs were parked since the last check.
     parked: BTreeSet<Parked>,
 }
 
@@ -77,7 +76,7 @@ impl State {
             .max_by_key(GroupHold::end)
     }
 
-    /// Forgets holds that are over. A record keeps those while another group is held.
+    /// Forgets holds that are over. The stored record still has them while another group is held.
     fn expire(&mut self, queue: &QueueName, now: u64) {
         self.own.retain(|_, (hold, _)| hold.end() > now);
         if let Some((_, holds)) = self.read.get_mut(queue) {
@@ -93,6 +92,7 @@ impl HeldGroups {
         if !self.is_active.load(Ordering::Acquire) {
             return None;
         }
+
         let hold = self.state.lock().hold(&job.running().lease().queue, key)?;
         Some((key, hold))
     }
@@ -116,6 +116,7 @@ impl HeldGroups {
             }
             left = left.min(Duration::from_millis(until - now));
         }
+
         job.running().attachments.add(Box::new(Parked {
             queue: queue.clone(),
             key: key.into(),
@@ -124,7 +125,7 @@ impl HeldGroups {
         Ok(Err(Refusal::InTurn(left)))
     }
 
-    /// Makes the jobs due whose holds were gone at the last read. Leaves those groups in `parked` for which that fails.
+    /// Makes the jobs due whose holds were gone at the last read. After a transient error, the remaining groups stay in `parked`.
     async fn wake_resumed(&self, shared: &Shared, parked: &mut BTreeSet<Parked>) {
         for one in parked.clone() {
             let hold = self.state.lock().stored(&one.queue, &one.key);
@@ -136,6 +137,7 @@ impl HeldGroups {
                     return;
                 }
             }
+
             parked.remove(&one);
         }
     }
@@ -161,6 +163,7 @@ impl Watch for HeldGroups {
         if shared.driver().routing_for(Feature::GroupLimits).is_none() {
             return Vec::new();
         }
+
         let queues = shared.settings.queues.iter();
         queues.map(|(queue, _)| holds_key(queue)).collect()
     }
@@ -172,12 +175,14 @@ impl Watch for HeldGroups {
                 state.read.remove(queue);
                 continue;
             };
+
             if state.read.get(queue).map(|(version, _)| *version) != Some(record.version) {
                 let holds = Versioned::<Holds>::decode_or_warn(&holds_key(queue), record);
                 let holds = holds.map(|found| found.value).unwrap_or_default();
                 state.read.insert(queue.clone(), (record.version, holds));
             }
         }
+
         state.own.retain(|_, (_, stored)| *stored >= asked);
         let is_active = !state.read.is_empty() || !state.own.is_empty();
         self.is_active.store(is_active, Ordering::Release);
@@ -200,6 +205,7 @@ impl Background for HeldGroups {
         Box::pin(async move {
             let take = || mem::take(&mut self.state.lock().parked);
             let mut parked = BTreeSet::new();
+
             let regular = async {
                 loop {
                     parked.extend(take());
@@ -211,6 +217,7 @@ impl Background for HeldGroups {
                 }
             };
             shared.until_settled(regular).await;
+
             parked.extend(take());
             let last = async {
                 if !parked.is_empty() && shared.read_watched().await.is_ok() {
@@ -236,15 +243,18 @@ impl JobContext {
                 allowed: "a job with a `group`",
             });
         };
+
         let queue = &self.running().lease().queue;
         let key = &group.key;
         let hold = self.queue_handle().store_hold(queue, key, Some(duration));
         let hold = (hold.await?, Instant::now());
+
         if let Ok(held) = self.state::<Arc<HeldGroups>>() {
             let mut state = held.state.lock();
             state.own.insert((queue.clone(), key.clone()), hold);
             held.is_active.store(true, Ordering::Release);
         }
+
         Ok(())
     }
 }

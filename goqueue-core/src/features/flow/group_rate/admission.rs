@@ -1,4 +1,6 @@
 //! Checks the rate of a job's group before the job starts, and refunds the start if the handler is not called after all.
+//!
+//! A job that would exceed the rate is postponed until its *turn*, the time at which it may start.
 
 use std::{
     collections::BTreeSet,
@@ -43,6 +45,7 @@ impl AtEnd for GroupRates {
         if !(shared.is_draining() && shared.settings.waits_for_groups) {
             return;
         }
+
         for run in runs {
             if let Some(PutOff(wait)) = run.running.attachments.get() {
                 let now = Instant::now();
@@ -64,6 +67,7 @@ impl BeforeRun for GroupRates {
 
     fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
         let turn = *self.turns.lock().first()?;
+
         Some(Box::pin(async move {
             // Other jobs may become due meanwhile.
             sleep_until(turn.min(Instant::now() + LOOK_AGAIN)).await;
@@ -80,6 +84,7 @@ impl BeforeRun for GroupRates {
         let job = context.envelope();
         let group = job.group.as_ref()?;
         let rate = parse_group_rate(group.rate.as_ref()?);
+
         Some(check_in_turn(shared, context, async move {
             let refusal = match rate {
                 Ok(rate) => {
@@ -106,6 +111,7 @@ impl BeforeRun for GroupRates {
                     error.to_string(),
                 ))),
             };
+
             Ok(refusal.map_or(Ok(()), Err))
         }))
     }
@@ -129,6 +135,7 @@ impl Attachment for Start {
         if !self.is_open.swap(false, AcqRel) {
             return None;
         }
+
         Some(Box::pin(async {
             if let Err(error) = self.rate.refund(self.until).await {
                 tracing::debug!(%error, "failed to refund an unused start of a group; it counts as used");

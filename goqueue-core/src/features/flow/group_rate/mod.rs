@@ -4,8 +4,7 @@
 //! behind it stays blocked. So only the jobs with a place wait for the rate, and no driver needs a rate limiter.
 //!
 //! A turn is the time at which an earlier start stops counting. So jobs that have started together are followed by jobs that are
-//! due together, which one worker reserves and counts with one write. Evenly spaced turns would need a write each, and one record
-//! takes only one per round trip.
+//! due together, which one worker reserves and counts with one write. Evenly spaced turns would need a write each, and a record accepts only one write per round trip.
 
 pub(crate) mod admission;
 
@@ -75,6 +74,7 @@ impl GroupRate {
     fn new(queue: &Queue, job: &Envelope, group: &str, (most, time): (u32, Duration)) -> Self {
         let hash = hash_key(group);
         let period = time.as_micros();
+
         Self {
             queue: queue.clone(),
             key: KIND.key(format!("{} {hash:032x} {period}", job.queue)),
@@ -97,6 +97,7 @@ impl GroupRate {
             until,
             sent: Mutex::default(),
         })));
+
         self.queue
             .within_deadline("refund a start", refund)
             .await
@@ -114,16 +115,18 @@ impl GroupRate {
         store: Store<'_>,
         requests: Vec<Request>,
     ) -> Result<Attempt<Vec<Turn>, Vec<Request>>> {
-        // At the same time, since another worker's write until the end of this one is a conflict.
+        // Read the record and the clock concurrently, since any write of another worker between this read and the write below causes a conflict.
         let (mut starts, now) =
             try_join(store.entry::<Starts>(self.key.clone()), store.now()).await?;
         let now = now * 1_000;
         let period = self.time.as_micros() as u64;
+
         let refunds = requests.iter().filter_map(|request| match request {
             Request::Refund(refund) => Some(&**refund),
             Request::Start { .. } => None,
         });
         starts.value.refund(refunds, period);
+
         let turns = Vec::from_iter(requests.iter().map(|request| {
             let turn = match *request {
                 Request::Start { job, most } => starts.value.ask(job, now, most.into(), period),
@@ -137,8 +140,10 @@ impl GroupRate {
                 }
             }
         }));
+
         let waiting = Duration::from_micros(starts.value.last_turn().saturating_sub(now));
         let write = starts.write().expires_in(waiting + self.time * 2);
+
         // A turn that is not stored only costs its job its rank. That is not worth competing with jobs that can start.
         let all_wait = turns.iter().all(|turn| matches!(turn, Turn::In(_)));
         Ok(if store.write_one(write).await? || all_wait {
@@ -167,11 +172,12 @@ struct Starts {
 }
 
 impl Starts {
-    /// Removes the starts that no earlier write may have removed.
+    /// Removes refunded starts, except those that an earlier write may have removed already.
     fn refund<'a>(&mut self, refunds: impl Iterator<Item = &'a Refund>, period: u64) {
         let next = self.refunds.last().map_or(0, |(position, _)| position + 1);
         let mut write = None;
         let slice = period / SLICES;
+
         for refund in refunds {
             let mut sent = refund.sent.lock();
             let has_failed = |(position, token): (u64, u32)| {
@@ -182,6 +188,7 @@ impl Starts {
                 continue;
             }
             *sent = Some(*write.get_or_insert_with(|| (next, random_number() as u32)));
+
             // An entry of another slice has only the starts of other jobs.
             let mut entries = self.recent.iter_mut();
             let own = entries
@@ -190,6 +197,7 @@ impl Starts {
                 *starts = starts.saturating_sub(1);
             }
         }
+
         self.recent.retain(|(_, starts)| *starts > 0);
         self.refunds.extend(write);
         self.refunds
@@ -211,6 +219,7 @@ impl Starts {
             used += starts;
             used >= most
         });
+
         full.map_or(now, |(until, _)| *until) + ahead / most * period
     }
 
@@ -231,6 +240,7 @@ impl Starts {
             let turn = self.free_behind(ahead, now, most, period);
             free.max(turn.min(now + period.max(LONGEST_TURN)))
         };
+
         match rank {
             Some(rank) if turn > now => self.waiting[rank].1 = turn,
             None if turn > now => self.waiting.push((job, turn)),
@@ -247,6 +257,7 @@ impl Starts {
             }
             _ => self.recent.push((until, 1)),
         }
+
         self.waiting.truncate(MAX_GROUP_CONCURRENCY as usize);
         turn
     }
@@ -261,11 +272,13 @@ mod tests {
     #[test]
     fn jobs_that_never_come_back_hold_up_a_new_one_for_at_most_one_window() {
         const HOUR: u64 = 3_600_000_000;
+
         let mut record = Starts::default();
         let now = HOUR * 9;
         for job in 0..100 {
             record.ask(job, now, 12, HOUR);
         }
+
         // The window has a millisecond more, since the clock is rounded.
         let turn = record.ask(100, now, 12, HOUR);
         assert_eq!(turn, now + HOUR + 1_000);
@@ -290,12 +303,15 @@ mod tests {
             record.refund([refund].into_iter(), HOUR);
             record.recent[0].1
         };
+
         let mut record = with_starts(HOUR);
         let refund = new();
+
         // This write loses against that of another worker.
         send(&mut with_starts(HOUR), &refund);
         assert_eq!(send(&mut record, &new()), 49);
         assert_eq!([(); 2].map(|()| send(&mut record, &refund)), [48, 48]);
+
         for _ in 0..20 {
             send(&mut record, &new());
         }
@@ -310,6 +326,7 @@ mod tests {
         for job in 0..100 {
             record.ask(job, 9 * SECOND, 4, SECOND);
         }
+
         let late = 20 * SECOND;
         assert_eq!(
             [4, 5].map(|job| record.ask(job, late, 4, SECOND)),
@@ -325,10 +342,12 @@ mod tests {
             let mut record = Starts::default();
             let mut starts = Vec::new();
             let mut asked = 0;
+
             while starts.len() < 1_000 {
                 let (now, job) = due.pop_first().unwrap();
                 asked += 1;
                 let turn = record.ask(job, now, most, PERIOD);
+
                 let late = asked % 5 * 1_000;
                 if turn > now {
                     due.insert((turn + late, job));
@@ -337,6 +356,7 @@ mod tests {
                     due.insert((now + late, job + places));
                 }
             }
+
             let case = format!("{most} starts, {places} places: asked {asked} times");
             let mut windows = starts.windows(most as usize + 1);
             assert!(

@@ -1,4 +1,4 @@
-//! Listing, changing and holding limits.
+//! Lists, changes and holds limits.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub struct LimitInfo {
     pub name: String,
     /// Its queues and numbers.
     pub limit: Limit,
-    /// Whether they come from [`Queue::set_limit`] and not from a configuration.
+    /// Whether the settings come from [`Queue::set_limit`] and not from a configuration.
     pub is_set_at_run_time: bool,
     /// The number of permits that workers hold, for jobs that run or are about to.
     pub permits: u32,
@@ -63,6 +63,7 @@ impl LimitInfo {
     fn new(name: String, limit: Limit, catalog: &Catalog, mut usage: Usage, now: u64) -> Self {
         usage.advance(&limit, now, &[]);
         let taken = usage.taken(None);
+
         let holders = usage.holders.iter().filter(|holder| holder.permits > 0);
         let mut holders = Vec::from_iter(holders.map(|holder| LimitHolder {
             host: holder.host.clone(),
@@ -71,6 +72,7 @@ impl LimitInfo {
             until: holder.until,
         }));
         holders.sort();
+
         let starts_soon = limit.rate.map(|rate| {
             let soon = millis(SOON);
             let window = millis(rate.window()).max(1);
@@ -79,6 +81,7 @@ impl LimitInfo {
             let free = rate.count().saturating_sub(later.taken(None).starts);
             u64::from(rate.count()) * (soon / window) + u64::from(free)
         });
+
         let reached = limit.rate.filter(|rate| taken.starts >= rate.count());
         Self {
             is_set_at_run_time: catalog.set.contains_key(&name),
@@ -111,8 +114,10 @@ impl Queue {
         let now = store.now().await?;
         let catalog = read_catalog(store, now).await?;
         let limits = catalog.listed(&self.config().limits);
+
         let keys: Vec<_> = limits.keys().map(|name| usage_key(name)).collect();
         let usages = store.get_all::<Usage>(&keys).await?;
+
         let infos = limits
             .into_iter()
             .zip(usages)
@@ -141,6 +146,7 @@ impl Queue {
             };
             store.edit(catalog_key(), change).await
         };
+
         self.within_deadline("set a limit", set).await
     }
 
@@ -154,7 +160,7 @@ impl Queue {
         self.within_deadline("reset a limit", reset).await
     }
 
-    /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. They follow within two seconds. A
+    /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. Workers apply the hold within two seconds. A
     /// longer hold is not shortened.
     ///
     /// # Errors
@@ -177,6 +183,7 @@ impl Queue {
         let store = self.store(LIMITS)?;
         let called = tokio::time::Instant::now();
         let now = store.read_clock().await?.latest(called);
+
         let limits = read_catalog(store, now)
             .await?
             .listed(&self.config().limits);
@@ -185,6 +192,7 @@ impl Queue {
             given: name.into(),
             allowed: "the name of a limit that is configured or set",
         })?;
+
         // Rounded up, so that many jobs that fail together need few writes.
         let until = duration.map(|duration| (now + millis(duration)).next_multiple_of(100));
         let hold = |mut entry: Entry<Usage>| async move {

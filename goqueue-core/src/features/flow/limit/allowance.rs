@@ -1,4 +1,4 @@
-//! What one worker holds of a limit, and how much it asks for next. Makes no calls.
+//! What one worker holds of a limit, and how much it asks for next. This module does not call the store. `mod.rs` defines the terms.
 //!
 //! The worker never uses more than the store may say: a decrease applies before it is written, an increase afterwards.
 
@@ -16,7 +16,7 @@ use crate::{error::Error, job::QueueName};
 
 /// How long a worker keeps what it does not use.
 pub(super) const LINGER: Duration = Duration::from_millis(100);
-/// How long it remembers how many permits it has used at once.
+/// How long a worker remembers how many permits it has used at once.
 const PEAK: Duration = Duration::from_secs(1);
 
 /// The longest window in which a worker may take all starts in advance. If it is lost, they count as used for that long.
@@ -25,15 +25,15 @@ pub(super) const SHORT_WINDOW: Duration = Duration::from_secs(10);
 /// Permits, which return when their job ends, or starts, which are used up.
 #[derive(Debug)]
 pub(super) struct Counter {
-    /// As stored.
+    /// The number that the store has for this worker.
     granted: u32,
     /// How many may be taken. Less than `granted` while running jobs have some that are to be returned.
     allowed: u32,
-    /// For jobs that are reserved, or being reserved.
+    /// The number in use for jobs that are reserved, or being reserved.
     taken: u32,
     /// Those of `taken` whose job has entered the middleware.
     active: u32,
-    /// Before this, the limit is known to have no more.
+    /// Until this time, the limit is known to be full.
     full_until: Instant,
     was_full: bool,
 }
@@ -64,12 +64,14 @@ impl Counter {
         self.allowed.min(self.granted).saturating_sub(self.taken)
     }
 
-    /// Applies a decrease, and returns the increase. Reserved jobs keep theirs unless it has expired in the store.
+    /// Applies a decrease, and returns the increase. Reserved jobs keep their permits and starts, unless these have expired in the store.
     fn lower(&mut self, allowed: u32, stored: u32, free: u32) -> Step {
         let granted = allowed.max(self.taken.min(stored)).max(self.active);
         debug_assert!(granted <= free.max(stored).max(self.active), "limit rule 3");
+
         self.granted = self.granted.min(granted).min(stored);
         self.allowed = self.allowed.min(allowed);
+
         Step {
             granted,
             more_granted: granted - self.granted,
@@ -161,9 +163,9 @@ pub(super) struct Allowance {
     pub(super) is_busy: bool,
     /// Why the last exchange with the store failed.
     pub(super) error: Option<Arc<Error>>,
-    /// How long the last one that succeeded took.
+    /// How long the last successful exchange took.
     pub(super) latency: Duration,
-    /// The range of the random pauses that its recent conflicts call for.
+    /// The range of the random pauses that the worker makes because of recent write conflicts.
     pub(super) spread: Duration,
 }
 
@@ -238,6 +240,7 @@ impl Allowance {
         if self.room(now) > 0 {
             return Some(now);
         }
+
         let empty = self.counters().filter(|counter| counter.room() == 0);
         let at = empty.fold(now, |at, counter| at.max(counter.full_until));
         (self.request.is_none() && !self.is_closed()).then_some(at)
@@ -250,6 +253,7 @@ impl Allowance {
         if self.room(now) >= possible || self.is_closed() {
             return false;
         }
+
         let request = self.request.get_or_insert(Request {
             queues: BTreeSet::new(),
             jobs,
@@ -258,6 +262,7 @@ impl Allowance {
         });
         request.queues.insert(queue.clone());
         request.jobs = request.jobs.max(jobs);
+
         true
     }
 
@@ -270,6 +275,7 @@ impl Allowance {
             jobs == 0 || self.counters().all(|one| one.taken <= one.granted),
             "limit rule 1"
         );
+
         self.peaks[0] = self.peaks[0].max(self.permits.taken);
         jobs
     }
@@ -288,20 +294,20 @@ impl Allowance {
         now < self.open_until && self.counters().all(|one| one.active <= one.granted)
     }
 
-    /// Undoes [`begin`](Self::begin) for a job that may not.
+    /// Undoes [`begin`](Self::begin) for a job that may not enter the middleware.
     pub(super) fn refrain(&mut self) {
         self.permits.active -= 1;
         self.starts.active -= 1;
     }
 
-    /// Delays the next request until a reserved job starts, or until `retry_at`. An earlier one would get no further start.
+    /// Delays the next request until a reserved job starts, or until `retry_at`. An earlier request would get no further start.
     pub(super) fn wait_if_capped(&mut self, retry_at: Instant) {
         if self.starts.is_capped() && self.starts.taken >= self.most_starts() {
             self.starts.full_until = retry_at;
         }
     }
 
-    /// Ends such a wait, since a start is about to be used or returned. Returns whether there was one.
+    /// Ends the delay from `wait_if_capped`, since a start is about to be used or returned. Returns whether there was one.
     pub(super) fn lift_cap(&mut self, now: Instant) -> bool {
         let was_waiting = self.starts.is_capped() && self.starts.full_until > now;
         if was_waiting {
@@ -333,10 +339,12 @@ impl Allowance {
         for count in [granted, allowed, taken, active] {
             *count = count.saturating_sub(1);
         }
+
         let Some(rate) = self.limit.rate else { return };
         if self.limit.queues.len() > 1 {
             self.demand.count_start(rate, now);
         }
+
         match self.started.last_mut() {
             Some((first, last, count)) if now - *first < rate.window() / PARTS => {
                 (*last, *count) = (now.max(*last), *count + 1);
@@ -363,7 +371,7 @@ impl Allowance {
             || !self.started.is_empty()
     }
 
-    /// Returns whether to keep starts in stock. Below the rate, a worker also does between the ends of its jobs.
+    /// Returns whether to keep starts in stock. Below the rate, a worker also keeps them between the ends of its jobs.
     fn keeps_stock(&self, now: Instant) -> bool {
         !self.is_idle(now)
             || (self.permits.taken > 0 && !self.starts.was_full && now < self.kept_until + PEAK)
@@ -377,6 +385,7 @@ impl Allowance {
         let keeps_stock = self.keeps_stock(now);
         // No worker waits for the permits of a limit that only has a rate.
         let may_wait = self.limit.concurrency.is_none() && self.permits.taken > 0;
+
         (!may_wait && has(&self.permits, !self.is_idle(now)))
             || has(&self.starts, keeps_stock)
             || !(keeps_stock || self.started.is_empty() || (self.reuse.is_on && self.has_jobs()))
@@ -388,6 +397,7 @@ impl Allowance {
         let Some(rate) = self.limit.rate.filter(|rate| rate.window() > SHORT_WINDOW) else {
             return u32::MAX;
         };
+
         let part = PEAK.max(self.latency * 4).div_duration_f64(rate.window());
         ((f64::from(rate.count()) * part) as u32).max(1)
     }
@@ -419,6 +429,7 @@ impl Allowance {
             self.peaks = [running, if is_idle { 0 } else { self.peaks[0] }];
             self.peak_at = now;
         }
+
         let request = self.request.as_ref();
         let asked = request.map_or(0, |request| request.taken.min(running) + request.jobs);
         let kept = self.peaks[0].max(self.peaks[1]).min(self.permits.granted);
@@ -428,6 +439,7 @@ impl Allowance {
         let needed = starting + permits.saturating_sub(running);
         let share = |all: u32| (all / self.limit.queues.len().max(1) as u32).max(1);
         let most = Amount::of(&self.limit);
+
         let lacks = Amount {
             permits: asked
                 .min(share(most.permits))
@@ -437,10 +449,12 @@ impl Allowance {
                 .min(claim)
                 .saturating_sub(free.starts),
         };
+
         if self.limit.rate.is_some() {
             if stored.starts < self.starts.active {
                 self.lapsed_at = now;
             }
+
             // A stock that doubles while it is used up, so that a distant limit costs few calls.
             let room = self.starts.room();
             let spare = free.starts / 4;
@@ -449,18 +463,21 @@ impl Allowance {
                 (true, false) => used.saturating_mul(2).max(room / 2).min(spare),
                 (true, true) => room.min(spare.max(self.reuse.freed)),
             };
+
             starts = needed
                 .max(starting + stock)
-                // Those that a claim in progress has taken count too, or each exchange during a claim would add more.
+                // The starts that a claim in progress has taken count too, or each exchange during a claim would add more.
                 .min(starting.max(self.most_starts()))
                 .min(free.starts);
+
             let coming = starts.saturating_sub(starting) + self.unreported();
             permits = permits.min(running.saturating_add(coming));
             if self.reuse.is_on && self.limit.concurrency.is_none() && running > 0 {
-                // No worker waits for them, and each change is a write.
+                // Keep the permits: no worker waits for them, and each change is a write.
                 permits = permits.max(self.permits.granted).min(free.permits);
             }
         }
+
         self.peaks[0] = self.peaks[0].max(permits.min(asked));
         Plan {
             permits: self.permits.lower(permits, stored.permits, free.permits),

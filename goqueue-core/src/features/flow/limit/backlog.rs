@@ -1,3 +1,5 @@
+//! Decides how often a worker polls a limited queue. A *probe* is a claim of one job whose permit is taken afterwards (`reserve.rs`).
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -11,8 +13,7 @@ const FASTEST: Duration = Duration::from_millis(25);
 const SLOWEST_BILLED: Duration = Duration::from_secs(5);
 /// The longest time without a claim, unless `worker.idle_poll` is longer.
 const LONGEST: Duration = Duration::from_secs(20);
-/// How many probes in a row have to find a job until the queue counts as having a backlog. One does not tell, since some
-/// drivers report more whenever a claim is full.
+/// How many probes in a row have to find a job until the queue counts as having a backlog. One probe is not enough, since some drivers report more jobs whenever a claim is full.
 const PROBES: u8 = 2;
 
 /// What a worker knows about the jobs of a limited queue. An empty queue is asked less and less often, and so is one whose
@@ -93,11 +94,13 @@ impl Backlog {
     pub(super) fn after_claim(&mut self, claim: &Claim, is_probe: bool, spread: Duration) {
         let longer = |pause: Duration, most| (pause * 2).clamp(FASTEST, most);
         let now = Instant::now();
+
         self.probes = match claim.has_more {
             false => PROBES,
             true if is_probe => self.probes.saturating_sub(1),
             true => 0,
         };
+
         if !claim.jobs.is_empty() {
             (self.poll_pause, self.wake_pause) = (Duration::ZERO, Duration::ZERO);
         } else if self.was_woken {
@@ -105,6 +108,7 @@ impl Backlog {
         } else {
             self.wake_pause /= 2;
         }
+
         if !claim.has_more && !claim.jobs.is_empty() {
             // Only after an empty claim does a driver have to notify the worker, and know when the next job is due.
             self.empty = Some((now, now));
@@ -112,10 +116,12 @@ impl Backlog {
             self.poll_pause = longer(self.poll_pause, self.slowest_poll);
             let next = claim.next.unwrap_or(Duration::ZERO);
             let mut pause = next.clamp(self.poll_pause, self.longest);
-            // Each poll then takes a permit and returns it, so many idle workers get in each other's way.
+
+            // If jobs cannot be put back, each poll takes a permit and returns it, so the writes of many idle workers conflict.
             if !self.can_put_back {
                 pause += spread + jitter(spread * 2, now);
             }
+
             self.empty = Some((now, now + pause));
         }
     }

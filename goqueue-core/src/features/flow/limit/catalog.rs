@@ -17,7 +17,7 @@ pub(super) const RENEWAL: Duration = Duration::from_secs(30);
 /// How long such a limit outlives its last renewal.
 const DECLARED_FOR: Duration = Duration::from_secs(120);
 
-/// A move sets the limits in the target one by one.
+/// A move to another backend does not copy this record, but sets the limits there one by one.
 pub(crate) const CATALOG: RecordKind = RecordKind {
     name: "limits",
     owner: Owner::None,
@@ -79,11 +79,12 @@ impl Catalog {
 }
 
 /// Stores the limits of the configuration, and removes those that no worker renews. A worker that has just started
-/// replaces the numbers of others.
+/// overwrites the values that other workers have declared.
 pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
     let store = queue.store(LIMITS)?;
     let now = store.now().await?;
     let until = now + millis(DECLARED_FOR + queue.config().worker.longest_rest());
+
     let change = |catalog: &mut Catalog| {
         catalog.expire(now);
         for (name, limit) in &queue.config().limits {
@@ -97,6 +98,7 @@ pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
                     .insert(name.clone(), Declared { limit, until });
             }
         }
+
         catalog.check_size()
     };
     store.edit(catalog_key(), change).await

@@ -29,8 +29,7 @@
 //! queue of the limit has waited for two seconds. While it waits for one limit, it holds no permit of another. At most 250
 //! workers hold permits of one limit.
 //!
-//! If the queues of a limit have different workers, those with a backlog get equal parts of a rate. What one cannot use goes
-//! to the others.
+//! If the queues of a limit have different workers, those with a backlog get equal parts of a rate. What one queue cannot use goes to the other queues.
 //!
 //! [`Worker::drain`](crate::Worker::drain) waits for a limit while its queues have ready jobs. On a driver without
 //! `Inspect`, it also needs a permit to see that they are empty.
@@ -55,7 +54,7 @@
 //! reads about three times a second, and less often if many workers compete. An idle queue costs no write, except on SQS
 //! FIFO queues. A job of a limited queue is never dispatched directly to a waiting worker.
 
-// Debug builds assert these rules:
+// A *permit* lets one job run, and a *start* is one unit of a rate. A worker's *room* is the number of jobs that it may still reserve with the permits and starts that it holds. Its *pool* for a limit gets and returns them in an *exchange* with the store. Debug builds assert these rules:
 //
 // 1. A job takes room before it is reserved, and only room that the store has granted.
 // 2. Each permit begins once, so the active jobs never outnumber those that have taken room.

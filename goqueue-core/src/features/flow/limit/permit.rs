@@ -1,3 +1,5 @@
+//! The permit of one job, from its reservation to its end. `mod.rs` defines the terms.
+
 use std::{mem, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
@@ -60,18 +62,21 @@ impl Attachment for Permit {
     /// Refuses if the permit has expired since the reservation.
     fn begin(&self) -> bool {
         debug_assert_eq!(*self.phase.lock(), Phase::Reserved, "limit rule 2");
+
         let now = Instant::now();
         let refusing = self.pools.iter().filter(|pool| !pool.lock().begin(now));
         if refusing.count() > 0 {
             self.pools.iter().for_each(|pool| pool.lock().refrain());
             return false;
         }
+
         *self.phase.lock() = Phase::InLayers;
         for pool in &*self.pools {
             if pool.lock().lift_cap(now) {
                 pool.owner.changed.notify_waiters();
             }
         }
+
         true
     }
 
@@ -84,6 +89,7 @@ impl Attachment for Permit {
                 .pools
                 .iter()
                 .all(|pool| pool.lock().has_start(self.reserved_at, now));
+
         if may_start {
             *phase = Phase::Starting;
         }
@@ -104,6 +110,7 @@ impl Attachment for Permit {
             let rate = limit.rate.filter(|rate| rate.window() >= time);
             [limit.concurrency, rate.map(|rate| rate.count())]
         });
+
         most.flatten()
             .min()
             .map_or(usize::MAX, |most| most as usize)
@@ -126,6 +133,7 @@ impl Attachment for Permit {
         if phase == Phase::Ended {
             return;
         }
+
         let now = Instant::now();
         for pool in &*self.pools {
             let mut own = pool.lock();
@@ -134,6 +142,7 @@ impl Attachment for Permit {
             if is_unused {
                 own.lift_cap(now);
             }
+
             match phase {
                 Phase::InLayers => own.return_start(),
                 Phase::Starting => own.count_start(now),
@@ -146,6 +155,7 @@ impl Attachment for Permit {
                 own.end(now);
             }
             drop(own);
+
             if !had_room || is_unused {
                 pool.owner.changed.notify_waiters();
             }

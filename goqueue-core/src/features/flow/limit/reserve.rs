@@ -1,7 +1,7 @@
 //! Reservations of a worker with limits. Limited queues are claimed as far as there are permits. They never take part in a
 //! waiting reservation, to which a push or a long poll could deliver a job at any time.
 //!
-//! A permit costs two writes, which is too much for a queue that may well be empty. So that gets a *probe*: a claim of one
+//! A permit costs two writes, which is too much for a queue that may well be empty. So such a queue gets a *probe*: a claim of one
 //! job, whose permit is taken afterwards. Of many idle workers, only the one that has the job then writes. If the limit has
 //! become full in the meantime, the job is put back at the front, and the worker takes its next permit first.
 
@@ -53,20 +53,23 @@ impl Limited {
             let is_new = own.confirmed == 0;
             !own.was_full() && (is_new || !own.may_be_held()) && own.error.is_none()
         };
+
         self.backlog.lock().is_quiet() && self.pools.iter().all(is_open)
     }
 
-    /// Asks all limits for room. One that was full is asked first, so that the others are not held in vain.
+    /// Asks all limits for room. A limit that was full is asked first, so that the others are not held in vain.
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
         let mut pools = Vec::from_iter(&*self.pools);
         let mut pins = Vec::new();
         pools.order_by_key(|pool| !pool.lock().was_full());
+
         for pool in pools {
             pins.push(pool.pin());
             if !pool.ask(&self.name, jobs).await {
                 return Vec::new();
             }
         }
+
         pins
     }
 
@@ -76,6 +79,7 @@ impl Limited {
             .pools
             .iter()
             .find_map(|pool| pool.lock().error.clone())?;
+
         Some(match *error {
             // Stops the worker.
             Error::Closed { driver } => Error::Closed { driver },
@@ -112,6 +116,7 @@ impl Rationing for Limits {
             if limited.is_empty() {
                 return driver.reserve_by(request, weights).await;
             }
+
             let now = Instant::now();
             if limited.iter().any(|queue| queue.is_ready(now)) {
                 let jobs = self
@@ -121,6 +126,7 @@ impl Rationing for Limits {
                     return Ok(jobs);
                 }
             }
+
             request
                 .queues
                 .retain(|share| limited.iter().all(|queue| queue.name != share.queue));
@@ -129,12 +135,14 @@ impl Rationing for Limits {
                 if let Some(error) = errors.and_then(|mut errors| errors.pop()) {
                     return Err(error);
                 }
+
                 if !request.wait.is_zero() {
                     let ready = timeout(request.wait, self.any_ready(&limited));
                     request.cancel.run_until_cancelled(ready).await;
                 }
                 return Ok(Vec::new());
             }
+
             request.cancel = request.cancel.child_token();
             let cancel = request.cancel.clone();
             let waits = !request.wait.is_zero();
@@ -143,6 +151,7 @@ impl Rationing for Limits {
                 cancel.cancel();
                 std::future::pending().await
             };
+
             tokio::select! {
                 biased;
                 never = interrupt, if waits => never,
@@ -170,11 +179,13 @@ impl Rationing for Limits {
         Box::pin(async move {
             let driver = self.owner.queue.driver();
             let all = Arc::clone(&self.queues.borrow());
+
             let mut waiting = Vec::new();
             for queue in all.iter().filter(|queue| shared.serves(&queue.name)) {
                 if let Some(error) = queue.error() {
                     return Err(error);
                 }
+
                 let was_empty = queue.backlog.lock().was_empty();
                 let has_jobs = match driver.inspect() {
                     _ if !is_idle => true,
@@ -188,6 +199,7 @@ impl Rationing for Limits {
                 };
                 waiting.extend(has_jobs.then_some(queue));
             }
+
             if !waiting.is_empty() {
                 let _ = timeout(POLL, self.any_ready(&waiting)).await;
             }
@@ -211,6 +223,7 @@ impl Limits {
         let can_put_back = driver.capabilities().release_without_attempt;
         let entry = |queue| Entry::new(queue, can_put_back, now);
         let mut round = Round(limited.iter().copied().map(entry).collect());
+
         let asks = (round.0.iter())
             .filter(|entry| entry.probe == Probe::None && entry.queue.is_ready(now))
             .filter_map(|&Entry { queue, .. }| {
@@ -219,10 +232,12 @@ impl Limits {
             });
         let asks = concurrent::join_all(Vec::from_iter(asks));
         let _pins = request.cancel.run_until_cancelled(asks).await;
+
         if limited.len() > 1 {
             self.shuffle(&mut request.queues);
         }
         let mut jobs = driver.claim_within(request, weights, &mut round).await?;
+
         let probed = (round.0.iter_mut()).filter(|entry| entry.probe == Probe::Found);
         let refused = concurrent::join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {
@@ -231,22 +246,25 @@ impl Limits {
             }
             queue.backlog.lock().forget();
         }
+
         for entry in &mut round.0 {
             if entry.is_due {
                 entry.queue.backlog.lock().wanted = entry.wanted;
             }
             permits.push((entry.queue.name.clone(), std::mem::take(&mut entry.permits)));
         }
+
         Ok(jobs)
     }
 
-    /// Returns for how many jobs to get permits. A queue that others leave no slot to gets none.
+    /// Returns for how many jobs to get permits. A queue gets no permits if other queues take all slots.
     fn wanted(&self, queue: &Limited, request: &ReserveRequest) -> u32 {
         let backlog = queue.backlog.lock();
         let last = backlog.wanted.min(count(request.max));
         if self.weights.is_none() {
             return if last > 0 { count(request.max) } else { 0 };
         }
+
         let share = request
             .queues
             .iter()
@@ -267,8 +285,9 @@ impl Limits {
             let mut hasher = DefaultHasher::new();
             (seed, &share.queue).hash(&mut hasher);
             let uniform = hasher.finish() as f64 / u64::MAX as f64;
+
             let weight = weights.get(&share.queue).copied().unwrap_or(1);
-            // The bits of positive numbers have their order.
+            // The bits of positive floats sort in the same order as their values.
             (uniform.ln().abs() / f64::from(weight)).to_bits()
         });
     }
@@ -304,7 +323,7 @@ enum Probe {
     None,
     Allowed,
     Sent,
-    /// Its job has no permit yet.
+    /// The probe has found a job, which has no permit yet.
     Found,
 }
 
@@ -336,6 +355,7 @@ impl<'a> Entry<'a> {
                 .for_each(|earlier| earlier.lock().put_back(jobs - taken));
             jobs = taken;
         }
+
         self.taken += jobs;
         jobs
     }
@@ -347,6 +367,7 @@ impl<'a> Entry<'a> {
         for pool in pools.iter().filter(|_| jobs > 0) {
             pool.lock().kept_until = Instant::now() + LINGER;
         }
+
         self.permits
             .extend((0..jobs).map(|_| Box::new(Permit::new(pools)) as _));
         self.taken -= jobs;
@@ -388,6 +409,7 @@ impl Quota for Round<'_> {
         if !entry.is_due {
             return 0;
         }
+
         entry.wanted = count(entry.permits.len() + share.share);
         let jobs;
         (entry.probe, jobs) = match entry.probe {
@@ -397,6 +419,7 @@ impl Quota for Round<'_> {
                 room => (Probe::None, room),
             },
         };
+
         if jobs > 0 {
             entry.queue.backlog.lock().before_claim();
         }
@@ -407,12 +430,14 @@ impl Quota for Round<'_> {
         let Some(entry) = self.0.iter_mut().find(|entry| entry.queue.name == *queue) else {
             return;
         };
+
         let mut spread = Duration::ZERO;
         for pool in &*entry.queue.pools {
             let mut own = pool.lock();
             own.demand.set_backlog(queue, claim.has_more);
             spread = spread.max(own.spread);
         }
+
         entry.grant(count(claim.jobs.len()));
         let is_probe = entry.probe == Probe::Sent;
         if is_probe {
@@ -422,6 +447,7 @@ impl Quota for Round<'_> {
                 Probe::Found
             };
         }
+
         let mut backlog = entry.queue.backlog.lock();
         backlog.after_claim(claim, is_probe, spread);
     }

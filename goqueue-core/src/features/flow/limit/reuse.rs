@@ -1,4 +1,4 @@
-//! Lets a worker use its starts again without a write, where many workers share a rate and their jobs are long.
+//! Lets a worker use its *starts* (units of a rate) again without a write, where many workers share a rate and their jobs are long.
 //!
 //! Each such job would otherwise cost two writes of the same record, and most of them would fail. So the worker does not report
 //! a start that it has used. The store goes on counting it as held, and one window later the worker may use it again.
@@ -12,7 +12,7 @@ use super::{
     usage::{Usage, sum},
 };
 
-/// Fewer holders rarely write at the same time.
+/// The number of workers from which starts are reused. Fewer workers rarely write at the same time.
 const CROWD: usize = 8;
 
 #[derive(Debug, Default)]
@@ -60,10 +60,12 @@ impl Allowance {
         if free <= stored {
             self.reuse.full_at = Some(now);
         }
+
         let was_full = |at: Instant| (now - at) / 2 < self.window();
         if !self.reuse.is_on || !self.reuse.full_at.is_some_and(was_full) {
             return free;
         }
+
         let share = self
             .request
             .as_ref()
@@ -77,6 +79,7 @@ impl Allowance {
         if !self.reuse.is_on || window > SHORT_WINDOW {
             return (None, false);
         }
+
         let passed = self
             .started
             .extract_if(.., |(_, last, _)| *last + window <= now);
@@ -86,6 +89,7 @@ impl Allowance {
             self.reuse.freed = freed;
             self.kept_until = self.kept_until.max(now + LINGER.max(window / 5));
         }
+
         let first = self.started.first().map_or(now, |(_, last, _)| *last);
         (Some(first + window), freed > 0)
     }

@@ -1,7 +1,7 @@
 //! Divides a rate among queues that have different workers.
 //!
 //! Starts often become free in a burst, and the worker with the most slots would take nearly all. So a worker with a backlog
-//! notes how many starts of the window it has yet to get, and the others leave those. It claims no more than it can use.
+//! notes how many starts of the window it has yet to get, and the other workers leave these starts to it. A worker claims no more than it can use.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -43,7 +43,7 @@ pub(super) struct Demand {
     starts: f64,
     time: Duration,
     measured_at: Option<Instant>,
-    /// Whether it waits for the rate since then.
+    /// Whether the worker has been waiting for the rate since `measured_at`.
     pub(super) is_denied: bool,
 }
 
@@ -67,6 +67,7 @@ impl Demand {
     /// Returns how many jobs the worker would start in a window if the rate allowed it.
     fn measure(&mut self, window: Duration, now: Instant) -> u32 {
         self.recent.retain(|(at, _)| now - *at < window);
+
         let passed = self
             .measured_at
             .replace(now)
@@ -76,9 +77,11 @@ impl Demand {
         } else if !self.is_denied {
             self.time += passed.min(AHEAD * 2);
         }
+
         if self.time > window.max(AHEAD) * 2 {
             (self.starts, self.time) = (self.starts / 2.0, self.time / 2);
         }
+
         if self.starts == 0.0 {
             return u32::MAX;
         }
@@ -115,15 +118,18 @@ pub(super) fn divide(
     let Some(rate) = own.limit.rate.filter(|_| own.limit.queues.len() > 1) else {
         return part;
     };
+
     let window = rate.window();
     let now = Instant::now();
     let free = Amount::of(&own.limit)
         .starts
         .saturating_sub(usage.taken(Some(id)).starts);
+
     if window >= LONG_WINDOW && own.is_denied(free) {
         let asked = own.request.iter().flat_map(|request| &request.queues);
         own.demand.backlogs.extend(asked.cloned());
     }
+
     let demand = &mut own.demand;
     let shares = &mut usage.shares;
     let possible = demand.measure(window, now);
@@ -142,9 +148,11 @@ pub(super) fn divide(
             .count();
         rate.count().div_ceil((queues.len() * workers) as u32)
     };
+
     let entries = || shares.iter().filter(|share| share.id == id);
     let target = sum(entries().map(of_own)).min(possible);
     let count = entries().count() as u32;
+
     // A worker without a known backlog takes what it needs to find out.
     if queues.iter().any(|queue| demand.backlogs.contains(*queue))
         && queues.iter().any(|queue| !served.contains(queue))
@@ -158,11 +166,12 @@ pub(super) fn divide(
         };
         let others = shares.iter().filter(|share| share.id != id);
         let owed = sum(others.map(|share| share.starts.saturating_sub(held(share.id))));
+
         part.claim = target.saturating_sub(demand.used_within(window, now));
         part.free = free.saturating_sub(owed).max(part.claim.min(free));
     }
 
-    // Includes its starts that stop counting before the next exchange.
+    // Includes the worker's starts that stop counting before the next exchange.
     let lacks = target.saturating_sub(demand.used_within(window.saturating_sub(AHEAD), now));
     for share in shares.iter_mut().filter(|share| share.id == id) {
         let starts = lacks.div_ceil(count);
@@ -170,12 +179,14 @@ pub(super) fn divide(
             (share.starts, share.until) = (starts, time + WAITS_FOR);
         }
     }
+
     part
 }
 
-/// Gives a worker an entry for each of these queues, unless that has `most` of them, and removes its others.
+/// Gives a worker an entry for each of these queues, unless the queue has `most` entries already. Removes the worker's entries for other queues.
 fn enter(shares: &mut Vec<Share>, id: u64, queues: &BTreeSet<QueueName>, most: usize) {
     shares.retain(|share| share.id != id || queues.contains(&share.queue));
+
     for queue in queues {
         let of_queue = || shares.iter().filter(|share| share.queue == *queue);
         if shares.len() < MAX_WAITING

@@ -17,7 +17,7 @@ use crate::{
     store::{Entry, Labels, OnMove, Owner, RecordKind, Setting, Write, millis},
 };
 
-/// Starts within the same of this many parts of the window share an entry, with the time of the last one.
+/// The window is divided into this many parts. Starts within one part share an entry, which has the time of the last start.
 pub(super) const PARTS: u32 = 100;
 /// The maximum numbers of entries, so that the record fits the store.
 const MAX_HOLDERS: usize = 250;
@@ -67,7 +67,7 @@ pub(super) struct Holder {
     pub(super) starts_until: u64,
 }
 
-/// A worker that has less than its share. Without it, a backlog in one queue would keep all permits from the workers of the
+/// A worker that has less than its share. Without this entry, a backlog in one queue would keep all permits from the workers of the
 /// limit's other queues.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Waiter {
@@ -92,7 +92,7 @@ pub(super) fn sum(counts: impl Iterator<Item = u32>) -> u32 {
     counts.fold(0, u32::saturating_add)
 }
 
-/// Returns the write of a record, which expires some time after all that it has.
+/// Returns the write of a record, which expires some time after its last entry.
 pub(super) fn write(entry: &Entry<Usage>, limit: &Limit, now: u64) -> Write {
     let ends = entry.value.holders.iter().map(|holder| holder.until);
     let left = ends.chain(entry.value.held_until).fold(now, u64::max) - now;
@@ -105,15 +105,17 @@ impl Usage {
     /// Adds starts, and removes what no longer counts.
     pub(super) fn advance(&mut self, limit: &Limit, now: u64, started: &[(u64, u32)]) {
         self.started.extend(started);
+
         let window = window(limit);
         for holder in &mut self.holders {
-            // A lost worker may have used its starts at the last moment. One that is only late can still return them.
+            // A lost worker may have used its starts at the last moment. A worker that is only late can still return them.
             let held_until = holder.until.min(holder.starts_until.saturating_add(window));
             if holder.starts > 0 && held_until <= now {
                 let starts = std::mem::take(&mut holder.starts);
                 self.started.push((holder.starts_until, starts));
             }
         }
+
         self.holders.retain(|holder| holder.until > now);
         self.waiting.retain(|waiter| waiter.until > now);
         self.shares.retain(|share| share.until > now);
@@ -165,6 +167,7 @@ impl Usage {
         if self.held_until.is_some() || is_crowded {
             return Amount::default();
         }
+
         // Passing permits between workers of the same queue would only leave them unused for a while.
         let ahead = || {
             let earlier = self.waiting.iter().take_while(|waiter| waiter.id != id);
@@ -172,19 +175,21 @@ impl Usage {
                 now.saturating_sub(one.since) >= YIELD_AFTER && !served.contains(&one.queue)
             })
         };
+
         let most = Amount::of(limit);
         let taken = self.taken(Some(id));
         let free = |of: fn(Amount) -> u32| {
             let owed = sum(ahead().map(|waiter| of(waiter.lacks)));
             of(most).saturating_sub(of(taken)).saturating_sub(owed)
         };
+
         Amount {
             permits: free(|amount| amount.permits),
             starts: free(|amount| amount.starts),
         }
     }
 
-    /// Notes what a worker lacks for a queue. One worker waits for all of that queue.
+    /// Notes what a worker lacks for a queue. Each queue has at most one entry, which stands for all its workers.
     pub(super) fn set_waiting(&mut self, id: u64, queue: &QueueName, lacks: Amount, now: u64) {
         let until = now + WAITS_FOR;
         let is_own = |waiter: &Waiter| waiter.id == id && waiter.queue == *queue;
@@ -192,6 +197,7 @@ impl Usage {
         if lacks == Amount::default() {
             return self.waiting.retain(|waiter| waiter.id != id);
         }
+
         match self
             .waiting
             .iter_mut()
@@ -214,6 +220,7 @@ impl Usage {
     /// Returns when the oldest starts stop counting. Those that follow closely are included, to save a call for each.
     pub(super) fn next_start(&self, limit: &Limit, now: u64) -> u64 {
         let window = window(limit);
+
         // After the rate was lowered, there are more starts than it allows.
         let mut excess = self
             .taken(None)
@@ -225,6 +232,7 @@ impl Usage {
                 .map(|left| excess = left)
                 .is_some()
         });
+
         let first = rest.next().map_or(now, |(at, _)| *at);
         let close = rest.take_while(|(at, _)| at - first <= window / 50).last();
         close.map_or(first, |(at, _)| *at).saturating_add(window)
@@ -256,13 +264,16 @@ mod tests {
             starts_until: 4_000,
             ..Holder::default()
         };
+
         let mut usage = Usage::default();
         usage.holders.extend([holder(1), holder(2)]);
         let taken_at = |usage: &mut Usage, now| {
             usage.advance(&limit, now, &[]);
             usage.taken(None).starts
         };
+
         assert_eq!(taken_at(&mut usage, 9_000), 2);
+
         usage.set_holder(Holder {
             starts: 0,
             ..holder(1)
@@ -277,11 +288,14 @@ mod tests {
         let mut usage = Usage::default();
         let now = 2_000_000_000_000;
         let many = 1_000_000;
+
         let started: Vec<_> = (0..3_600).map(|ago| (now - ago * 1_000, many)).collect();
         usage.advance(&limit, now, &started);
+
         for id in (0..=u64::MAX).rev().take(400) {
             let queue = QueueName::new(format!("{id:064}")).unwrap();
             usage.set_waiting(id, &queue, Amount::of(&limit), now);
+
             if usage.shares.len() < MAX_WAITING {
                 let starts = u32::MAX;
                 let until = now;
@@ -292,6 +306,7 @@ mod tests {
                     until,
                 });
             }
+
             if usage.free_for(id, &[], &limit, now).permits > 0 {
                 usage.set_holder(Holder {
                     id,
@@ -304,6 +319,7 @@ mod tests {
                 });
             }
         }
+
         assert_eq!(usage.taken(None).starts, (3_600 + 250) * many);
         assert!(encode(&usage).value.len() <= MAX_RECORD);
     }

@@ -72,9 +72,11 @@ impl KeyStarts {
         if self.first_calls.submit(job.clone(), serve).await? {
             return Ok(true);
         }
+
         let Ok(place) = Arc::clone(&self.waiting).try_acquire_owned() else {
             return Ok(false);
         };
+
         let queue = queue.clone();
         let job = [job.clone()];
         // The task goes on after the job has been postponed. On MySQL, overlapping transactions pass the lock on the key from
@@ -90,6 +92,7 @@ impl KeyStarts {
             }
             Ok(false)
         });
+
         match timeout(KEEPS_SLOT, wait).await {
             Ok(Ok(answer)) => answer,
             _ => Ok(false),
@@ -123,6 +126,7 @@ async fn end_hold(queue: &Queue, job: &KeyHolder) {
     let Some(routing) = queue.driver().routing_for(Feature::Replace) else {
         return;
     };
+
     let free = routing.free_key(&job.queue, &job.key, job.id);
     if let Err(error) = queue.within_deadline("free a key", free).await {
         tracing::warn!(%error, job = %job.id, "failed to free the unique key of a cancelled job; it stays taken for its `unique_for`");
@@ -134,10 +138,12 @@ impl BeforeRun for KeyStarts {
         let job = context.envelope();
         let queue = &shared.queue;
         let holder = holder(context.running())?;
+
         let is_packed = job.batch.as_ref().is_some_and(|of| of.role == Role::Start);
         if context.plan().handler.is_none() && !is_packed {
             return None;
         }
+
         let routing = queue.driver().routing_for(if holder.frees_key {
             Feature::Replace
         } else {
@@ -146,6 +152,7 @@ impl BeforeRun for KeyStarts {
         if !holder.frees_key {
             context.running().attachments.get_or_default::<KeepsKey>();
         }
+
         Some(Box::pin(async move {
             match queue
                 .within_deadline("check a job", self.is_unpinned(queue, &holder))
@@ -160,12 +167,14 @@ impl BeforeRun for KeyStarts {
                     return Err(Refusal::InTurn(PATIENCE));
                 }
             }
+
             let merge = || extras::merge(routing, &holder.queue, job, queue.now_millis());
             if is_extra(context.running().body())
                 && let Err(error) = queue.within_deadline("check a job", merge()).await
             {
                 tracing::debug!(%error, job = %job.id, "failed to remove extra jobs; the next one tries again");
             }
+
             Ok(())
         }))
     }
@@ -199,12 +208,15 @@ impl Recorder for KeyStarts {
                     {
                         sleep(POSTPONED).await;
                     }
+
                     if leaves_hold(&run.running, &run.decision) {
                         end_hold(queue, &job).await;
                     }
                 }
+
                 onward.send(run).await;
             };
+
             stream::poll_fn(|cx| runs.poll_recv(cx))
                 .for_each_concurrent(MOST_ENDED, pass_on)
                 .await;

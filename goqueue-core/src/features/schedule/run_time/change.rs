@@ -14,7 +14,7 @@ use crate::{
     system::random_number,
 };
 
-/// The farthest that a timer is set ahead, in milliseconds. No stale one stays longer.
+/// The farthest that a timer is set ahead, in milliseconds. So no stale timer stays longer.
 const FARTHEST: u64 = 366 * 24 * 3_600_000;
 
 /// Changes schedules. Editors that work at the same time share their calls.
@@ -54,7 +54,8 @@ impl<'a> Editor<'a> {
     ) -> Result<()> {
         let key = &record_key(name);
         let edit = &edit;
-        // The state has the timers that this call has written or replaced. A write that reports a conflict may be a repeated
+
+        // `timers` has the ids of the timers that this call has written or replaced. A write that reports a conflict may be a repeated
         // one that took effect, so only the last record tells which of them is needed.
         let attempt = |mut timers: Vec<String>| async move {
             let stored = self.store.read_shared(key).await?;
@@ -63,20 +64,23 @@ impl<'a> Editor<'a> {
             let Some(mut record) = edit(before)? else {
                 return Ok(Attempt::Done((timers, former)));
             };
+
             timers.extend(self.set_timer(name, &mut record, stored.is_none()).await?);
             if !self.write(key, stored.as_ref(), &record).await? {
                 return Ok(Attempt::Conflict(timers));
             }
+
             timers.extend(former);
             Ok(Attempt::Done((timers, record.timer)))
         };
+
         let (timers, current) = until_written(Vec::new(), attempt).await?;
         let others = timers.into_iter().filter(|id| Some(id) != current.as_ref());
         self.spent.lock().extend(others.map(|id| TIMER.key(id)));
         Ok(())
     }
 
-    /// Writes a timer for a record that has none which is early enough, and returns its id.
+    /// Writes a timer and returns its id, unless the record already has a timer that is early enough.
     async fn set_timer(
         &self,
         name: &str,
@@ -86,15 +90,18 @@ impl<'a> Editor<'a> {
         let Some(due) = record.due(name, &record.schedule.parse(name)?) else {
             return Ok(None);
         };
+
         if let Some(id) = &record.timer {
-            // It is missing if its writer stood still for so long that it seemed stale.
+            // The timer is missing if its writer was stalled for so long that the timer seemed stale.
             let key = TIMER.key(id);
             if !is_after(id, due.max(self.now)) && self.store.read_shared(&key).await?.is_some() {
                 return Ok(None);
             }
-            // It may become due at this moment.
+
+            // The former timer may become due at this moment.
             record.is_changed = true;
         }
+
         let time = due.min(self.now + FARTHEST);
         let id = format!("{}-{:x}", id_at(time), random_number());
         let timer = Timer {
@@ -103,9 +110,11 @@ impl<'a> Editor<'a> {
             is_first,
             is_taken: false,
         };
+
         let write = Write::insert(TIMER.key(&id), &timer).listed();
         let wait = Duration::from_millis(time.saturating_sub(self.now));
         self.writes.write(write.wakes_in(wait), self.since).await?;
+
         record.timer = Some(id.clone());
         Ok(Some(id))
     }
@@ -120,6 +129,7 @@ impl<'a> Editor<'a> {
         if decode::<Record>(key, stored)?.is_some_and(|before| before.is_same(record)) {
             return Ok(true);
         }
+
         let write = Write::replace(key.clone(), stored, record).listed();
         self.writes.write(write, self.since).await
     }
@@ -130,17 +140,20 @@ impl<'a> Editor<'a> {
         let Some(stored) = self.store.read_shared(&key).await? else {
             return Ok(false);
         };
+
         // Any other deletion would leave the name in the list of Redis for good.
         self.store.forget(std::slice::from_ref(&key)).await?;
         let record = decode::<Record>(&key, Some(&stored)).ok().flatten();
         if let Some(id) = record.and_then(|record| record.timer) {
             self.spend(TIMER.key(id));
         }
-        // One that was set again at this moment may be missing in that list, until its next write.
+
+        // A schedule that was set again at this moment may be missing in that list, until its next write.
         if let Some(again) = self.store.read_shared(&key).await? {
             let write = Write::renew(key, &again).listed();
             self.writes.write(write, self.since).await?;
         }
+
         Ok(true)
     }
 

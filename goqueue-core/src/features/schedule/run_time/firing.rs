@@ -1,4 +1,4 @@
-//! Reads the first timers, and fires their schedules.
+//! Reads the first timers, and fires their schedules. `mod.rs` explains the timers.
 
 use std::time::Duration;
 
@@ -33,6 +33,7 @@ const GRACE: u64 = 600_000;
 pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
     let mut backoff = TransientBackoff::new();
     let mut alarm = shared.alarm(LONGEST_PAUSE);
+
     while !shared.stop.is_cancelled() {
         let pause = match fire_due(shared, single_calls).await {
             Ok(next) => {
@@ -44,6 +45,7 @@ pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
                 backoff.next_pause()
             }
         };
+
         let pause = alarm.wait(Some(pause.max(SHORTEST_PAUSE)));
         shared.stop.run_until_cancelled(pause).await;
     }
@@ -56,6 +58,7 @@ pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Resul
     let Some(store) = queue.optional_store().map(Store::patient) else {
         return Ok(pause);
     };
+
     let mut pages = Pages::of(FIRST_PAGE);
     loop {
         // A stopping worker waits for no backend, unless it has begun to fire.
@@ -64,6 +67,7 @@ pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Resul
         let Some(due) = due.transpose()?.flatten() else {
             return Ok(pause);
         };
+
         let clock = due.clock;
         let timers = due.timers;
         pause = pause.min(pages.until_due().unwrap_or(pause));
@@ -72,6 +76,7 @@ pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Resul
             pause = Duration::ZERO;
             fire_page(queue, store, single_calls, clock, timers).await;
         }
+
         match pages.position() {
             Some(id) if !is_after(id, clock.time) => pages = Pages::after(id.into(), CHUNK),
             _ => return Ok(pause),
@@ -88,12 +93,14 @@ async fn fire_page(
 ) {
     let firing = Firing::new(queue, store, single_calls, clock.time);
     let editor = Editor::at(store, firing.writes.clone(), clock.time);
+
     let mut fires = Vec::new();
     for (key, Versioned { stored, value }) in timers {
         let name = value.schedule.clone();
         let hold = Hold::new(key, stored, clock.asked);
         fires.push((name, fire(store, &firing, &editor, value, hold)));
     }
+
     firing.all(fires).await;
     editor.finish().await;
 }
@@ -112,14 +119,16 @@ async fn fire(
     let declared = schedule_key(name);
     let (stored, declared) = tokio::join!(store.read_shared(&key), store.read_shared(&declared));
     let stored = decode::<Record>(&key, stored?.as_ref())?;
+
     let is_deleted = stored.is_none() && !timer.is_first;
     let Some(before) = stored.filter(|record| record.timer == id) else {
-        // Otherwise its writer may be about to name it.
+        // Only delete a timer that is certainly stale. The writer of a new timer may be about to name it in the record.
         if is_deleted || timer.is_taken || editor.now > timer.written_at + GRACE {
             editor.spend(hold.key);
         }
         return Ok(());
     };
+
     if declared?.is_some() {
         tracing::warn!(
             schedule = name,
@@ -127,16 +136,19 @@ async fn fire(
         );
         return editor.delete(name).await.map(drop);
     }
+
     let timetable = before.schedule.parse(name)?;
     let Some(template) = before.template.as_deref() else {
         return Ok(());
     };
+
     let mut after = before.clone();
     let due = before.due(name, &timetable);
     if due.is_some_and(|due| due <= editor.now) {
         let is_repeated = std::mem::take(&mut after.is_changed) || timer.is_taken;
         timer.is_taken = true;
         hold.stored.value = encode(&timer).value;
+
         let make = |_| firing.queue.enqueue_like(template);
         let source = Source {
             name,
@@ -157,12 +169,14 @@ async fn fire(
             return Ok(());
         }
     }
+
     // Keeps what others have changed meanwhile. Starting over instead would never end while a schedule is set in a loop.
     let note = |current: Option<Record>| {
         let current = current.filter(|current| current.timer == id);
         Ok(current.map(|current| with_run(current, &before, &after)))
     };
     editor.change(name, note).await?;
+
     editor.spend(hold.key);
     Ok(())
 }

@@ -14,8 +14,7 @@ use crate::{
 const MAX_SIZE: usize = MAX_RECORD - 4 * 1024;
 
 impl Queue {
-    /// Creates a schedule, or replaces the one with this name. Any worker then enqueues `job` at its times, also one that has
-    /// no handler for it. `job` is a [`Job`](crate::Job), or one with options as [`enqueue`](Queue::enqueue) returns it.
+    /// Creates a schedule, or replaces the one with this name. Any worker then enqueues `job` at its times, even a worker that has no handler for it. `job` is a [`Job`](crate::Job), or one with options as [`enqueue`](Queue::enqueue) returns it.
     ///
     /// Setting the same again changes nothing. A new rule or job applies from the next time, and a paused schedule stays paused.
     /// Each job passes the [hooks](Queue::with_hook) of the worker that enqueues it, not those of this handle.
@@ -48,6 +47,7 @@ impl Queue {
         let queue = self.clone();
         let name = name.as_ref().to_owned();
         let template = self.check_set(&name, &schedule, job.into_enqueue(self));
+
         async move {
             let template = template?;
             let set = queue.store_schedule(&name, &schedule, &template);
@@ -65,6 +65,7 @@ impl Queue {
             },
             error => error,
         })?;
+
         let refused = [
             (job.starts_batch().is_some(), "a batch or workflow"),
             (job.over.replaces, "`replace`"),
@@ -78,13 +79,16 @@ impl Queue {
                 "a job that can be enqueued again as it is",
             ));
         }
+
         let template = job.into_template()?;
         schedule.check(name, self, template.group.is_some())?;
+
         let size = encode(&new_record(schedule, &template, 0)).value.len();
         if size > MAX_SIZE {
             let allowed = "at most 60 KiB for a schedule with its job";
             return Err(invalid(name, &format!("{size} bytes"), allowed));
         }
+
         Ok(template)
     }
 
@@ -102,12 +106,14 @@ impl Queue {
                 allowed: "a name that no worker declares (if none does anymore, delete that schedule first)",
             });
         }
+
         let editor = Editor::new(store).await?;
         let now = editor.now;
         let set = |stored: Option<Record>| {
             let Some(mut record) = stored else {
                 return Ok(Some(new_record(schedule, template, now)));
             };
+
             if record.schedule != *schedule {
                 record = record.changed_to(schedule.clone(), now);
             }
@@ -115,8 +121,10 @@ impl Queue {
             if !record.template.as_deref().is_some_and(is_same) {
                 record.template = Some(Box::new(template.clone()));
             }
+
             Ok(Some(record))
         };
+
         editor.change(name, set).await?;
         editor.finish().await;
         Ok(())
@@ -132,11 +140,13 @@ impl Queue {
     ) -> Result<bool> {
         let mut moved = Versioned::<Record>::decode(&record_key(name), stored)?.value;
         (moved.timer, moved.is_changed) = (None, true);
+
         let store = self.store("schedules")?;
         let editor = Editor::new(store).await?;
         let adopt = |own: Option<Record>| Ok(own.is_none().then(|| moved.clone()));
         editor.change(name, adopt).await?;
         editor.finish().await;
+
         let own: Option<Record> = store.get(&record_key(name)).await?;
         let has_same_job = |own: &Record| match (&own.template, &moved.template) {
             (Some(own), Some(moved)) => self.codecs().is_same_job(own, moved),
@@ -145,6 +155,7 @@ impl Queue {
         if own.is_some_and(|own| own.schedule != moved.schedule || !has_same_job(&own)) {
             return Ok(false);
         }
+
         let editor = Editor::new(source.store("schedules")?).await?;
         editor.delete(name).await?;
         editor.finish().await;

@@ -120,6 +120,7 @@ impl Cancellations {
                 *own = before.max(*own);
             }
         }
+
         has_changed
     }
 
@@ -132,6 +133,7 @@ impl Cancellations {
             }
             self.jobs.insert(id, now_millis());
         }
+
         fits
     }
 
@@ -154,8 +156,9 @@ impl Cancellations {
 /// Adds a job to the list, and removes others that have ended.
 pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -> Result<()> {
     let add = || queue.within_deadline("cancel", add(queue, name, id));
-    // First, since looking for the others can take long in a large queue.
+    // Add the job first, since looking up the other jobs can take long in a large queue.
     let (mut is_added, to_check) = add().await?;
+
     let forget = forget_ended(queue, name, to_check);
     let forgotten = queue.within_deadline("cancel", forget).await;
     if !is_added {
@@ -164,10 +167,12 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
     } else if let Err(error) = forgotten {
         tracing::debug!(%error, queue = %name, "failed to remove former cancellations");
     }
+
     if is_added {
         family::stop_children(queue, id).await;
         return Ok(());
     }
+
     Err(Error::InvalidSetting {
         setting: "cancel",
         given: format!("more in queue `{name}`"),
@@ -180,16 +185,19 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
 async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<JobId>)> {
     let store = queue.store("cancel")?;
     let key = cancellations_key(name);
+
     let serve = |ids: Vec<JobId>| {
         store.edit(key.clone(), move |list: &mut Cancellations| {
             let fit: Vec<_> = ids.iter().map(|id| list.add_job(*id)).collect();
+
             let added = fit.iter().filter(|fits| **fits).count();
             let to_check = match queue.can_look_up() {
                 true => list.oldest(FRESH, CHECKED * added.max(1)),
                 _ if list.jobs.len() >= MAX_CANCELLED => list.oldest(FORGET_ID, MAX_CANCELLED / 10),
                 _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
             };
-            // One caller checks for all, and so does each one that needs room.
+
+            // The first caller checks the old entries for all callers. So does each caller whose job did not fit.
             let reply = |(at, fits): (usize, bool)| {
                 if at == 0 || !fits {
                     (fits, to_check.clone())
@@ -200,6 +208,7 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
             Ok(Vec::from_iter(fit.into_iter().enumerate().map(reply)))
         })
     };
+
     store.combiner(&key).submit(id, serve).await
 }
 
@@ -211,6 +220,7 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
         if began.elapsed() > queue.config().enqueue_timeout / 4 {
             break;
         }
+
         // A job is back in its queue if it had failed just then.
         if !queue.can_look_up()
             || queue.end_job(name, id, Cause::Cancelled).await? != Removal::Running
@@ -218,9 +228,11 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
             ended.push(id);
         }
     }
+
     if ended.is_empty() {
         return Ok(());
     }
+
     let forget = |list: &mut Cancellations| {
         list.remove_jobs(&ended);
         Ok(())
@@ -231,7 +243,7 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
         .await
 }
 
-/// Removes the entries that no job can need any more, and the list with the last one. Otherwise workers would read it for
+/// Removes the entries that no job can need any more, and deletes the list when it is empty. Otherwise workers would read it for
 /// good. The caller has known the list `old` for at least [`FRESH`], whatever the clocks of its writers say.
 pub(super) async fn tidy_cancellations(
     queue: &Queue,
@@ -243,22 +255,26 @@ pub(super) async fn tidy_cancellations(
     let Some(list) = store.get::<Cancellations>(&key).await? else {
         return Ok(());
     };
+
     let to_check = match queue.can_look_up() {
         true if old == Some(&list) => Vec::from_iter(list.jobs.into_keys()),
         true => list.oldest(FRESH, MAX_CANCELLED),
         false => list.oldest(FORGET_NAME, MAX_CANCELLED),
     };
     forget_ended(queue, name, to_check).await?;
+
     let tidy = |mut list: Entry<Cancellations>| async move {
         let entries = |list: &Cancellations| list.names.len() + list.stops.len();
         let now = queue.now_millis();
         let known = entries(&list.value);
+
         if !list.value.stops.is_empty() {
             list.value.forget_stops(store.now().await?);
         }
         list.value
             .names
             .retain(|_, before| *before + FORGET_NAME > now);
+
         let deletion = list.deletion().filter(|_| list.value.is_empty());
         let shorter = || (entries(&list.value) < known).then(|| list.write().listed());
         Ok((deletion.or_else(shorter), ()))
@@ -286,21 +302,26 @@ impl Queue {
     pub async fn cancel_named(&self, queue: &str, name: &str) -> Result<()> {
         check_job_name(name)?;
         let key = cancellations_key(&QueueName::new(queue)?);
+
         let cancel = self.store("cancel")?.edit(key, |list: &mut Cancellations| {
             let now = self.now_millis();
             list.names.retain(|_, before| *before + FORGET_NAME > now);
+
             // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
             let before = list.names.entry(name.into()).or_default();
             *before = now.max(*before) + 1;
             let before = *before;
+
             list.cover_aliases();
             Ok(before)
         });
         let before = self.within_deadline("cancel", cancel).await?;
+
         // A job that is enqueued after this call must have a later time. A larger gap comes from the clock of another machine.
         if let gap @ 1..=10 = before.saturating_sub(self.now_millis()) {
             tokio::time::sleep(std::time::Duration::from_millis(gap)).await;
         }
+
         Ok(())
     }
 }

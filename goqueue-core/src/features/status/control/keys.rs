@@ -28,7 +28,7 @@ use crate::{
     store::decode,
 };
 
-/// How long an enqueue waits for the cancellations. It works without the state store.
+/// How long an enqueue waits for the cancellations. An enqueue has to succeed even if the state store is unreachable.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// For how long after a cancellation by name the check is made, in milliseconds. Workers have removed the jobs by then.
 const RECENT: u64 = 3_600_000;
@@ -72,10 +72,11 @@ impl Queue {
                 self.end_holders(&known, queue, keys).await?;
             }
         }
+
         self.push_jobs(jobs).await
     }
 
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. None is a duplicate of a cancelled job that stops in time.
+    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. No new job is dropped as the duplicate of a cancelled job, provided that the cancelled job stops in time.
     pub(crate) async fn push_past_cancelled(
         &self,
         mut jobs: Vec<NewJob>,
@@ -86,6 +87,7 @@ impl Queue {
         let with_keys = with_keys.filter(|(_, job)| job.unique.is_some());
         let with_keys = Vec::from_iter(with_keys.map(|(at, job)| (at, job.clone())));
         let mut outcomes = self.push_past_listed(jobs).await?;
+
         let mut duplicates = BTreeMap::<_, Vec<_>>::new();
         for (at, job) in with_keys {
             if let Some(&PushOutcome::Duplicate(holder)) = outcomes.get(at)
@@ -95,6 +97,7 @@ impl Queue {
                 of_queue.push((at, holder, job));
             }
         }
+
         for (queue, mut again) in duplicates {
             let holders = Vec::from_iter(again.iter().map(|(_, holder, _)| *holder));
             let known = self.cancellations(&queue, &holders).await;
@@ -102,12 +105,14 @@ impl Queue {
             if again.is_empty() {
                 continue;
             }
+
             let jobs = Vec::from_iter(again.iter().map(|(.., job)| job.clone()));
             let keys = Vec::from_iter(set_of(again.iter().filter_map(|(.., job)| key_of(job))));
             let pushed = match self.end_holders(&known, &queue, keys).await {
                 Ok(()) => self.push_jobs(jobs).await,
                 Err(error) => Err(error),
             };
+
             // An error must not hide that the other jobs are stored.
             let pushed = pushed.unwrap_or_else(|error| {
                 let refusal = |error| PushOutcome::Refused(Error::Batch(error));
@@ -117,10 +122,11 @@ impl Queue {
                 outcomes[*at] = outcome;
             }
         }
+
         Ok(outcomes)
     }
 
-    /// Likewise for one job with a unique key.
+    /// Like `push_past_cancelled`, for one job with a unique key.
     pub(crate) async fn push_one_past_cancelled(&self, mut job: NewJob) -> Result<PushOutcome> {
         self.adopt_former_keys(slice::from_mut(&mut job)).await;
 
@@ -136,22 +142,25 @@ impl Queue {
                 return self.push_job(job).await;
             }
         }
+
         Ok(outcome)
     }
 
-    /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Knows nothing if that fails, or if the backend
+    /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Returns an empty result if the read fails, or if the backend
     /// cannot find the holder of a key.
     async fn cancellations(&self, queue: &QueueName, jobs: &[JobId]) -> Known {
         let can_find = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
         let Some(store) = self.optional_store().filter(|_| can_find) else {
             return Known::default();
         };
+
         let batches = set_of(jobs.iter().filter_map(|id| Some(BatchId::of_job(*id)?.0)));
         let mut keys = vec![cancellations_key(queue)];
         keys.extend(batches.iter().map(|id| Ledger::new(self, *id).head_key()));
         let Ok(Ok(records)) = timeout(PATIENCE, store.read(&keys)).await else {
             return Known::default();
         };
+
         let mut records = keys.iter().zip(&records);
         let list = records.next();
         let list = list.and_then(|(key, record)| decode(key, record.as_ref()).ok()?);
@@ -160,6 +169,7 @@ impl Queue {
             let head: Head = decode(key, record.as_ref()).ok()??;
             head.cancelled_at.is_some().then_some((id, head))
         };
+
         Known {
             has_recent_names: (list.last_name_at())
                 .is_some_and(|at| at + RECENT > self.now_millis()),
@@ -168,7 +178,7 @@ impl Queue {
         }
     }
 
-    /// Removes the holders of these keys that are cancelled. Waits a while for those that a worker has.
+    /// Removes the holders of these keys that are cancelled. Waits a while for holders that a worker is running.
     fn end_holders<'a>(
         &'a self,
         known: &'a Known,
@@ -183,6 +193,7 @@ impl Queue {
                     lookups.push(self.cancelled_holder(known, queue, key));
                 }
                 let holders = concurrent::try_buffered(AT_ONCE, lookups).await?;
+
                 let mut taken = Vec::new();
                 let mut waiting = Vec::new();
                 for (key, holder) in keys.into_iter().zip(holders) {
@@ -194,6 +205,7 @@ impl Queue {
                         waiting.push((cause, Ties::of_listed(&holder)));
                     }
                 }
+
                 let mut removed = 0;
                 while let Some(&(cause, _)) = waiting.first() {
                     let jobs = waiting.extract_if(.., |(other, _)| *other == cause);
@@ -202,9 +214,11 @@ impl Queue {
                     let is_removed = |one: &&Removal| matches!(one, Removal::Removed(_));
                     removed += removals.iter().filter(is_removed).count();
                 }
+
                 if removed == taken.len() || Instant::now() >= until {
                     return Ok(());
                 }
+
                 keys = taken;
                 sleep(PAUSE).await;
             }
@@ -220,6 +234,7 @@ impl Queue {
     ) -> Result<Option<(JobInfo, Cause)>> {
         let routing = self.driver().routing();
         let routing = routing.ok_or_else(|| self.unsupported("unique_key"))?;
+
         let holder = routing.key_holder(queue, key).await?;
         let may_be_cancelled = |id: &JobId| known.has_recent_names || known.cause_of(*id).is_some();
         let Some(id) = holder.filter(may_be_cancelled) else {
@@ -228,9 +243,11 @@ impl Queue {
         let Some(holder) = self.look_up(queue, id).await? else {
             return Ok(None);
         };
+
         if let Some(cause) = known.cause_of(id) {
             return Ok(Some((holder, cause)));
         }
+
         let is_cancelled = match known.list.by_name_in(&holder.body) {
             Some(at) if known.list.has_requeued => {
                 !is_requeued(self.store("cancel")?, id, at).await?

@@ -1,3 +1,5 @@
+//! Pauses and resumes queues.
+
 use std::{future::IntoFuture, time::Duration};
 
 use futures_util::future::BoxFuture;
@@ -75,11 +77,13 @@ impl Pause {
 
     async fn store(mut self) -> Result<()> {
         let key = pause_key(&QueueName::new(self.name)?);
+
         self.info.since = self.queue.now_millis();
         self.info.until = self
             .resume_after
             .and_then(|pause| u64::try_from(pause.as_millis()).ok())
             .map(|pause| self.info.since.saturating_add(pause));
+
         let write = Write::set(key, &self.info);
         let write = match self.resume_after {
             Some(pause) => write.expires_in(pause),
@@ -149,9 +153,10 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(vec![None; names.len()]);
         };
+
         let keys = Vec::from_iter(names.iter().map(pause_key));
         let info = |(key, record): (_, Option<Record>)| match decode(key, record.as_ref()) {
-            // Workers only check that the record exists.
+            // An unreadable record still pauses the queue, since workers only check that it exists.
             Err(error @ Error::Record { .. }) => Ok(Some(PauseInfo {
                 since: self.now_millis(),
                 reason: Some(error.to_string()),
@@ -159,6 +164,7 @@ impl Queue {
             })),
             found => found,
         };
+
         let records = store.read_repeated(&keys).await?;
         keys.iter().zip(records).map(info).collect()
     }

@@ -19,9 +19,11 @@ impl BeforeRun for Replaced {
             if !shared.queue.is_replaced(job).await? {
                 return Ok(Ok(()));
             }
+
             tracing::info!(job = %job.id, name = job.name, "job was replaced; not running it");
             Ok(Err(Refusal::Decided(Decision::cancelled())))
         };
+
         job.is_debounced
             .then(|| check_in_turn(shared, context, check))
     }
@@ -37,6 +39,7 @@ impl AtEnd for Replaced {
         Box::pin(async move {
             let queue = &shared.queue;
             let job = context.envelope();
+
             // After an error, the job is checked again while it waits.
             if job.is_debounced
                 && let Ok(true) = queue

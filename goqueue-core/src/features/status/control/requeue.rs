@@ -1,7 +1,6 @@
-//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Those of a cancelled batch,
-//! and those whose deadline has passed, stay where they are.
+//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Dead letters of a cancelled batch, and expired ones, are not requeued.
 //!
-//! An id is removed from the list. A name still applies to other jobs, so the dead letter gets a record of its own.
+//! A cancellation by id is removed from the queue's list. A cancellation by name still applies to other jobs, so the dead letter gets a record of its own.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -66,6 +65,7 @@ pub(crate) async fn only_runnable(
         ));
     };
     dead.visit(which, note).await?;
+
     let mut heads = BTreeMap::new();
     let mut allowed = Vec::new();
     let mut refusal = None;
@@ -74,6 +74,7 @@ pub(crate) async fn only_runnable(
             refusal.get_or_insert(Error::Expired(id));
             continue;
         }
+
         if let Some((batch, role)) = member.filter(|_| queue.optional_store().is_some()) {
             if let Entry::Vacant(entry) = heads.entry(batch) {
                 entry.insert(Ledger::new(queue, batch).head().await?);
@@ -86,8 +87,10 @@ pub(crate) async fn only_runnable(
                 continue;
             }
         }
+
         allowed.push(id);
     }
+
     Ok((allowed, refusal))
 }
 
@@ -107,22 +110,26 @@ pub(crate) async fn lift_cancellations(
         // No worker applies a damaged list.
         _ => return Ok(()),
     };
+
     let mut ids = Vec::new();
     let mut named = Vec::new();
     let lift = |letter: DeadLetterInfo| {
         ids.extend(list.has_job(letter.id).then_some(letter.id));
         named.extend(list.by_name_in(&letter.body).map(|time| (letter.id, time)));
     };
+
     // Only dead letters count: a live job stays cancelled, even if it is selected.
     let mut which = which.clone();
     if let Selection::Ids(selected) = &mut which {
         selected.retain(|id| list.has_names() || list.has_job(*id));
     }
     dead.visit(&which, lift).await?;
+
     exempt_from_names(store, dead.name, &named).await?;
     if ids.is_empty() {
         return Ok(());
     }
+
     let change = |list: &mut Cancellations| {
         list.remove_jobs(&ids);
         Ok(())
@@ -139,11 +146,13 @@ pub(crate) async fn exempt_from_names(
     if jobs.is_empty() {
         return Ok(());
     }
+
     let write = |&(id, after): &(JobId, u64)| {
         Write::set(requeued_key(id), &Requeued { after })
             .expires_in(Duration::from_millis(FORGET_NAME))
     };
     store.write(Vec::from_iter(jobs.iter().map(write))).await?;
+
     let change = |list: &mut Cancellations| {
         list.has_requeued = true;
         Ok(())
@@ -155,7 +164,7 @@ pub(crate) async fn exempt_from_names(
 pub(crate) struct DeadLetters<'a> {
     pub(crate) inspect: &'a dyn Inspect,
     pub(crate) name: &'a QueueName,
-    /// Otherwise each call goes through all of them.
+    /// Whether the backend finds a dead letter by its id. Otherwise each lookup scans all dead letters.
     pub(crate) can_look_up: bool,
 }
 
@@ -169,6 +178,7 @@ impl DeadLetters<'_> {
             Selection::Ids(ids) => Some(set_of(ids.iter().copied())),
             _ => None,
         };
+
         if let Some(ids) = selected
             .as_ref()
             .filter(|ids| self.can_look_up || ids.len() < 2)
@@ -186,12 +196,14 @@ impl DeadLetters<'_> {
             }
             return Ok(());
         }
+
         let mut pages = Pages::of(if self.can_look_up { CHUNK } else { 100_000 });
         let list = |page| self.inspect.dead_letters(self.name, page);
         while let Some(mut letters) = pages.next(list).await? {
             letters.retain(|letter| selected.as_ref().is_none_or(|ids| ids.contains(&letter.id)));
             letters.into_iter().for_each(&mut visit);
         }
+
         Ok(())
     }
 }

@@ -1,8 +1,7 @@
 //! Removes waiting jobs that are cancelled or replaced, so that they do not keep their keys until they are due.
 //!
 //! A caller first stores its decision and then tries to remove the job. A worker first puts the job back and then reads the
-//! decision. So one of them sees both. Workers also go through the waiting jobs, for those that a lost or older worker has
-//! put back, and those that are cancelled by name.
+//! decision. So one of them sees both. Workers also scan the waiting jobs in regular *passes*. These find the jobs that a lost or older worker has put back, and the jobs that are cancelled by name.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -37,8 +36,7 @@ const LATEST: Duration = Duration::from_secs(600);
 const LATEST_RETRY: Duration = Duration::from_secs(30);
 /// The most time between the end of [`FRESH`] and the removal of entries, which every worker reads until then.
 const TIDY_SPREAD: Duration = Duration::from_secs(20);
-/// Every worker reads the first two pages of a queue, and one a day the others, with this pause. The sizes of the jobs on a page
-/// decide how many are on the next.
+/// The size of the first page. Every worker reads the first two pages of a queue. One worker a day reads the remaining pages, with `PAGE_PAUSE` between them. The sizes of the jobs on a page decide how many jobs the next page has.
 const FIRST_PAGE: usize = 4;
 const PAGE: usize = 100;
 const PAGE_BYTES: usize = 256 * 1024;
@@ -64,7 +62,7 @@ struct Waiting {
 struct Pass {
     retry_at: Option<Instant>,
     pause: Duration,
-    /// The work for which this worker has the turn, which no other one gets for a day.
+    /// The name of the scan that this worker has claimed. No other worker gets that scan for a day.
     turn: Option<String>,
 }
 
@@ -82,6 +80,7 @@ impl Returned {
         if outcome.is_final() || outcome == JobOutcome::LeaseLost {
             return;
         }
+
         self.push(Waiting {
             queue: lease.queue.clone(),
             id: lease.id,
@@ -112,6 +111,7 @@ pub(super) async fn run(shared: &Shared, controls: &Controls) {
 async fn check_returned(shared: &Shared, controls: &Controls) {
     let returned = &controls.returned;
     let mut jobs = Vec::new();
+
     loop {
         // Jobs stay here while the backend fails.
         if jobs.is_empty() {
@@ -132,6 +132,7 @@ async fn check_returned(shared: &Shared, controls: &Controls) {
 async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiting>) -> Result<()> {
     // An earlier list may lack a cancellation, or have one that a requeue has lifted.
     while !jobs.is_empty() && shared.queue.state_store().is_some() && !shared.next_read().await {}
+
     let patient = &shared.patient;
     while let Some(last) = jobs.last() {
         let queue = last.queue.clone();
@@ -142,6 +143,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
             .take(PAGE)
             .take_while(|job| job.queue == queue)
             .count();
+
         for job in &jobs[jobs.len() - count..] {
             if let Some(cause) = cause_of(shared, controls, job).await? {
                 let ties = job
@@ -163,6 +165,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
                 });
             }
         }
+
         for (cause, ended) in ends {
             let mut removals = patient.end_jobs(&queue, ended, cause).await?;
             removals.retain(|removal| matches!(removal, Removal::Removed(_)));
@@ -170,8 +173,10 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
                 tracing::info!(jobs = removals.len(), %queue, "removed waiting jobs that were cancelled or replaced");
             }
         }
+
         jobs.truncate(jobs.len() - count);
     }
+
     Ok(())
 }
 
@@ -191,6 +196,7 @@ async fn cause_of(shared: &Shared, controls: &Controls, job: &Waiting) -> Result
             Cause::ByName
         }));
     }
+
     match envelope {
         Some(job) => Ok(shared
             .patient
@@ -201,7 +207,7 @@ async fn cause_of(shared: &Shared, controls: &Controls, job: &Waiting) -> Result
     }
 }
 
-/// Finishes the ends of jobs whose callers were lost.
+/// Finishes the clean-up for removed jobs if the process that removed them was lost.
 async fn repair(shared: &Shared) {
     let what = "for jobs whose ends are not recorded";
     let fire = || finish_due(&shared.patient);
@@ -213,26 +219,31 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
     let mut due = Instant::now();
     let mut tidy_at = BTreeMap::new();
     let mut failed = BTreeMap::<_, Pass>::new();
+
     loop {
         sleep(SOONEST).await;
+
         let before = mem::replace(&mut lists, controls.lists());
         let is_due = Instant::now() >= due + shared.longest_rest() * u32::from(shared.is_dormant());
         if is_due {
             due = Instant::now() + LATEST;
         }
+
         for queue in shared.settings.queue_names() {
             let is_changed = lists.get(&queue) != before.get(&queue);
             if !lists.get(&queue).is_some_and(|list| list.has_jobs()) {
                 tidy_at.remove(&queue);
             } else if is_changed {
-                // Workers come at different times, so that the first one does it for all.
+                // With jitter, one worker comes first and tidies the list for all.
                 let pause = Duration::from_millis(FRESH) + jitter(TIDY_SPREAD, due - LATEST);
                 tidy_at.insert(queue.clone(), Instant::now() + pause);
             }
+
             let may_have_ended = tidy_at.get(&queue).is_some_and(|at| *at <= Instant::now());
             if may_have_ended {
                 tidy_at.remove(&queue);
             }
+
             let old = lists.get(&queue).filter(|_| may_have_ended);
             if (is_due || may_have_ended)
                 && shared.queue.state_store().is_some()
@@ -243,6 +254,7 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             {
                 tracing::debug!(%error, %queue, "failed to remove former cancellations");
             }
+
             let retry_at = failed.get(&queue).and_then(|pass| pass.retry_at);
             let is_retry = retry_at.is_some_and(|at| at <= Instant::now());
             // Jobs that are cancelled by their ids are looked up when the list is tidied.
@@ -251,6 +263,7 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             if !(shared.queue.can_look_up() && (is_due || has_new_name || is_retry)) {
                 continue;
             }
+
             let mut current = failed.remove(&queue).unwrap_or_default();
             if let Err(error) = pass(shared, controls, &queue, &mut current.turn).await {
                 tracing::debug!(%error, %queue, "failed to review waiting jobs");
@@ -281,9 +294,11 @@ async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName
     let stats = shared.queue.inspect()?.quick_stats(queue);
     let stats = shared.patient.within_deadline(REVIEW, stats).await?.stats;
     let waited = stats.oldest_ready.unwrap_or_default();
+
     let lists = controls.lists();
     let named = lists.get(queue).and_then(|list| list.last_name_at());
     let age = named.map(|at| Duration::from_millis(shared.queue.now_millis().saturating_sub(at)));
+
     // The margin covers different clocks, and the time until the next pass.
     Ok(waited > STALLED || age.is_some_and(|age| age < waited + LATEST))
 }
@@ -302,14 +317,17 @@ async fn pass_in(
             .patient
             .within_deadline(REVIEW, inspect.quick_peek(queue, state, page))
     };
+
     while let Some(page) = pages.next(peek).await? {
         let largest = page.iter().map(|job| job.body.len()).max().unwrap_or(1);
         pages.set_limit((PAGE_BYTES / largest.max(1)).clamp(1, PAGE));
+
         if state == JobState::Ready {
             let failed = page.iter().filter(|job| job.attempts > 0);
             let failed = Vec::from_iter(failed.map(|job| job.id));
             shared.queue.keep_errors(&failed).await?;
         }
+
         let lists = controls.lists();
         let list = lists.get(queue);
         let may_have_ended = |waiting: &Waiting| {
@@ -330,18 +348,21 @@ async fn pass_in(
                 rechecks: 0,
             }
         };
+
         let mut jobs = page
             .into_iter()
             .map(waiting)
             .filter(may_have_ended)
             .collect();
         remove_ended(shared, controls, &mut jobs).await?;
+
         // Each cancellation by name has a pass of its own.
         let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
         let work = format!("{queue} {state} {named}");
         if pages.is_done() {
             break;
         }
+
         if turn.as_ref() != Some(&work) {
             let store = shared.patient.store("cancel")?;
             if !store.may_go_on(&mut pages, 2, &work).await? {
@@ -349,7 +370,9 @@ async fn pass_in(
             }
             *turn = pages.has_turn.then_some(work);
         }
+
         sleep(PAGE_PAUSE).await;
     }
+
     Ok(())
 }

@@ -28,12 +28,14 @@ impl Cancellations {
 }
 
 impl Queue {
-    /// Asks the workers to stop the current runs of these jobs. If the list has no room for all, it takes the first ones.
+    /// Asks the workers to stop the current runs of these jobs. If the list has no room for all jobs, the first ones are added.
     pub(crate) async fn stop_runs(&self, queue: &QueueName, jobs: &[JobId]) -> Result<()> {
         let store = self.store("stopping a run")?;
+
         // The clock has whole milliseconds, and a run that has just begun must count as earlier.
         sleep(Duration::from_millis(2)).await;
         let now = store.now().await?;
+
         let add = store.edit(cancellations_key(queue), |list: &mut Cancellations| {
             list.forget_stops(now);
             for id in jobs {
@@ -44,9 +46,11 @@ impl Queue {
             }
             Ok(true)
         });
+
         if self.within_deadline("stop a run", add).await? {
             return Ok(());
         }
+
         Err(Error::InvalidSetting {
             setting: "stop_run",
             given: format!("more in queue `{queue}`"),
@@ -65,14 +69,17 @@ pub(super) async fn apply(shared: &Shared, lists: &Lists) -> Result<()> {
     if listed.is_empty() {
         return Ok(());
     }
+
     // Measured before the clock is read, so that a slow reply cannot make a retry look older than the request.
     let ages = Vec::from_iter(listed.iter().map(|job| millis(job.started.elapsed())));
     let now = shared.patient.store("stopping a run")?.now().await?;
+
     for (job, age) in listed.iter().zip(ages) {
         if Some(now.saturating_sub(age)) < asked_at(job) {
             tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "stopping a run on request");
             job.stop_run();
         }
     }
+
     Ok(())
 }

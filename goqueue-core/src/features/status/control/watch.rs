@@ -76,10 +76,10 @@ impl BeforeRun for Controls {
 }
 
 impl AtEnd for Controls {
-    /// The read stops the job if it is cancelled.
+    /// Reads the cancellations again, which stops the job if it is cancelled.
     fn failed<'a>(&'a self, shared: &'a Shared, job: &'a RunningJob) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            // One that only waits is checked when it is back in its queue.
+            // A job that only waits is checked when it is back in its queue.
             if !job.is_suspended() {
                 shared.read_again(job).await;
             }
@@ -114,6 +114,7 @@ impl Watch for Controls {
             return;
         }
         state.versions = versions;
+
         let mut paused = Vec::new();
         let mut cancelled = Lists::new();
         for ((queue, _), [pause, list]) in shared.settings.queues.iter().zip(records.as_chunks().0)
@@ -127,6 +128,7 @@ impl Watch for Controls {
             }
         }
         cancelled.retain(|_, list| !list.is_empty());
+
         let lists = cancelled.iter_mut();
         let incomplete = lists.filter_map(|(queue, list)| list.cover_aliases().then_some(queue));
         state.incomplete = incomplete.cloned().collect();
@@ -135,6 +137,7 @@ impl Watch for Controls {
         self.is_active.store(is_active, Ordering::Release);
         state.attention = is_active.then(|| Attention::new(shared));
         state.cancelled = Arc::new(cancelled);
+
         if state.paused != paused {
             tracing::info!(?paused, before = ?state.paused, "paused queues changed");
             state.paused = paused;
@@ -149,14 +152,16 @@ impl Watch for Controls {
             if Arc::ptr_eq(&lists, &self.state.lock().applied) {
                 return Ok(());
             }
+
             let mut listed = shared.running.matching(|job| {
                 lists.contains_key(&job.lease().queue) && job.interruption().is_none()
             });
             listed.retain(|job| self.may_be_cancelled(job));
             if !listed.is_empty() {
-                // One of them may have been requeued and reserved while the reply was on its way.
+                // One of these jobs may have been requeued and reserved while the reply was on its way.
                 shared.read_watched().await?;
             }
+
             let stop = async |job: Arc<RunningJob>| {
                 if self.is_cancelled(shared, &job).await? {
                     tracing::info!(job = %job.lease().id, queue = %job.lease().queue, "cancelling running job");
@@ -166,9 +171,11 @@ impl Watch for Controls {
             };
             let stopped = concurrent::join_all(Vec::from_iter(listed.into_iter().map(stop))).await;
             stopped.into_iter().collect::<Result<()>>()?;
+
             super::stop::apply(shared, &lists).await?;
             self.store_aliases(shared).await?;
             self.state.lock().applied = lists;
+
             Ok(())
         })
     }
@@ -203,9 +210,11 @@ impl Controls {
                 return Err(Refusal::Decided(Decision::cancelled()));
             }
         }
+
         if !self.serves(&job.lease().queue) {
             return Err(Refusal::Later(Duration::ZERO));
         }
+
         Ok(())
     }
 
@@ -242,6 +251,7 @@ impl Controls {
         if list.has_job(id) {
             return Ok(true);
         }
+
         match envelope.and_then(|job| list.by_name(job)) {
             Some(at) if list.has_requeued => {
                 Ok(!is_requeued(shared.patient.store("cancel")?, id, at).await?)

@@ -25,7 +25,7 @@ use crate::{
     wait::summary::StepSummary,
 };
 
-/// How long callers leave a store alone that has failed, so that cancelling many jobs does not wait for it each time.
+/// For how long callers skip the store after it has failed, so that cancelling many jobs does not wait for it each time.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct CancelledJobs;
@@ -52,6 +52,7 @@ impl OnEnd for CancelledJobs {
                     queue.miss_runs(jobs.len() as u64);
                     continue;
                 }
+
                 let add = add(queue, ends, jobs);
                 if let Err(error) =
                     within(&**queue.driver(), "store finished jobs", 2 * PATIENCE, add).await
@@ -61,6 +62,7 @@ impl OnEnd for CancelledJobs {
                     tracing::warn!(%error, missed, "failed to store cancelled jobs as finished");
                 }
             }
+
             Ok(())
         })
     }
@@ -83,13 +85,16 @@ async fn add(queue: &Queue, ends: &Ends, jobs: &[Ties]) -> Result<()> {
     };
     let ids = Vec::from_iter(jobs.iter().filter(may_have_ended).map(|job| job.id));
     let mut ended = queue.finished_jobs(&ids).await?;
-    // A dead one was requeued, since it has been removed from its queue.
+
+    // A job that is stored as dead must have been requeued, since it has just been removed from its queue.
     ended.retain(|job| job.outcome != FinishedOutcome::Dead || !ends.is_certain);
+
     let mut known = set_of(ended.iter().map(|job| job.id));
     let new = Vec::from_iter(jobs.iter().filter(|job| known.insert(job.id)));
     if new.is_empty() {
         return Ok(());
     }
+
     let mut steps = stored_steps(queue, &Vec::from_iter(new.iter().map(|job| job.id))).await;
     let run = |job: &&Ties| run(queue, ends, job, steps.remove(&job.id).unwrap_or_default());
     queue.add_runs(&Vec::from_iter(new.iter().map(run))).await
@@ -104,6 +109,7 @@ fn run(queue: &Queue, ends: &Ends, ties: &Ties, steps: Vec<StepSummary>) -> Stor
         Cause::Replaced => "replaced by a later job",
         Cause::Duplicate => "left to another job with its unique key",
     };
+
     let without_payload = || {
         let mut job = Envelope::new(
             ties.id,
@@ -116,6 +122,7 @@ fn run(queue: &Queue, ends: &Ends, ties: &Ties, steps: Vec<StepSummary>) -> Stor
         Arc::new(job)
     };
     let job = ties.job.clone().unwrap_or_else(without_payload);
+
     let draft = Draft {
         id: ties.id,
         queue: &ends.queue,

@@ -106,6 +106,7 @@ impl FinishedAttempt {
     /// Adds the run that follows a wait. The log keeps its beginning and the lines of that run.
     fn resume(&mut self, mut next: Self) {
         const MAX_EARLIER_LOG: usize = 32 * 1024;
+
         let mut room = MAX_EARLIER_LOG;
         self.log.retain(|line| {
             room = room.saturating_sub(line.text.len() + 1);
@@ -113,6 +114,7 @@ impl FinishedAttempt {
             room > 0
         });
         self.log.append(&mut next.log);
+
         *self = Self {
             started_at: self.started_at,
             log: std::mem::take(&mut self.log),
@@ -187,6 +189,7 @@ impl Queue {
     pub fn enqueue_again(&self, job: &FinishedJob) -> Option<Enqueue> {
         let payload = job.payload.clone().filter(|_| job.can_run_again())?;
         let payload = RawValue::from_string(payload).ok()?;
+
         let mut template = match job.options.clone() {
             Some(options) => Envelope {
                 payload,
@@ -194,9 +197,11 @@ impl Queue {
             },
             None => Envelope::new(job.id, &job.name, job.queue.clone(), payload),
         };
+
         (template.queue, template.tags) = (job.queue.clone(), job.tags.clone());
-        // A child may have had more, with those of its parents.
+        // A child may exceed the limit, since it inherits the tags of its parents.
         template.tags.truncate(MAX_TAGS);
+
         Some(self.enqueue_like(&template))
     }
 }
@@ -214,6 +219,7 @@ impl Runs {
             all.retain(|(_, known)| known.run != details.run);
             all.push((run, details));
         }
+
         Self(all)
     }
 
@@ -232,9 +238,11 @@ impl Runs {
                 is_waiting: details.waits,
             })
         };
+
         let mut runs = Vec::from_iter(self.0.iter().filter_map(attempt));
         // A worker that could not reach the store adds its attempts after later ones.
         runs.order_by_key(|run| run.started_at);
+
         let mut attempts = Vec::<FinishedAttempt>::new();
         for run in runs {
             match attempts.last_mut() {
@@ -242,6 +250,7 @@ impl Runs {
                 _ => attempts.push(run),
             }
         }
+
         let mut surplus = attempts.len().saturating_sub(MAX_ATTEMPTS);
         let last = attempts.pop();
         attempts.retain(|one| {
@@ -250,25 +259,29 @@ impl Runs {
             !is_dropped
         });
         attempts.extend(last);
+
         attempts.split_off(attempts.len().saturating_sub(MAX_ATTEMPTS))
     }
 
     /// Returns the job, if one of the runs has ended it.
     pub(super) fn into_job(self, codecs: &Codecs) -> Option<FinishedJob> {
         let attempts = self.attempts();
-        // The next worker ends a job without running it if the last one was lost just before it could settle it.
+
+        // The output may be in an earlier run: if a worker is lost just before it settles a job, the next worker ends the job without running it.
         let output = self
             .0
             .iter()
             .rev()
             .find_map(|(run, details)| Some((run.output.clone()?, details.output_is_encoded)));
+
         let ends = self.0.into_iter().filter_map(|(run, details)| {
             Some((FinishedOutcome::of(&run.head.outcome)?, run, details))
         });
-        // By their start, since a worker that has lost its lease may add its run after that of the next one.
+        // Choose the last end by the start of its run, since a worker that has lost its lease may add its run after that of the next one.
         let (outcome, run, details) = ends.max_by_key(|(_, run, details)| {
             details.started_at.unwrap_or(run.head.position.ended_at)
         })?;
+
         let mut unreadable = None;
         let mut text = |(bytes, is_encoded): (Bytes, bool)| {
             let text = String::from_utf8(bytes.into()).ok()?;
@@ -278,12 +291,14 @@ impl Runs {
             let decoded = codecs.decode_text(&Encoded::from(text));
             decoded.map_err(|error| unreadable = Some(error)).ok()
         };
+
         let payload = run
             .payload
             .and_then(|bytes| text((bytes, details.payload_is_encoded)));
         let output = output
             .filter(|_| outcome == FinishedOutcome::Succeeded)
             .and_then(text);
+
         Some(FinishedJob {
             id: run.head.id,
             name: run.head.name,

@@ -1,4 +1,4 @@
-//! Tells under which keys the payloads, outputs and steps of finished jobs are stored.
+//! Tells under which encryption keys the payloads, outputs and steps of finished jobs are stored.
 
 use super::{
     query::{CHUNK, READ},
@@ -16,15 +16,18 @@ impl Queue {
         let before = before.unwrap_or(RunPosition::new(RunPosition::MAX, 0));
         let list = store.list_runs(None, before, CHUNK);
         let heads = self.within_deadline(READ, list).await?;
+
         let ids = Vec::from_iter(heads.iter().map(|run| run.id));
         let mut labels = Vec::new();
         for run in self.last_runs(&ids).await?.into_values().flatten() {
             if !heads.contains(&run.head) {
                 continue;
             }
+
             let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
             let of_steps = details.steps.iter().filter_map(|step| step.encoded());
             labels.extend(of_steps.map(|encoded| encoded.labels().to_owned()));
+
             let payload = run.payload.filter(|_| details.payload_is_encoded);
             let output = run.output.filter(|_| details.output_is_encoded);
             for bytes in payload.into_iter().chain(output) {
@@ -32,6 +35,7 @@ impl Queue {
                 labels.push(encoded.labels().to_owned());
             }
         }
+
         Ok((labels, heads.last().map(|run| run.position)))
     }
 }

@@ -83,6 +83,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for JobLogs {
         if level > self.level {
             return;
         }
+
         let of_span = || {
             let mut spans = context.event_scope(event)?;
             spans.find_map(|span| span.extensions().get::<OfJob>()?.0.upgrade())
@@ -90,11 +91,13 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for JobLogs {
         let Some(log) = polled().or_else(of_span) else {
             return;
         };
+
         let mut text = Text::default();
         event.record(&mut text);
         if text.cut > 0 {
             text.kept.push('…');
         }
+
         let line = LogLine {
             at: now_millis(),
             level: level.as_str().into(),
@@ -119,6 +122,7 @@ impl Write for Text {
             MAX_LINE - self.kept.len()
         };
         let end = text.floor_char_boundary(room);
+
         self.kept.push_str(&text[..end]);
         self.cut += (text.len() - end) as u64;
         Ok(())

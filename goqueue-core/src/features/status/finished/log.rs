@@ -50,12 +50,15 @@ impl Log {
     pub(super) fn add(&mut self, line: LogLine, cut: u64) {
         let size = line.text.len() + OVERHEAD;
         self.cut += cut;
+
         if self.last.is_empty() && self.sizes.0 + size <= PART {
             self.sizes.0 += size;
             return self.first.push(line);
         }
+
         self.sizes.1 += size;
         self.last.push_back(line);
+
         while self.sizes.1 > PART
             && let Some(old) = self.last.pop_front()
         {

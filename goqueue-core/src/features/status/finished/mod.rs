@@ -36,7 +36,7 @@
 //! store is back. Further runs, and those left when it stops, are logged as `missed` and counted in
 //! [`Queue::missed_finished`](crate::Queue::missed_finished).
 //!
-//! A job is still found if its attempts are stored after its end, unless 4,096 or more are. A program starts even while
+//! A job is still found if its attempts are stored after its end, unless 4,096 or more attempts are stored that late. A program starts even while
 //! `finished.url` is unreachable.
 
 pub(crate) mod cancelled;

@@ -32,8 +32,7 @@ pub(super) const READ: &str = "read finished jobs";
 /// A query for finished jobs, from [`Queue::finished`]. Awaiting it returns a page of those that match all filters, the latest
 /// end first.
 ///
-/// One filter uses an index: the id, else the tag, an outcome other than success, the name, or the queue. For the others, a page
-/// passes up to 20,000 runs. So it may be short or empty although there is a next one.
+/// One filter uses an index: the id, else the tag, an outcome other than success, the name, or the queue. For the other filters, a page scans up to 20,000 runs. So a page may be short or empty although there is a next page.
 ///
 /// # Errors
 /// An invalid filter, limit or cursor, [`Error::Unsupported`] if there is no store for finished jobs, or its error.
@@ -122,6 +121,7 @@ impl Queue {
         let store = self.finished_store().await?;
         let mut ids = Vec::from_iter(set_of(ids.iter().copied()));
         let mut jobs = BTreeMap::<_, Vec<_>>::new();
+
         for most in [MAX_ATTEMPTS, MAX_SEARCHED / 16, MAX_SEARCHED] {
             for ids in ids.chunks(CHUNK.min(MAX_SEARCHED / most)) {
                 jobs.extend(ids.iter().map(|id| (*id, Vec::new())));
@@ -132,6 +132,7 @@ impl Queue {
                     jobs.entry(run.head.id).or_default().push(run);
                 }
             }
+
             ids.retain(|id| {
                 let outcomes = || jobs[id].iter().map(|run| run.head.outcome.as_str());
                 // After an outage, one worker may add earlier attempts when another has already added the end.
@@ -140,6 +141,7 @@ impl Queue {
                 outcomes().len() >= most && (!has_end || attempts < MAX_ATTEMPTS)
             });
         }
+
         jobs.retain(|_, runs| !runs.is_empty());
         Ok(jobs)
     }
@@ -212,10 +214,12 @@ impl FinishedQuery {
                 allowed: "1 to 1000",
             });
         }
+
         let end = RunPosition::new(self.until, 0);
         let Some(cursor) = &self.after else {
             return Ok(end);
         };
+
         let number = |text: &str| {
             text.parse()
                 .ok()
@@ -245,6 +249,7 @@ impl FinishedQuery {
             (RunField::Name, self.name.as_deref()),
             (RunField::Queue, self.queue.as_deref()),
         ];
+
         filters
             .into_iter()
             .find_map(|(field, value)| Some((field, value?)))
@@ -264,6 +269,7 @@ impl FinishedQuery {
     async fn run(self) -> Result<Page<FinishedJob>> {
         let queue = &self.handle;
         let mut before = self.start()?;
+
         if let Some(id) = self.id {
             let job = queue.finished_job(id).await?.filter(|job| {
                 self.matches(&job.name, job.queue.as_str(), job.outcome)
@@ -273,16 +279,19 @@ impl FinishedQuery {
             let items = Vec::from_iter(job);
             return Ok(Page { items, next: None });
         }
+
         let store = queue.finished_store().await?;
         let mut items = Vec::new();
         let mut passed = 0;
+
         while items.len() < self.limit && passed < MAX_PASSED {
-            // One more tells whether there is a next page.
+            // One extra run tells whether there is a next page.
             let asked = (self.limit + 1).max(passed * 4).min(MAX_LIMIT + 1);
             let list = store.list_runs(self.index(), before, asked);
             let mut runs = queue.within_deadline(READ, list).await?;
             runs.retain(|run| run.position.ended_at >= self.since);
             let is_last = runs.len() < asked;
+
             let mut runs = runs.into_iter();
             let mut ends = Vec::new();
             while items.len() + ends.len() < self.limit
@@ -291,16 +300,19 @@ impl FinishedQuery {
                 (before, passed) = (run.position, passed + 1);
                 ends.extend(self.is_matching_end(&run).then_some(run));
             }
+
             let ids = Vec::from_iter(ends.iter().map(|run| run.id));
             let mut jobs = queue.finished_jobs(&ids).await?;
             // A job that has ended twice is listed at its later end.
             jobs.retain(|job| ends.iter().any(|run| run.position == job.position));
             jobs.order_by_key(|job| std::cmp::Reverse(job.position));
             items.append(&mut jobs);
+
             if is_last && !runs.any(|run| self.is_matching_end(&run)) {
                 return Ok(Page { items, next: None });
             }
         }
+
         let next = Some(format!("{}-{}", before.ended_at, before.seq));
         Ok(Page { items, next })
     }

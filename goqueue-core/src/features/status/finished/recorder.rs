@@ -1,4 +1,4 @@
-//! Follows each job of a worker, and has its run stored before the job is settled.
+//! Collects what each run of a worker does, and stores the run before its job is settled.
 //!
 //! This is the first recorder. So a caller that has waited for a result or a batch finds the finished jobs.
 
@@ -88,6 +88,7 @@ impl FinishedJobs {
         if !queue.has_finished_store() {
             return Err(queue.no_finished_store());
         }
+
         let host = gethostname::gethostname();
         let feature = Arc::new(Self {
             queue: queue.clone(),
@@ -95,10 +96,12 @@ impl FinishedJobs {
             writer: Writer::default(),
             trimmer: Trimmer::new(keep, settings.max_jobs),
         });
+
         hooks.before_any_run.insert(0, feature.clone());
         hooks.at_end.insert(0, feature.clone());
         hooks.recorders.insert(0, feature.clone());
         hooks.background.push(feature);
+
         Ok(())
     }
 
@@ -107,17 +110,20 @@ impl FinishedJobs {
         let trace: &Trace = run.running.attachments.get_or_default();
         let running = &run.running;
         let outcome = run.decision.outcome;
+
         let is_called = running.interruption() != Some(Interruption::Uncalled);
         let started_at = trace.started_at.get().copied().filter(|_| is_called);
         if run.is_surplus() || (started_at.is_none() && !outcome.is_final()) {
             return None;
         }
+
         let (token, ended_at) = match trace.added.get() {
             Some(added) => (added.run, added.ended_at),
             None => (random_number(), now_millis()),
         };
         let (log, log_cut) = trace.log.lock().lines();
         let envelope = running.envelope().ok();
+
         let draft = Draft {
             id: running.lease().id,
             queue: &running.lease().queue,
@@ -140,6 +146,7 @@ impl FinishedJobs {
             },
             output: trace.output.lock().take(),
         };
+
         let number = self
             .writer
             .add(&self.queue, draft.into_run(self.queue.codecs()));
@@ -149,6 +156,7 @@ impl FinishedJobs {
             outcome,
             ended_at,
         });
+
         Some(number)
     }
 
@@ -159,6 +167,7 @@ impl FinishedJobs {
         };
         let runs = Vec::from_iter(runs.iter().filter(lacks_steps));
         let ids = Vec::from_iter(runs.iter().map(|run| run.running.lease().id));
+
         let mut steps = stored_steps(&self.queue, &ids).await;
         let add = |(run, id)| self.add(run, Some(steps.remove(&id)?));
         runs.into_iter().zip(ids).filter_map(add).max()
@@ -219,6 +228,7 @@ impl Recorder for FinishedJobs {
                     .filter_map(|run| Some(added(&run.running)?.number));
                 let last = numbers.chain(with_steps).max().unwrap_or_default();
                 self.writer.wait_for(last).await;
+
                 for run in group.drain(..) {
                     onward.send(run).await;
                 }
@@ -235,6 +245,7 @@ impl Background for FinishedJobs {
                 self.writer.run(shared, |runs| self.trimmer.note_stored(runs)),
                 shared.until_settled(self.trimmer.run(shared)),
             );
+
             // A program that only drains may never run for a minute.
             if matches!(mode, Mode::Drain) {
                 let last = timeout(PATIENCE, self.trimmer.trim(&shared.patient));

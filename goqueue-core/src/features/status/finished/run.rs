@@ -57,7 +57,7 @@ pub(super) struct Details {
     pub(super) batch: Option<BatchId>,
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) payload_size: u64,
-    /// Which of the two are stored as the text of an [`Encoded`](crate::codec::Encoded).
+    /// Whether the payload and the output are stored as the text of an [`Encoded`](crate::codec::Encoded).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) payload_is_encoded: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -97,6 +97,7 @@ impl Draft<'_> {
         let mut details = self.details;
         let mut payload = None;
         details.steps = StepSummary::for_keeping(details.steps, self.ended_at);
+
         if let JobOutcome::Dead(reason) = self.outcome {
             details.reason = Some(DeadReason::as_str(&reason).into());
         }
@@ -107,6 +108,7 @@ impl Draft<'_> {
                 payload = details.keep_payload(job, codecs);
             }
         }
+
         let output = self
             .output
             .filter(|_| self.outcome == JobOutcome::Succeeded);
@@ -117,9 +119,11 @@ impl Draft<'_> {
                 .or(output.value.as_deref().map(RawValue::get))
                 .map(bytes)
         });
+
         // Any program may have written the envelope.
         let name = self.job.map_or("", |job| &job.name);
         let name = name[..name.floor_char_boundary(MAX_JOB_NAME)].replace(char::is_control, "?");
+
         let tags = self.job.iter().flat_map(|job| &job.tags);
         let mut tags = Vec::from_iter(
             tags.filter(|tag| is_tag(tag))
@@ -128,6 +132,7 @@ impl Draft<'_> {
         );
         tags.sort_unstable();
         tags.dedup();
+
         let head = RunHead::new(
             RunPosition::new(self.ended_at.min(RunPosition::MAX - 1), 0),
             self.id,
@@ -155,14 +160,17 @@ impl Details {
         if job.batch.as_ref().is_some_and(|of| of.role == Role::Start) {
             return None;
         }
+
         let decoded = codecs.open(job).ok()?;
         let text = decoded.as_deref().unwrap_or(job.payload.get());
         let start = &text[..text.floor_char_boundary(MAX_PAYLOAD)];
         let encoded = codecs.encode_text(start).ok()?;
+
         (self.payload_size, self.payload_is_encoded) = (text.len() as u64, encoded.is_some());
         if start.len() == text.len() {
             self.keep_options(job);
         }
+
         Some(bytes(encoded.as_ref().map_or(start, |text| text.as_str())))
     }
 
@@ -176,12 +184,14 @@ impl Details {
         let size: usize = headers()
             .map(|(name, value)| name.len() + value.len())
             .sum();
+
         let keys = [&job.ordering_key, &job.unique_key].into_iter().flatten();
         let has_nul = headers()
             .map(|(_, value)| value)
             .chain(keys)
             .any(|text| text.contains('\0'));
         self.is_once = size > MAX_HEADERS || has_nul;
+
         let has_options = size > 0
             || job.max_attempts.is_some()
             || job.retry.is_some()
@@ -191,6 +201,7 @@ impl Details {
             || job.tracked_for.is_some()
             || job.group.is_some()
             || !job.priority.is_normal();
+
         if has_options && !self.is_once {
             let mut options = Box::new(job.clone());
             options.payload = RawValue::NULL.to_owned();
@@ -202,6 +213,7 @@ impl Details {
             options
                 .requires
                 .retain(|word| word == crate::job::UNTIL_STARTED);
+
             self.options = Some(options);
         }
     }

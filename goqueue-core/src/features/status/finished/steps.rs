@@ -12,7 +12,7 @@ use crate::{
 
 const AT_ONCE: usize = 16;
 
-/// Returns the steps of those jobs that have some. If the state store is away, the jobs are kept without them.
+/// Returns the steps of those jobs that have some. If the state store is unreachable, the jobs are kept without their steps.
 pub(super) async fn stored_steps(
     queue: &Queue,
     jobs: &[JobId],
@@ -20,11 +20,13 @@ pub(super) async fn stored_steps(
     let Some(store) = queue.optional_store().filter(|_| !jobs.is_empty()) else {
         return BTreeMap::new();
     };
+
     let read = async {
         let of_job = async |job| Result::<_>::Ok((job, queue.step_summaries(job).await?));
         let reads = Vec::from_iter(index::indexed(store, jobs).await?.into_iter().map(of_job));
         concurrent::try_buffered(AT_ONCE, reads).await.map(map_of)
     };
+
     let read = timeout(PATIENCE, read).await;
     read.ok().and_then(Result::ok).unwrap_or_default()
 }

@@ -76,15 +76,18 @@ impl Trimmer {
     /// Returns whether there is more to do.
     async fn step(&self, queue: &Queue) -> Result<bool> {
         const TRIM: &str = "delete finished jobs";
+
         let before = now_millis().saturating_sub(millis(self.keep));
         let store = queue.finished_store().await?;
         let find = store.old_runs(before.min(RunPosition::MAX), self.most, STEP);
         let mut old = queue.within_deadline(TRIM, find).await?;
         old.sort_unstable();
         old.dedup();
+
         if old.is_empty() {
             return Ok(false);
         }
+
         let deleted = queue.within_deadline(TRIM, store.delete_runs(&old)).await?;
         Ok(old.len() >= STEP && deleted > 0)
     }

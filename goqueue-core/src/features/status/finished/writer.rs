@@ -1,6 +1,6 @@
 //! Stores the runs of a worker, many per call.
 //!
-//! A job waits for its run to be stored, but not for a store that is away. Runs are then kept in memory until it is back, and
+//! A job waits for its run to be stored, but not for a store that is *away* (unreachable or slow). Runs are then kept in memory until the store is back, and
 //! counted as missed once there are too many.
 
 use std::{collections::VecDeque, sync::atomic::Ordering, time::Duration};
@@ -79,6 +79,7 @@ impl Writer {
             let missed = queue.miss_runs(1);
             let may_warn = state.may_warn();
             drop(state);
+
             if may_warn {
                 tracing::warn!(
                     missed,
@@ -87,6 +88,7 @@ impl Writer {
             }
             return 0;
         }
+
         state.bytes += run.size();
         state.runs.push_back(run);
         state.accepted += 1;
@@ -107,24 +109,28 @@ impl Writer {
                 if is_over {
                     return;
                 }
+
                 called.await;
             }
         };
+
         if timeout(PATIENCE, stored).await.is_err() {
             self.state.lock().is_away = true;
         }
     }
 
-    /// Stores runs until the worker has settled its last job. Calls `stored` with the number of each call.
+    /// Stores runs until the worker has settled its last job. Calls `stored` with the number of runs that each call has stored.
     pub(super) async fn run(&self, shared: &Shared, stored: impl Fn(u64)) {
-        // Also if this future is dropped.
+        // Counts the remaining runs as missed, even if this future is dropped.
         let _rest = Rest(self, &shared.queue);
         let mut runs = Vec::new();
+
         let work = async {
             loop {
                 self.added.notified().await;
                 // Jobs that end at the same time share a call.
                 yield_now().await;
+
                 let mut backoff = TransientBackoff::new();
                 while !self.flush(shared, &mut runs, &stored).await {
                     sleep(backoff.next_pause()).await;
@@ -132,6 +138,7 @@ impl Writer {
             }
         };
         shared.until_settled(work).await;
+
         let last = timeout(PATIENCE, self.flush(shared, &mut runs, &stored));
         shared.unless_aborted(last).await;
     }
@@ -146,21 +153,25 @@ impl Writer {
         while self.fill(runs) {
             let result = shared.patient.add_runs(runs).await;
             let count = runs.len() as u64;
+
             let mut state = self.state.lock();
             let is_done = !result.as_ref().is_err_and(|error| error.is_transient());
             if is_done {
                 state.bytes -= runs.drain(..).map(|run| run.size()).sum::<usize>();
                 state.done += count;
             }
+
             // Until it has caught up, the store is too slow to wait for.
             state.is_away = !is_done || (state.is_away && state.runs.len() > PER_CALL.0);
             let may_warn = result.is_err() && state.may_warn();
             drop(state);
             self.called.notify_waiters();
+
             let Err(error) = result else {
                 stored(count);
                 continue;
             };
+
             let missed = shared.queue.miss_runs(if is_done { count } else { 0 });
             if may_warn {
                 tracing::warn!(%error, missed, "failed to store finished jobs; jobs go on without waiting for that");
@@ -169,6 +180,7 @@ impl Writer {
                 return false;
             }
         }
+
         true
     }
 
@@ -198,6 +210,7 @@ impl Drop for Rest<'_> {
             let state = self.0.state.lock();
             state.accepted - state.done
         };
+
         if left > 0 {
             let missed = self.1.miss_runs(left);
             tracing::warn!(

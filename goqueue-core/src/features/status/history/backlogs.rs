@@ -1,7 +1,7 @@
 //! Records the number of ready jobs once a minute, so that a single reading of the history shows
 //! whether a backlog grows.
 //!
-//! Only a worker that is behind does this, and only if no other one has in that minute.
+//! Only a worker that is behind does this, and only if no other worker has done so in that minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,6 +31,7 @@ pub(super) async fn record(
             ready.insert(queue.to_string(), counts.stats.ready);
         }
     }
+
     if ready.is_empty() {
         return Ok(());
     }

@@ -49,6 +49,7 @@ impl Histogram {
         if other.counts.is_empty() {
             return;
         }
+
         self.widen(other.min, other.max.max(other.min));
         let first = bucket(other.min) - bucket(self.min);
         for (count, more) in self.counts[first..].iter_mut().zip(&other.counts) {
@@ -60,6 +61,7 @@ impl Histogram {
         if self.counts.is_empty() {
             (self.min, self.max) = (min, max);
         }
+
         let before = bucket(self.min).saturating_sub(bucket(min));
         self.counts.splice(..0, repeat_n(0, before));
         (self.min, self.max) = (self.min.min(min), self.max.max(max));
@@ -78,6 +80,7 @@ impl Histogram {
     fn quantile(&self, share: f64) -> Option<Duration> {
         let counts = self.counts.iter().map(|count| *count as f64);
         let mut rank = share * counts.clone().sum::<f64>();
+
         for (at, count) in (bucket(self.min)..).zip(counts) {
             if count > 0.0 && rank <= count {
                 let low = lower_bound(at).max(self.min as f64);
@@ -88,6 +91,7 @@ impl Histogram {
             }
             rank -= count;
         }
+
         None
     }
 }

@@ -1,3 +1,5 @@
+//! The periods of the history, and the steps of time into which each is divided.
+
 use std::{fmt, str::FromStr, time::Duration};
 
 use crate::{

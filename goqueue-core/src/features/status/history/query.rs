@@ -76,6 +76,7 @@ impl Sums {
         if self.latest.runs() < LATEST {
             self.latest.add(step);
         }
+
         self.last_at = self.last_at.max(at);
         let runs = Runs::of(step);
         self.points.insert(0, Point { at, runs });
@@ -181,9 +182,11 @@ impl HistoryQuery {
 
     async fn read(self) -> Result<History> {
         self.queue.as_ref().map(QueueName::new).transpose()?;
+
         let backend = &self.backend;
         let period = self.period;
         let store = backend.store("history")?;
+
         let now = store.now().await?;
         let keys: Vec<_> = period.starts(now).map(|at| period.key(at)).collect();
         let records = store.read(&keys).await?;
@@ -192,6 +195,7 @@ impl HistoryQuery {
         let mut by_job = BTreeMap::<(String, String), Sums>::new();
         let mut points = Vec::new();
         let mut ready = BTreeMap::<String, BTreeMap<u64, u64>>::new();
+
         for (at, record) in Vec::from_iter(period.starts(now).zip(records))
             .into_iter()
             .rev()
@@ -212,6 +216,7 @@ impl HistoryQuery {
                         .add(at, totals);
                 }
             }
+
             total.add(&sum);
             points.push(Point {
                 at,
@@ -219,6 +224,7 @@ impl HistoryQuery {
             });
         }
         points.reverse();
+
         let mut jobs = Vec::from_iter(by_job.into_iter().map(|((queue, name), sums)| JobRuns {
             queue: QueueName::new(queue).ok(),
             name: (name != OTHER).then_some(name),
@@ -229,6 +235,7 @@ impl HistoryQuery {
             refusal: sums.all.refusal,
         }));
         jobs.order_by_key(|job| Reverse(job.runs.finished()));
+
         Ok(History {
             period,
             total: Runs::of(&total),

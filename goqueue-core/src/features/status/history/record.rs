@@ -29,7 +29,7 @@ pub(super) struct Totals {
     pub(super) other: u64,
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) refused: u64,
-    /// The reason for one of those.
+    /// The reason for one of the refusals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) refusal: Option<String>,
     #[serde(skip_serializing_if = "is_zero")]
@@ -50,6 +50,7 @@ impl Totals {
         self.other = self.other.saturating_add(more.other);
         self.refused = self.refused.saturating_add(more.refused);
         self.throttled = self.throttled.saturating_add(more.throttled);
+
         if self.refusal.is_none() {
             self.refusal.clone_from(&more.refusal);
         }
@@ -90,8 +91,10 @@ impl Table {
         if rows.is_empty() {
             return None;
         }
+
         rows.order_by_key(|(.., totals)| Reverse(totals.runs()));
         kept.extend(rows.drain(..rows.len() * 7 / 8));
+
         let mut table = Self::default();
         for (queue, name, totals) in kept {
             table.add(queue, name, totals);
@@ -99,6 +102,7 @@ impl Table {
         for (queue, _, totals) in rows {
             table.add(if has_names { queue } else { OTHER }, OTHER, totals);
         }
+
         Some(table)
     }
 }
@@ -136,7 +140,7 @@ impl RunReport {
         }
     }
 
-    /// Adds this report to the records of these periods, and removes each period that has it.
+    /// Adds this report to the records of these periods, and removes each period from the list once its record has the report.
     pub(super) async fn send(&self, store: Store<'_>, periods: &mut Vec<Period>) -> Result<()> {
         store
             .update_all(
@@ -155,10 +159,12 @@ impl RunReport {
         if known.is_none() && stored.and_then(newer_format).is_some() {
             return None;
         }
+
         let mut step = known.map(|known| known.value).unwrap_or_default();
         if step.reports.contains(&self.id) {
             return None;
         }
+
         step.reports.insert(0, self.id);
         step.reports.truncate(RECENT_REPORTS);
         for (queue, name, totals) in self.queues.rows() {
@@ -196,9 +202,11 @@ mod tests {
                 },
             );
         }
+
         let write = report.write(Period::Hour, None).unwrap();
         let value = write.record.unwrap().value;
         assert!(value.len() <= MAX_RECORD);
+
         let table = serde_json::from_slice::<Step>(&value).unwrap().queues;
         assert_eq!(table.rows().map(|row| row.2.runs()).sum::<u64>(), 80_200);
         table

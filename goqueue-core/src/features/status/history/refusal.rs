@@ -1,4 +1,4 @@
-//! Tells jobs that were turned away or throttled from those whose handler has snoozed.
+//! Distinguishes jobs that were refused or throttled from jobs whose handler has snoozed.
 //!
 //! All are put back without an error, so the backend cannot tell them apart.
 
@@ -57,6 +57,7 @@ pub(super) fn reason(shared: &Shared, run: &Run) -> Option<&'static str> {
     if job.not_understood().is_some() {
         return Some("its workers have an older version of goqueue than its jobs need");
     }
+
     let decoded = shared.queue.codecs().open(&job);
     matches!(decoded, Err(DecodeError::Missing(_)))
         .then_some("its workers lack the key or the codec of its payloads")

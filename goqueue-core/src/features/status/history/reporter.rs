@@ -1,4 +1,4 @@
-//! The part in the worker: counts runs, and adds them to the stored history.
+//! Counts the runs of a worker, and adds them to the stored history.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -51,12 +51,12 @@ impl WorkerBuilder {
 #[derive(Debug)]
 pub(crate) struct Reporter {
     queue: Queue,
-    /// Sorted.
+    /// The names of the worker's handlers, sorted.
     names: Vec<String>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
     /// The queues with runs since the ready jobs were last counted, and whether those began [`LATE`].
     recent: Mutex<BTreeMap<QueueName, bool>>,
-    /// Stays here until it is stored, so that sending may fail or be dropped at any point.
+    /// The current report. It stays here until it is stored, so that sending may fail or be dropped at any point.
     unsent: tokio::sync::Mutex<Option<Unsent>>,
 }
 
@@ -66,6 +66,7 @@ impl AtEnd for Reporter {
         for run in runs {
             let queue = &run.running.lease().queue;
             let outcome = run.decision.outcome;
+
             if shared.settings.times_runs
                 && let Some(reason) = refusal::reason(shared, run)
             {
@@ -79,13 +80,15 @@ impl AtEnd for Reporter {
             let Some(timing) = run.timing.filter(|_| is_settled) else {
                 continue;
             };
+
             let names = match counted.get_mut(queue) {
                 Some(names) => names,
                 None => counted.entry(queue.clone()).or_default(),
             };
             let totals = names.entry(timing.handler).or_default();
+
             *match outcome {
-                // One of its steps has failed, and the job waits for the next attempt of that step or for its other branches.
+                // One of the job's steps has failed, and the job waits for the next attempt of that step or for its other branches.
                 JobOutcome::Snoozed(_) if run.decision.error.is_some() => &mut totals.retried,
                 JobOutcome::Succeeded => &mut totals.succeeded,
                 JobOutcome::Retried(_) => &mut totals.retried,
@@ -93,6 +96,7 @@ impl AtEnd for Reporter {
                 _ => &mut totals.other,
             } += 1;
             totals.throttled += u64::from(refusal::is_throttled(run));
+
             // Most cancelled jobs never reach their handler.
             if outcome != JobOutcome::Cancelled {
                 totals.duration.record(timing.duration);
@@ -108,6 +112,7 @@ impl Background for Reporter {
     fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             shared.until_settled(self.report_regularly(shared)).await;
+
             let last_report = async {
                 if let Err(error) = self.report().await {
                     tracing::info!(%error, "failed to store the history of the last runs");
@@ -122,6 +127,7 @@ impl Reporter {
     pub(crate) fn new(builder: &mut WorkerBuilder, registry: &Registry) -> Self {
         let is_recorded = builder.options.get().ok().is_none_or(|IsRecorded(is)| *is);
         builder.settings.times_runs = is_recorded && builder.queue.state_store().is_some();
+
         Self {
             queue: builder.queue.patient(),
             names: registry.names(),
@@ -136,6 +142,7 @@ impl Reporter {
         if let Some(timing) = run.timing {
             return timing.handler;
         }
+
         let job = run.running.envelope().ok()?;
         let chosen = choose(&self.names, |name| (name, &[]), (&job.name, &job.queue))?;
         self.names.binary_search(chosen).ok()
@@ -145,11 +152,13 @@ impl Reporter {
         // A fixed rate gives each minute the same number of reports.
         let mut ticks = interval_at(Instant::now() + FIRST_AFTER, REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+
         for reports in 1_u64.. {
             ticks.tick().await;
             if let Err(error) = self.report().await {
                 tracing::debug!(%error, "failed to store the history; trying again later");
             }
+
             if reports.is_multiple_of(REPORTS_PER_COUNT)
                 && let Err(error) = self.count_backlogs(shared).await
             {
@@ -177,17 +186,20 @@ impl Reporter {
         let Some(store) = self.queue.optional_store() else {
             return Ok(());
         };
+
         let mut unsent = self.unsent.lock().await;
         if let Some((report, periods)) = &mut *unsent {
             report.send(store, periods).await?;
             *unsent = None;
         }
+
         if !self.counted.lock().is_empty() {
             let at = store.now().await?;
             let (report, periods) = unsent.insert((self.take(at), Period::ALL.to_vec()));
             report.send(store, periods).await?;
             *unsent = None;
         }
+
         Ok(())
     }
 
@@ -204,6 +216,7 @@ impl Reporter {
                 *self.recent.lock().entry(queue.clone()).or_default() |= is_late;
             }
         }
+
         report
     }
 }

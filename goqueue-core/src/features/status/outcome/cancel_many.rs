@@ -16,7 +16,7 @@ use crate::{
 const AT_ONCE: usize = 16;
 
 impl Queue {
-    /// Cancels each of some hundred jobs like [`JobRef::cancel`](super::JobRef::cancel), with fewer calls. The results are in no order.
+    /// Cancels each of up to a few hundred jobs like [`JobRef::cancel`](super::JobRef::cancel), with fewer calls. The results are in no order.
     ///
     /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering key is removed last, since that
     /// lets the next one start.
@@ -31,15 +31,18 @@ impl Queue {
     ) -> Result<Vec<(JobId, Cancelled)>> {
         let mut left = set_of(ids.iter().copied());
         let mut rounds = BTreeMap::<_, (Vec<JobId>, Vec<Ties>)>::new();
+
         if self.can_look_up() {
             let lookups = Vec::from_iter(left.iter().map(|id| self.look_up(name, *id)));
             let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+
             let mut keys = BTreeSet::new();
             for info in found.into_iter().flatten() {
                 let ties = Ties::of_listed(&info);
                 let stage = stage_of(ties.job.as_deref(), info.state == JobState::Ready);
                 let key = ties.job.as_ref().and_then(|job| job.ordering_key.clone());
                 let is_oldest = key.is_some_and(|key| keys.insert((stage, key)));
+
                 let (running, waiting) = rounds.entry((stage, is_oldest)).or_default();
                 left.remove(&info.id);
                 match info.state {
@@ -48,6 +51,7 @@ impl Queue {
                 }
             }
         }
+
         let mut results = Vec::new();
         for (mut running, waiting) in rounds.into_values() {
             let ids = Vec::from_iter(waiting.iter().map(|job| job.id));
@@ -59,13 +63,16 @@ impl Queue {
                     Removal::Missing => drop(left.insert(id)),
                 }
             }
+
             results.append(&mut self.cancel_singly(name, running).await?);
         }
+
         let mut left = Vec::from_iter(left);
         if were_live && self.can_look_up() && !left.is_empty() {
             left = self.moved_among(name, &left).await?;
         }
         results.append(&mut self.cancel_singly(name, left).await?);
+
         Ok(results)
     }
 
@@ -77,6 +84,7 @@ impl Queue {
             let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
             moved.extend(found.into_iter().flatten().map(|job| job.id));
         }
+
         Ok(moved)
     }
 

@@ -28,11 +28,13 @@ impl OnEnd for CancelledOutcomes {
             // The copies of a job have its id.
             jobs.order_by_key(|job| job.id);
             jobs.dedup_by_key(|job| job.id);
+
             let write = |job: &&Ties, stored: Option<&Record>| write(ends, job, stored);
             let store = queue.store("tracked")?;
             store
                 .update_all(&mut jobs.clone(), |job| outcome_key(job.id), write)
                 .await?;
+
             jobs.iter()
                 .for_each(|job| queue.announce(&outcome_key(job.id)));
             Ok(())
@@ -47,12 +49,14 @@ fn write(ends: &Ends, job: &Ties, stored: Option<&Record>) -> Result<Option<Writ
         // Another outcome may have expired by now.
         keep = keep.saturating_sub(now_millis().saturating_sub(ends.seen_at));
     }
+
     let is_open = match decode::<JobRecord>(&key, stored)?.and_then(|record| record.outcome) {
         None => keep > 0,
-        // It was requeued, since it has been removed from its queue.
+        // The dead job must have been requeued, since it has just been removed from its queue.
         Some(Outcome::Dead { .. }) => ends.is_certain,
         Some(_) => false,
     };
+
     let record = JobRecord {
         outcome: Some(Outcome::Cancelled),
         name: Some(job.name.clone()),

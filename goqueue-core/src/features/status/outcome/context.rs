@@ -17,6 +17,7 @@ impl JobContext {
     /// A permanent error if the value cannot be serialized or is too large.
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
         self.keep_output(output);
+
         let attachments = &self.running().attachments;
         let tracked = self.running().tracked();
         if tracked.is_some() || attachments.iter().any(|value| value.passes_output()) {
@@ -26,6 +27,7 @@ impl JobContext {
                 tracked.output(output);
             }
         }
+
         Ok(())
     }
 

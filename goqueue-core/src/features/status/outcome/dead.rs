@@ -1,7 +1,6 @@
 //! Notes in the outcome of a dead job that it has left its queue.
 //!
-//! Until then, a later delivery keeps to that outcome. Afterwards every delivery comes from a retry of the dead letter, and runs
-//! even if the ones before it were lost. The worker notes it, and so does a retry, in case that worker was lost just before.
+//! Until that note exists, a later delivery adopts the stored outcome and does not run. Afterwards every delivery comes from a retry of the dead letter, and runs even if earlier deliveries were lost. The worker writes the note. A retry writes it too, in case that worker was lost just before.
 //!
 //! Where jobs cannot be looked up, only the outcome can tell callers that a dead job is waiting again. So a retry notes that instead.
 
@@ -58,6 +57,7 @@ impl AtEnd for Outcomes {
             Some((job.lease().id, job.attempt(), job.tracked()?.keep()))
         };
         let jobs = Vec::from_iter(runs.iter().filter_map(dead));
+
         if !jobs.is_empty() {
             let queue = shared.patient.clone();
             let task = async move {
@@ -91,11 +91,13 @@ fn note_requeued(record: &mut JobRecord, _: u32) -> bool {
 async fn unnoted(store: Store<'_>, jobs: &[JobId], note: Note) -> Result<Vec<JobId>> {
     let keys = Vec::from_iter(jobs.iter().copied().map(outcome_key));
     let records = store.read(&keys).await?;
+
     let is_unnoted = |at: &usize| {
         let decode = |stored| Versioned::<JobRecord>::decode(&keys[*at], stored).ok();
         let found = records[*at].as_ref().and_then(decode);
         found.is_some_and(|mut found| note(&mut found.value, ANY_DELIVERY))
     };
+
     Ok((0..jobs.len())
         .filter(is_unnoted)
         .map(|at| jobs[at])
@@ -113,20 +115,24 @@ pub(crate) async fn note_letters(
     } else {
         note_requeued
     };
+
     let mut which = which.clone();
     if let Selection::Ids(selected) = &mut which {
-        // Mostly none is left, which saves the lookup of each letter.
+        // Usually no outcome lacks the note, which saves the lookup of each letter.
         *selected = unnoted(store, selected, note).await?;
     }
+
     let mut tracked = Vec::new();
     let add = |letter: DeadLetterInfo| {
         let job = Envelope::decode(&letter.body).ok();
         tracked.extend(job.and_then(|job| Some((letter.id, ANY_DELIVERY, job.tracked_for?))));
     };
     letters.visit(&which, add).await?;
+
     for chunk in tracked.chunks(CHUNK) {
         write_notes(store, chunk.to_vec(), note).await?;
     }
+
     Ok(())
 }
 
@@ -140,6 +146,7 @@ async fn write_notes(store: Store<'_>, mut jobs: Vec<Dead>, note: Note) -> Resul
         Ok(note(&mut found.value, delivery)
             .then(|| Write::replace(key, stored, &found.value).expires_in(keep)))
     };
+
     store
         .update_all(&mut jobs, |(id, ..)| outcome_key(*id), change)
         .await

@@ -40,6 +40,7 @@ impl JobRef {
             .output()
             .map(|output| output.json(self.queue.codecs()))
             .transpose();
+
         Ok(JobDetails {
             name: record.name.clone(),
             queue: record.queue.clone(),

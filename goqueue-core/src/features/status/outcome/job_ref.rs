@@ -1,3 +1,5 @@
+//! Reads the status and the result of one job, and cancels or stops it.
+
 use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -92,10 +94,12 @@ impl JobRef {
         if !self.queue.can_look_up() {
             return Err(self.queue.unsupported("looking up a job"));
         }
+
         let (name, mut job) = self.queue.follow(name, self.id).await?.unzip();
         if let Err(error) = self.queue.correct_errors(job.as_mut_slice()).await {
             tracing::debug!(%error, job = %self.id, "failed to check whether a job is in a wait");
         }
+
         Ok(name.zip(job))
     }
 
@@ -127,24 +131,28 @@ impl JobRef {
                 Ok(Removal::Missing)
             }
         };
+
         let mut removal = remove().await?;
         let in_workflow = match removal {
             Removal::Missing => WorkflowJob::find(&self.queue, &name, self.id, true).await?,
             _ => None,
         };
+
         if let Some(job) = &in_workflow {
             if job.cancel().await? {
                 return Ok(Cancelled::Cancelled);
             }
-            // It may have been pushed in the meantime.
+            // The workflow may have pushed the job in the meantime.
             removal = remove().await?;
         }
+
         match removal {
             Removal::Removed(body) => return self.removed(&body).await,
             Removal::Missing if can_remove => {
                 if let Some(moved) = self.moved(&name).await? {
                     return Box::pin(moved.cancel()).await;
                 }
+
                 finish_earlier(&self.queue, self.id).await?;
                 let status = self.status_outside(&name, in_workflow.is_some());
                 return Ok(match status.await? {
@@ -159,6 +167,7 @@ impl JobRef {
             }
             Removal::Running => {}
         }
+
         cancel_running(&self.queue, &name, self.id).await?;
         // The job may have failed before its worker could know. After an error, the list still keeps it from running.
         match remove().await {
@@ -186,6 +195,7 @@ impl JobRef {
                 _ => return Ok(false),
             }
         }
+
         self.queue.stop_runs(&name, &[self.id]).await?;
         Ok(true)
     }
@@ -209,13 +219,14 @@ impl JobRef {
         self.status_with(&|_| {}).await
     }
 
-    /// Also passes the job to `see`, if it is in its queue.
+    /// Returns the status, and passes the job to `see`, if it is in its queue.
     pub(super) async fn status_with(&self, see: &(dyn Fn(&JobInfo) + Sync)) -> Result<JobStatus> {
         let name = QueueName::new(&self.name)?;
         let in_workflow = WorkflowJob::find(&self.queue, &name, self.id, false).await?;
         if in_workflow.as_ref().is_some_and(|job| job.is_waiting) {
             return Ok(JobStatus::Waiting);
         }
+
         let (outcome, at_endpoint) = self.outcome_and_heartbeat().await?;
         if !self.queue.can_look_up() {
             return match outcome.or(at_endpoint) {
@@ -223,12 +234,14 @@ impl JobRef {
                 None => self.status_if_left_out().await,
             };
         }
+
         // A dead letter may have been requeued.
         if let Some(ended) = outcome
             && !matches!(ended, JobStatus::Dead { .. })
         {
             return Ok(ended);
         }
+
         if let Some(job) = self.queue.look_up(&name, self.id).await? {
             see(&job);
             return Ok(match job.state {
@@ -239,7 +252,8 @@ impl JobRef {
                 _ => at_endpoint.unwrap_or(JobStatus::Waiting),
             });
         }
-        // Jobs have never moved out of most queues. Both are read at once, so that those queues pay no time for it.
+
+        // No job has ever moved out of most queues. The move targets and the status are read concurrently, so the check costs these queues no time.
         let targets = self.queue.move_targets(std::slice::from_ref(&name));
         let targets = self.queue.within_deadline("look up a job", targets);
         let (targets, outside) =
@@ -248,18 +262,20 @@ impl JobRef {
         if targets?.is_empty() {
             return outside;
         }
+
         if let Some(moved) = self.moved(&name).await? {
             return Box::pin(moved.status_with(see)).await;
         }
         self.status_outside(&name, in_workflow.is_some()).await
     }
 
-    /// Returns whether a worker will drop a waiting job. Until its batch has ended, one may not know of the cancellation.
+    /// Returns whether a worker will drop a waiting job. Until its batch has ended, a worker may not know of the cancellation.
     async fn is_in_cancelled_batch(&self, job: &JobInfo) -> Result<bool> {
         let member = member_in(&job.body).filter(|_| self.queue.optional_store().is_some());
         let Some((batch, role)) = member else {
             return Ok(false);
         };
+
         let head = Ledger::new(&self.queue, batch).head().await?;
         Ok(head.is_some_and(|head| head.state == BatchState::Cancelled && head.cancels(role)))
     }
@@ -270,6 +286,7 @@ impl JobRef {
         if let Some(ended) = self.outcome().await? {
             return Ok(ended);
         }
+
         let dead = self.queue.inspect()?.dead_letter(name, self.id);
         let dead = self.queue.within_deadline("read the status", dead).await?;
         if let Some(dead) = dead {
@@ -278,6 +295,7 @@ impl JobRef {
                 error: dead.error,
             });
         }
+
         // A job of a workflow is in no queue between its release and its push. Read again, since it may have ended by now.
         if is_in_workflow
             && let Some(job) = WorkflowJob::find(&self.queue, name, self.id, false).await?
@@ -285,6 +303,7 @@ impl JobRef {
         {
             return Ok(JobStatus::Waiting);
         }
+
         let never_runs =
             was_cancelled(&self.queue, self.id).await? || is_left_out(&self.queue, self.id).await?;
         Ok(if never_runs {
@@ -333,9 +352,11 @@ impl JobRef {
         let Some(store) = self.queue.optional_store() else {
             return Ok((None, None));
         };
+
         let key = outcome_key(self.id);
         let beat = heartbeat_key(self.id);
         let records = store.poll_shared(vec![key.clone(), beat]).await?;
+
         let running = |beat| JobStatus::Running(progress_in(&self.queue, self.id, beat));
         let outcome = outcome_in(decode(&key, records[0].as_ref())?);
         Ok((outcome, records[1].as_ref().map(running)))
@@ -343,7 +364,7 @@ impl JobRef {
 
     /// Waits for the result of a tracked job: the value that its handler passed to
     /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns after `wait` at
-    /// the latest, and immediately if the outcome is stored. A job without one, because it is not tracked or its outcome has
+    /// the latest, and immediately if the outcome is stored. A job without an outcome, because it is not tracked or its outcome has
     /// expired, is only looked for at the end.
     ///
     /// It polls, with pauses that double from 20 ms to half a second. A notification ends the pause, and the result then
@@ -355,6 +376,7 @@ impl JobRef {
     /// [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be decoded; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
         self.queue.store("results")?;
+
         let began = Instant::now();
         let mut polling = self.queue.polling(&outcome_key(self.id));
         loop {
@@ -370,6 +392,7 @@ impl JobRef {
                 Err(error) if left.is_zero() || !error.is_transient() => return Err(error),
                 Ok(_) | Err(_) => {}
             }
+
             polling.pause(left).await;
         }
     }
@@ -387,6 +410,7 @@ impl JobRef {
         if status != JobStatus::Done {
             return Ok(Polled::Other(status));
         }
+
         // The job has ended since the first read.
         let record = self.record().await?.map(Box::new);
         Ok(record.map_or(Polled::Other(JobStatus::Gone), Polled::Done))
@@ -400,6 +424,7 @@ impl JobRef {
                 action: format!("decode the output of job {}", self.id),
                 source: error.into(),
             })?;
+
         serde_json::from_str(json.get()).map_err(|error| Error::Record {
             record: format!("output of job {}", self.id),
             source: serde_json::Error::custom(without_values(&error, output.encoded.is_some())),

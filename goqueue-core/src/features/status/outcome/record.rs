@@ -173,12 +173,14 @@ impl Tracked {
     pub(crate) fn found(&self, record: Option<Versioned<JobRecord>>) -> Option<Outcome> {
         let (stored, record) = record.map(|one| (one.stored, one.value)).unzip();
         let outcome = record.as_ref().and_then(|record| record.outcome.clone());
+
         let mut report = self.report.lock();
-        // This run may report nothing, since the earlier one has done so inside a step.
+        // Keep the stored progress. This run may report none, if the earlier run has reported it inside a step.
         if report.progress.is_none() && outcome.is_none() {
             report.has_steps = record.as_ref().is_some_and(|record| record.has_steps);
             report.progress = record.and_then(|record| record.into_progress(&self.codecs));
         }
+
         report.stored = stored;
         report.has_outcome = outcome.is_some();
         outcome
@@ -253,6 +255,7 @@ impl Tracked {
         report.is_new = false;
         let is_needed = report.progress.is_some() && !report.has_outcome;
         drop(report);
+
         let mut write = is_needed.then(|| self.write(id, None))?;
         let keep = |keep: Duration| keep.saturating_add(delay.min(LONGEST_WAIT));
         write.expires_in = write.expires_in.map(keep);
@@ -271,14 +274,16 @@ impl Tracked {
             Some(_) => self.keep,
             None => self.keep.saturating_add(KEEP_PROGRESS),
         };
+
         let output = report
             .output
             .clone()
             .filter(|_| outcome == Some(Outcome::Done));
         let (output, encoded_output) = output.map_or((None, None), |one| (one.value, one.encoded));
+
         let mut progress = report.progress.clone();
         let mut encoded_text = None;
-        // Here, since a handler may report far more often than its progress is stored.
+        // The text is encoded only now, since a handler may report far more often than its progress is stored.
         if let Some(Progress { text, .. }) = &mut progress
             && !text.is_empty()
             && let Some(encoded) = self.codecs.encode_text(text).transpose()
@@ -286,6 +291,7 @@ impl Tracked {
             text.clear();
             encoded_text = encoded.ok();
         }
+
         let record = JobRecord {
             has_steps: report.has_steps && outcome.is_none(),
             output,
@@ -298,6 +304,7 @@ impl Tracked {
             batch: report.batch,
             is_requeued: false,
         };
+
         let write = Write::replace(outcome_key(id), report.stored.as_ref(), &record);
         write.tagged(&self.tags).expires_in(keep).into()
     }
@@ -329,8 +336,10 @@ mod tests {
             Arc::default(),
             Codecs::default(),
         );
+
         tracked.progress(Progress::new(1, 2, "first"));
         assert!(tracked.take_progress(id).is_some());
+
         tracked.end(id, Outcome::Done);
         tracked.progress(Progress::new(2, 2, "late"));
         assert!(tracked.take_progress(id).is_none());

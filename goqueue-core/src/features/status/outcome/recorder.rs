@@ -44,7 +44,7 @@ impl RunningJob {
 /// Follows the tracked jobs of a worker.
 #[derive(Debug, Default)]
 pub(crate) struct Outcomes {
-    /// Notified when a job reports progress and the last one was stored.
+    /// Notified when a job reports progress and its previous progress was stored.
     reported: Arc<Notify>,
 }
 
@@ -56,6 +56,7 @@ impl BeforeRun for Outcomes {
         let queue = job.running().lease().queue.clone();
         let reported = Arc::clone(&self.reported);
         let codecs = shared.queue.codecs().clone();
+
         let tracked = Tracked::new(
             job.name(),
             &job.envelope().tags,
@@ -64,6 +65,7 @@ impl BeforeRun for Outcomes {
             reported,
             codecs,
         );
+
         job.running().attachments.add(Box::new(tracked));
         None
     }
@@ -99,6 +101,7 @@ impl Recorder for Outcomes {
         Box::pin(async move {
             let mut group = Vec::new();
             let mut progress_due = None;
+
             loop {
                 let store_progress = async {
                     match progress_due {
@@ -106,6 +109,7 @@ impl Recorder for Outcomes {
                         None => std::future::pending().await,
                     }
                 };
+
                 tokio::select! {
                     biased;
                     () = self.reported.notified(), if progress_due.is_none() => {
@@ -146,6 +150,7 @@ async fn record_progress(shared: &Shared) {
     let Some(store) = shared.patient.optional_store() else {
         return;
     };
+
     let jobs = shared.running.matching(|job| job.tracked().is_some());
     let mut ids = HashSet::new();
     let progress = |job: Arc<RunningJob>| {
@@ -156,6 +161,7 @@ async fn record_progress(shared: &Shared) {
     if writes.is_empty() {
         return;
     }
+
     let write = async {
         let outcomes = store.write(writes.clone()).await?;
         for ((job, write), outcome) in jobs.iter().zip(&writes).zip(outcomes) {
@@ -180,8 +186,10 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
     if shared.is_store_away() {
         return;
     }
+
     let id = job.lease().id;
     let will_replay = job.attachments.iter().any(|value| value.will_replay());
+
     let keep = async {
         // Once more after a conflict, since the progress of all jobs may have been stored at the same time.
         for _ in 0..2 {
@@ -193,10 +201,12 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
                 shared.queue.announce(&outcome_key(id));
                 break;
             }
+
             recorded_outcome(shared, job).await?;
         }
         Ok::<_, Error>(())
     };
+
     if let Err(error) = keep.await {
         tracing::debug!(%error, job = %id, "failed to store progress");
     }
@@ -207,7 +217,8 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     let mut recorded = Vec::with_capacity(group.len());
     let mut backoff = TransientBackoff::new();
     let mut _failing = None;
-    // Repeated as they are after an error, since the first try may have taken effect.
+
+    // The writes are repeated unchanged after an error, since the first try may have taken effect.
     let mut writes: Vec<_> = group.iter().filter_map(write_of).collect();
     while !writes.is_empty() {
         let outcomes = match shared.patient.store("tracked") {
@@ -222,24 +233,27 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
             }
             Err(error) => Some(error),
         };
+
         let Some(error) = error else { continue };
         if shared.may_warn_of_store() {
             tracing::warn!(%error, jobs = group.len(), "failed to store outcomes; retrying");
         }
+
         if shared.must_give_up() {
             let release = |one: &mut Run| one.decision.release_instead();
             group.iter_mut().for_each(release);
             break;
         }
+
         _failing = Some(shared.health.failing(&error));
         shared.pause_briefly(&mut backoff).await;
     }
+
     recorded.append(&mut group);
     recorded
 }
 
-/// Moves the jobs whose outcomes are stored from `group` to `recorded`. If another worker has stored one, after this one
-/// had lost the lease, the job keeps to that.
+/// Moves the jobs whose outcomes are stored from `group` to `recorded`. If another worker has stored an outcome after this worker lost the lease, the job adopts that outcome.
 async fn keep_to_stored(
     shared: &Shared,
     group: &mut Vec<Run>,
@@ -253,7 +267,7 @@ async fn keep_to_stored(
                 Ok(Some(outcome)) if !is_superseded(&outcome, &run.running) => {
                     run.decision = decision_of(outcome);
                 }
-                // It was only progress, or the outcome from before the job was requeued.
+                // The conflicting record had only progress, or the outcome from before the job was requeued.
                 Ok(_) => {
                     group.push(run);
                     continue;
@@ -269,9 +283,11 @@ async fn keep_to_stored(
                 ),
             }
         }
+
         shared.queue.announce(&outcome_key(run.running.lease().id));
         recorded.push(run);
     }
+
     done
 }
 
@@ -298,6 +314,7 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     let Some(tracked) = running.tracked() else {
         return Ok(None);
     };
+
     let store = shared.patient.store("tracked")?;
     let key = outcome_key(running.lease().id);
     let record = match store.read_all_shared(vec![key.clone()]).await {
@@ -308,6 +325,7 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     let record = record
         .map(|record| Versioned::<JobRecord>::decode(&key, &record))
         .transpose()?;
+
     if let Some(record) = &record
         && record.value.outcome == Some(Outcome::Done)
     {
@@ -316,14 +334,16 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
             .attachments
             .set_output(record.value.output().as_ref());
     }
+
     Ok(tracked.found(record))
 }
 
-/// Ends a job that has a stored outcome. If the job was requeued after it, removes it, so that no later delivery keeps to it.
+/// Ends a job that has a stored outcome. If the job was requeued since, removes the outcome instead, so that no later delivery adopts it.
 async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Result<Admission> {
     let Some(outcome) = recorded_outcome(shared, running).await? else {
         return Ok(Ok(()));
     };
+
     if !outcome.is_former(running.attempt()) {
         tracked.keep_outcome();
         let decision = decision_of(outcome);
@@ -333,11 +353,13 @@ async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Resu
         );
         return Ok(Err(Refusal::Decided(decision)));
     }
+
     let removal = tracked.start_over(running.lease().id);
     let store = shared.patient.store("tracked")?;
     if store.write_one(removal.clone()).await? {
         tracked.stored(&removal);
     }
+
     Ok(Ok(()))
 }
 
@@ -361,6 +383,7 @@ fn decision_of(outcome: Outcome) -> Decision {
         outcome,
         error,
     };
+
     match outcome {
         Outcome::Done => Decision::succeeded(),
         Outcome::Cancelled => ack(JobOutcome::Cancelled, None),

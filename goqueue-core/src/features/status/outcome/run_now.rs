@@ -31,10 +31,12 @@ impl JobRef {
     pub async fn run_now(&self) -> Result<bool> {
         let queue = &self.queue;
         let ids = [self.id()];
+
         let run = async {
             if queue.run_now(&self.name, &ids).await? > 0 {
                 return Ok(true);
             }
+
             for target in queue.move_targets(&[QueueName::new(&self.name)?]).await? {
                 if queue.run_now(target.as_str(), &ids).await? > 0 {
                     return Ok(true);
@@ -42,6 +44,7 @@ impl JobRef {
             }
             Ok(false)
         };
+
         queue.within_deadline("run a job now", run).await
     }
 }

@@ -64,6 +64,7 @@ impl Watched for Followed {
             Envelope::decode(&info.body).is_ok_and(|job| job.tracked_for.is_some())
         };
         let see = |info: &JobInfo| _ = self.is_tracked.get_or_init(|| is_tracked(info));
+
         match self.job.status_with(&see).await? {
             JobStatus::Gone if self.is_tracked.get() == Some(&true) => {
                 let began = Instant::now();
@@ -74,9 +75,10 @@ impl Watched for Followed {
                         return Ok(ended);
                     }
                 }
+
                 Ok(JobStatus::Gone)
             }
-            // Without a store, it would never be known.
+            // Without a store, the status would stay unknown for ever.
             JobStatus::Unknown => self.job.queue.store("results").map(|_| JobStatus::Unknown),
             status => Ok(status),
         }

@@ -1,4 +1,4 @@
-//! What a handler in Rust can ask about its batch and its workflow, collected for one that cannot ask.
+//! Collects the batch and the workflow of a job for a handler in another process, which cannot ask its `JobContext` for them.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,7 @@ use crate::{
 
 /// The most bytes of all outputs.
 const MOST_BYTES: usize = 4 << 20;
-/// How many of the jobs before those that it waits for are added, and up to which size of all outputs. Web frameworks limit
-/// bodies to as little as 100 kB.
+/// The limits for indirect dependencies: how many of their outputs are added, and up to which total size of all outputs. Web frameworks limit bodies to as little as 100 kB.
 const FARTHER: (usize, usize) = (100, 64 << 10);
 /// The number of outputs per call.
 const CHUNK: usize = 32;
@@ -75,13 +74,16 @@ impl Part {
         let graph = ledger.graph().await?;
         let own = at.checked_sub(CALLBACKS);
         self.job = own.and_then(|own| Some(graph.0.get(own)?.name.clone()));
+
         let (mut earlier, direct) = earlier(graph, own);
         self.omitted = earlier.len();
         earlier.truncate(direct + FARTHER.0);
+
         let mut bytes = 0;
         for chunk in earlier.chunks(CHUNK) {
             let keys = Vec::from_iter(chunk.iter().map(|at| ledger.output_key(CALLBACKS + at)));
             let values = ledger.store()?.get_all::<StoredValue>(&keys).await?;
+
             for (at, value) in chunk.iter().zip(values) {
                 // A run that was lost before its end counted may have left an output.
                 let mark = ledger.mark_of_job(head, Role::Dependent(CALLBACKS + at));
@@ -90,6 +92,7 @@ impl Part {
                 let value = value.filter(|_| has_succeeded).unwrap_or_default();
                 let json: Box<RawValue> =
                     value.decode(ledger.queue.codecs(), &format!("output of `{name}`"))?;
+
                 bytes += name.len() + json.get().len();
                 if bytes
                     > if self.outputs.len() < direct {
@@ -100,29 +103,34 @@ impl Part {
                 {
                     return Ok(());
                 }
+
                 self.outputs.insert(name.clone(), json);
                 self.omitted -= 1;
             }
         }
+
         Ok(())
     }
 }
 
-/// Returns the jobs before one, the nearest first, and how many of them it waits for itself. A callback waits for all.
+/// Returns the jobs that the job `own` depends on, the nearest first, and how many of them are direct dependencies. A callback (`None`) waits for all jobs.
 fn earlier(graph: &Graph, own: Option<usize>) -> (Vec<usize>, usize) {
     let Some(own) = own else {
         return (Vec::from_iter((0..graph.0.len()).rev()), graph.0.len());
     };
+
     let mut found = vec![own];
     let mut is_found = vec![false; graph.0.len()];
     let mut next = 0;
     let mut direct = None;
+
     while let Some(node) = found.get(next).and_then(|at| graph.0.get(*at)) {
         let before = node.after.iter().chain(&node.after_end);
         found.extend(before.filter(|at| !std::mem::replace(&mut is_found[**at], true)));
         direct.get_or_insert(found.len() - 1);
         next += 1;
     }
+
     (found.split_off(1), direct.unwrap_or_default())
 }
 
@@ -133,15 +141,17 @@ impl JobContext {
         let Some(member) = self.running().member() else {
             return Ok(Family::default());
         };
+
         let ledger = &*member.ledger;
         let mut family = Family::default();
         let mut own = Part::new(ledger.id, &member.head);
         if member.role.is_callback() {
             own.status = Some(self.batch()?.status().await?);
         }
+
         match (member.head.kind, member.role, member.head.parent) {
             (Kind::Workflow, Role::Dependent(at), _) => {
-                // That of its start may be older than the ends of the earlier jobs.
+                // Read the head again, since the copy from the start of this job may lack the ends of the earlier jobs.
                 let head = ledger.head().await?;
                 let head = head.as_ref().unwrap_or(&member.head);
                 own.add_outputs(ledger, head, at).await?;
@@ -157,6 +167,7 @@ impl JobContext {
             }
             _ => family.batch = Some(own),
         }
+
         Ok(family)
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! `run.rs` and `family.rs` serve the run that sends a job, `ticket.rs` the callbacks of a job that was accepted, and `places.rs`
 //! the bound on such jobs. `worker.rs` leaves queues alone whose endpoints are away, and `results.rs` ends jobs whose result has come.
+//!
+//! An *endpoint* is the HTTP service to which a job is forwarded. If it *accepts* the job with status 202, it sends heartbeats and the result later, as *callbacks*. An endpoint is *away* while it takes no jobs.
 
 mod family;
 pub(crate) mod kinds;

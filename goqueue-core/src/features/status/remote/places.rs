@@ -1,4 +1,4 @@
-//! Bounds the jobs that an endpoint has, over all workers. Each of them holds a *place*, which is a record that expires.
+//! Limits the number of jobs that an endpoint works on, over all workers. Each of them holds a *place*, which is a record that expires.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ struct Holder {
 pub struct Places {
     endpoint: String,
     count: u32,
-    /// Those that were free when they were last seen.
+    /// The numbers of the places that were free when they were last seen.
     free: Mutex<Vec<u32>>,
     reading: tokio::sync::Mutex<()>,
 }
@@ -69,15 +69,18 @@ impl Places {
     ) -> Result<Option<Place>> {
         let store = queue.store(FEATURE)?;
         let request = Some(request);
+
         while self.has_free(queue).await? {
             let Some(place) = self.free.lock().pop().map(|number| self.place(number)) else {
                 continue;
             };
+
             let write = Write::insert(place.key(), &Holder { request }).expires_in(time);
             if store.write_one(write).await? {
                 return Ok(Some(place));
             }
         }
+
         Ok(None)
     }
 
@@ -86,11 +89,13 @@ impl Places {
         if !self.free.lock().is_empty() {
             return Ok(true);
         }
+
         let keys = Vec::from_iter((0..self.count).map(|number| self.place(number).key()));
         let records = queue.store(FEATURE)?.read(&keys).await?;
         let free = (0..).zip(records).filter(|(_, record)| record.is_none());
         let mut free = Vec::from_iter(free.map(|(number, _)| number));
-        // So that workers do not all ask for the same ones.
+
+        // Start at a random place, so that workers do not all compete for the same places.
         let first = random_number().checked_rem(free.len() as u64);
         free.rotate_left(first.unwrap_or_default() as usize);
         *self.free.lock() = free;
@@ -129,6 +134,7 @@ impl Place {
             let is_own = entry.value.request == Some(request);
             Ok((entry.deletion().filter(|_| is_own), ()))
         };
+
         match async { queue.store(FEATURE)?.update(self.key(), delete).await }.await {
             Ok(()) => queue.announce(&freed_key(&self.0)),
             Err(error) => tracing::debug!(%error, "failed to free the place of a job; it expires"),

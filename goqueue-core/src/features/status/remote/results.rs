@@ -1,8 +1,8 @@
-//! Ends jobs whose result has come, without a new turn.
+//! Ends forwarded jobs whose result has arrived, without waiting until they are reserved again. `mod.rs` defines the terms.
 //!
 //! A callback makes its job due, and mostly a worker reserves it at once. But a limit, a backlog or an endpoint that is away may
 //! keep the job waiting. So the callback also leaves a note, and changes a record that the workers of the queue watch. The
-//! worker that takes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends in its turn.
+//! worker that takes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends when it is next reserved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,7 +38,7 @@ const AT_ONCE: usize = 16;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) job: JobId,
-    /// Otherwise the job is retried, which needs a turn. It only has to be due for that.
+    /// Whether the result ends the job. Otherwise the job is retried: it is only made due, and is then reserved as usual.
     pub(super) is_final: bool,
     pub(super) tries: u8,
 }
@@ -72,6 +72,7 @@ impl Results {
     pub(super) fn update(&self, shared: &Shared, records: &[Option<Record>]) {
         let (versions, rung) = &mut *self.state.lock();
         versions.resize(records.len(), None);
+
         for (((queue, _), record), known) in
             (shared.settings.queues.iter().zip(records)).zip(versions)
         {
@@ -88,6 +89,7 @@ impl Results {
             self.has_notes.notified().await;
             let queues = mem::take(&mut self.state.lock().1);
             sleep(HEAD_START).await;
+
             for queue in queues {
                 if let Err(error) = take_notes(shared, &queue).await {
                     tracing::debug!(%error, %queue, "failed to read which jobs have results; retrying");
@@ -103,9 +105,11 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
     let store = shared.patient.store("callbacks")?;
     let prefix = format!("{queue}/");
     let mut pages = Pages::after(prefix.clone(), PAGE);
+
     while let Some(mut page) = pages.next(|page| store.list(NOTE, page)).await? {
         page.retain(|(key, _)| key.id.starts_with(&prefix));
         let keys = Vec::from_iter(page.iter().map(|(key, _)| key.clone()));
+
         // Deleting a note would succeed for each worker that has read it, but only one can change it.
         let mut notes = Vec::new();
         let mut claims = Vec::new();
@@ -120,15 +124,18 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
                 notes.push(note);
             }
         }
+
         let notes = notes.into_iter().zip(store.write(claims).await?);
         let notes = notes.filter_map(|(note, is_own)| is_own.then_some(note));
         let follow = |note| follow(shared, store, queue, note);
         concurrent::unordered(AT_ONCE, Vec::from_iter(notes.map(follow))).await;
+
         store.forget(&keys).await?;
         if !pages.position().is_some_and(|id| id.starts_with(&prefix)) {
             break;
         }
     }
+
     Ok(())
 }
 
@@ -140,6 +147,7 @@ async fn follow(shared: &Shared, store: Store<'_>, queue: &QueueName, mut note: 
         if job.state == JobState::Running {
             return Ok(false);
         }
+
         if note.is_final {
             return Ok(shared.run_in_place(queue, job).await);
         }
@@ -147,9 +155,11 @@ async fn follow(shared: &Shared, store: Store<'_>, queue: &QueueName, mut note: 
             .await
             .map(|_| true)
     };
+
     if is_done.await.is_ok_and(|is_done| is_done) || note.tries >= TRIES {
         return;
     }
+
     note.tries += 1;
     if let Err(error) = note.leave(store, queue).await {
         tracing::debug!(%error, job = %note.job, "failed to note a result; the job ends in its turn");

@@ -1,4 +1,4 @@
-//! The run of a job whose handler is elsewhere. It only counts from [`JobContext::start`] on.
+//! The run of a job whose handler is in another process. The run only counts towards rates and its timeout from [`JobContext::start`] on.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -40,14 +40,16 @@ impl JobContext {
         if self.is_in_place() || !attachments.iter().all(Attachment::start) {
             return Err(self.put_back(Duration::ZERO));
         }
+
         attachments.iter().for_each(Attachment::started);
         if let Some(Started(at)) = attachments.get() {
             at.get_or_init(Instant::now);
         }
+
         Ok(())
     }
 
-    /// Returns whether this run has no turn, and may only take a result.
+    /// Returns whether the job runs without having been reserved as usual, and so may only take a result.
     #[doc(hidden)]
     #[must_use]
     pub fn is_in_place(&self) -> bool {
@@ -70,6 +72,7 @@ impl JobContext {
     pub fn leave_for_endpoint(&self, least: Duration) -> JobError {
         let worker = Shared::of(self);
         let queue = &self.running().lease().queue;
+
         self.put_back(match self.state::<Arc<Endpoints>>() {
             Ok(endpoints) if worker.is_some_and(|worker| worker.serves(queue)) => {
                 endpoints.next_delay().max(least)

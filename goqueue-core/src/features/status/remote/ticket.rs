@@ -26,13 +26,13 @@ use crate::{
 };
 
 const FEATURE: &str = "callbacks";
-/// How long a result refuses further ones once its job has taken it. Until then it is kept as long as a step: a job whose wait
+/// For how long a result is kept once its job has taken it, so that further results are refused. Until then it is kept as long as a step: a job whose wait
 /// has timed out gets no copy, and a pause may keep that job from running.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// How often a job that nothing can wake looks for its result.
 const POLL: Duration = Duration::from_secs(5);
 
-/// What a callback has to know of its request. Nothing is stored about one that is not answered yet, so this is in the URL.
+/// What a callback has to know of its request. Nothing is stored about a request until it is answered, so the ticket is part of the callback's URL.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ticket {
     #[serde(skip)]
@@ -148,7 +148,7 @@ impl Ticket {
     }
 
     async fn standing(&self, queue: &Queue) -> Result<Standing> {
-        // The job first: if it ends with its result in between, that is found.
+        // Look up the job before the records. If the job ends in between, the later read finds its result.
         let found = if queue.can_look_up() {
             queue
                 .follow(&self.queue, self.job)
@@ -158,6 +158,7 @@ impl Ticket {
             Some(None)
         };
         let job = (found.as_ref()).and_then(|info| Envelope::decode(&info.as_ref()?.body).ok());
+
         let keys = [
             signal_key(&Self::signal(self.request)),
             heartbeat_key(self.job),
@@ -165,9 +166,11 @@ impl Ticket {
             step::key(self.job, &self.sent_in.0),
         ];
         let records = queue.store(FEATURE)?.read(&keys).await?;
+
         let list: Cancellations = decode(&keys[2], records[2].as_ref())?.unwrap_or_default();
         let is_named = job.as_ref().is_some_and(|job| list.by_name(job).is_some());
         let is_cancelled = list.has_job(self.job) || (is_named && !list.has_requeued);
+
         Ok(Standing {
             has_result: records[0].is_some(),
             has_step: records[3].is_some(),
@@ -177,12 +180,13 @@ impl Ticket {
         })
     }
 
-    /// Lets the next worker take up the request, if this one is lost before it has stored the step.
+    /// Lets the next worker take up the request, if the current worker is lost before it has stored the step.
     async fn note_heard(&self, queue: &Queue, time: Duration) -> Result<()> {
         let heard = Heard {
             request: self.request,
             sent_in: self.sent_in.clone(),
         };
+
         let write = Write::set(heard_key(self.job), &heard).expires_in(time);
         queue.store(FEATURE)?.write_one(write).await.map(drop)
     }
@@ -195,6 +199,7 @@ impl Ticket {
         let store = queue.store(FEATURE)?;
         let standing = self.standing(queue).await?;
         let last = standing.heartbeat;
+
         // Ids of requests sort by time.
         if standing.has_result
             || last
@@ -206,9 +211,11 @@ impl Ticket {
         let Some(tags) = standing.tags else {
             return Ok(Answer::Cancelled);
         };
+
         if !standing.has_step {
             self.note_heard(queue, self.timeout()).await?;
         }
+
         let progress = progress.map(|given| Progress::new(given.done, given.total, given.text));
         let progress = match (progress, last) {
             (None, Some(last)) if last.request == self.request => last.progress,
@@ -216,6 +223,7 @@ impl Ticket {
                 StoredValue::new(queue.codecs(), "progress", &progress).unwrap_or_default()
             }
         };
+
         let beat = Heartbeat {
             request: self.request,
             until: store.now().await?.saturating_add(self.timeout),
@@ -223,9 +231,11 @@ impl Ticket {
         };
         let write = Write::set(heartbeat_key(self.job), &beat).tagged(&tags);
         store.write_one(write.expires_in(self.timeout())).await?;
+
         if let Some(place) = &self.place {
             place.keep(queue, self.request, self.timeout()).await?;
         }
+
         Ok(Answer::Stored)
     }
 
@@ -241,15 +251,18 @@ impl Ticket {
     ) -> Result<Answer> {
         let store = queue.store(FEATURE)?;
         let standing = self.standing(queue).await?;
+
         if !standing.has_step && !standing.has_result && standing.tags.is_some() {
             self.note_heard(queue, step::KEEP).await?;
         }
+
         let answer = match standing.tags {
             _ if standing.has_result => Answer::Late,
             None => Answer::Cancelled,
             Some(_) if Self::send(queue, self.request, result).await? => Answer::Stored,
             Some(_) => Answer::Late,
         };
+
         let has_beat = (standing.heartbeat).is_some_and(|beat| beat.request == self.request);
         let is_final = !may_retry || self.is_last_attempt;
         if standing.tags.is_some() && queue.can_look_up() && (is_final || has_beat) {
@@ -260,8 +273,9 @@ impl Ticket {
             };
             note.leave(store, &self.queue).await?;
         }
+
         if has_beat {
-            // Its wait may have timed out, and then the signal has not woken it.
+            // The job's wait may have timed out, and then the signal has not woken the job.
             if queue.can_look_up()
                 && let Some((name, _)) = queue.follow(&self.queue, self.job).await?
             {
@@ -269,6 +283,7 @@ impl Ticket {
             }
             store.forget(&[heartbeat_key(self.job)]).await?;
         }
+
         Ok(answer)
     }
 
@@ -318,11 +333,13 @@ impl JobContext {
         if self.running().lost() == 0 {
             return Ok(None);
         }
+
         let heard: Option<Heard> = self
             .queue_handle()
             .store(FEATURE)?
             .get(&heard_key(self.id()))
             .await?;
+
         let sent_in = (step.to_owned(), self.running().run_number());
         Ok(heard
             .filter(|heard| heard.sent_in == sent_in)
@@ -339,10 +356,12 @@ impl JobContext {
         ];
         let store = queue.store(FEATURE)?;
         let records = queue.store(FEATURE)?.read(&keys).await?;
+
         let beat: Option<Heartbeat> = decode(&keys[0], records[0].as_ref())?;
         let Some(beat) = beat.filter(|beat| beat.request == request && records[1].is_none()) else {
             return Ok(None);
         };
+
         let left = beat.until.checked_sub(store.now().await?);
         let longest = if queue.can_look_up() { KEEP } else { POLL };
         Ok(left.map(|left| Duration::from_millis(left + 1).min(longest)))
@@ -356,6 +375,7 @@ impl JobContext {
             let keys = [signal_key(&Ticket::signal(request)), heard_key(self.id())];
             store.renew(&keys, KEEP).await
         };
+
         if let Err(error) = release.await {
             tracing::debug!(%error, job = %self.id(), "failed to shorten the life of a result; it expires later");
         }

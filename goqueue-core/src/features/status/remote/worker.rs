@@ -36,16 +36,18 @@ pub(crate) struct Endpoints {
 }
 
 impl Endpoints {
-    /// Returns `None` if the worker has none.
+    /// Returns `None` if the worker has no endpoints.
     pub(crate) fn of(registry: &Registry, settings: &Settings) -> Option<Self> {
         let is_remote = |pattern: &&Pattern| pattern.handler.remote().is_some();
         let all = Vec::from_iter(registry.patterns().iter().filter(is_remote).cloned());
+
         let own = |queue: QueueName| {
             let own = registry.patterns().iter().filter(|one| one.is_for(&queue));
             let own = Vec::from_iter(own.cloned());
             let are_all = !registry.has_types() && own.iter().all(|one| is_remote(&one));
             (are_all && !own.is_empty()).then_some((queue, own))
         };
+
         (!all.is_empty()).then(|| Self {
             all,
             queues: settings.queue_names().into_iter().filter_map(own).collect(),
@@ -54,7 +56,7 @@ impl Endpoints {
         })
     }
 
-    /// Returns the delay for the next job that is put back. It grows with their number, which bounds the calls for them.
+    /// Returns the delay for the next job that is put back. The delay grows with the number of such jobs, which limits the calls to the backend.
     pub(super) fn next_delay(&self) -> Duration {
         let now = Instant::now();
         let mut last = self.last_due.lock();
@@ -89,6 +91,7 @@ impl Background for Endpoints {
                 shared.interrupt_claim();
                 shared.has_news.notify_one();
             };
+
             let endpoints = self.all.iter().filter_map(|one| one.handler.remote());
             let follow = endpoints.map(|endpoint| endpoint.follow(&shared.queue, &changed));
             let results = shared.stop.run_until_cancelled(self.results.run(shared));

@@ -1,7 +1,6 @@
-//! Records the ends of members before they are settled. Those that end during one write share the next.
+//! Records the ends of members before they are settled. Members that end during one write share the next write.
 //!
-//! Each end of a job of a workflow rewrites the head, which has a mark for every job. So while many of them are in queues, a
-//! worker pauses between two writes. The jobs that wait for it hold no slots.
+//! The *head* is the main record of a batch. In a workflow it has a *mark* with the state of each job, so each end of a job rewrites it. While many jobs of a workflow are in queues, a worker therefore pauses between two writes. Jobs hold no slots while they wait for the write.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -33,7 +32,7 @@ use crate::{
 const MAX_HELD: usize = 1_024;
 /// The maximum number of jobs to take from the channel at once.
 const CHUNK: usize = 256;
-/// For how long jobs are released whose end the store refuses.
+/// The delay with which a job is released if the store refuses to record its end.
 const REFUSED: Duration = Duration::from_secs(60);
 /// The pause between two writes of a workflow for each job in a queue: a second with 10,000. With few jobs there is none.
 const PAUSE_PER_JOB: Duration = Duration::from_micros(100);
@@ -55,6 +54,7 @@ async fn gather(ledger: &Ledger, hurry: &Notify, shared: &Shared) {
     let Some(head) = ledger.last_head().filter(|head| !head.has_keys) else {
         return;
     };
+
     let marks = head.dependents.0.iter();
     let queued = marks.filter(|mark| matches!(mark, Mark::Released | Mark::Queued));
     let queued = queued.count();
@@ -94,12 +94,13 @@ impl Recorder for MemberEnds {
     }
 }
 
-/// Each batch has one write in progress. Batches share their calls, but none waits while another one repeats its own.
+/// Each batch has one write in progress. Batches share calls to the store, but no batch waits while another batch retries a call.
 async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>) {
     let record = async |ledger: Arc<Ledger>, mut runs: Vec<Run>, hurry: Arc<Notify>| {
         let mut waiting: Vec<_> = runs
             .extract_if(.., |run| planned_wait(run).is_some())
             .collect();
+
         let mut backoff = TransientBackoff::new();
         while let Err(error) = record_waits(&ledger, &waiting).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
@@ -109,22 +110,27 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
             }
             shared.pause_briefly(&mut backoff).await;
         }
+
         record_or_release(&ledger, &mut runs, shared).await;
         if let Err(error) = delete_payloads(&ledger, &runs).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to delete the payloads of jobs that have ended");
         }
+
         runs.append(&mut waiting);
         let count = runs.len();
         for run in runs {
             onward.send(run).await;
         }
+
         gather(&ledger, &hurry, shared).await;
         (ledger, count)
     };
+
     let mut waiting = BTreeMap::<BatchId, Waiting>::new();
     let mut writes = FuturesUnordered::new();
     let mut received = Vec::new();
     let mut held = 0;
+
     loop {
         let mut idle = Vec::new();
         tokio::select! {
@@ -138,6 +144,7 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
             }
             else => return,
         }
+
         for run in received.drain(..) {
             let Some(member) = run.running.member() else {
                 continue;
@@ -146,6 +153,7 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
                 idle.push(Arc::clone(&member.ledger));
                 Waiting::default()
             });
+
             // A job keeps its place in a group until it is settled.
             let has_group = Route::of(run.running.body()).group.is_some();
             next.runs.push(run);
@@ -154,9 +162,11 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
             }
             held += 1;
         }
+
         if held >= MAX_HELD {
             waiting.values().for_each(|next| next.hurry.notify_one());
         }
+
         for ledger in idle {
             if let Some(Waiting { runs, .. }) = waiting.remove(&ledger.id)
                 && !runs.is_empty()
@@ -173,10 +183,12 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
     let mut backoff = TransientBackoff::new();
     let mut has_failed = false;
     let mut _failing = None;
+
     while let Err(error) = record(ledger, runs, has_failed).await {
         if !error.is_transient() || shared.may_warn_of_store() {
             tracing::warn!(%error, batch = %ledger.id, jobs = runs.len(), "failed to record the end of jobs in their batch");
         }
+
         let is_stopping = shared.must_give_up();
         if is_stopping || !error.is_transient() {
             for run in runs {
@@ -185,6 +197,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
             }
             return;
         }
+
         has_failed = true;
         _failing = Some(shared.health.failing(&error));
         shared.pause_briefly(&mut backoff).await;
@@ -194,6 +207,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     let mut ends = Vec::with_capacity(runs.len());
     let mut outputs = BTreeMap::new();
+
     for run in runs {
         let Some(member) = run.running.member() else {
             continue;
@@ -205,6 +219,7 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
         };
         let job = run.running.envelope().ok();
         let tagged = |write: Write| write.tagged(job.as_ref().map_or(&[], |job| &job.tags));
+
         if let (Role::Dependent(at), Mark::Succeeded) = (member.role, mark)
             && member.keeps_output()
         {
@@ -224,6 +239,7 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
                 outputs.insert(key, write);
             }
         }
+
         if mark == Mark::Succeeded {
             outputs.extend(
                 member
@@ -231,8 +247,10 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
                     .map(|(key, write)| (key, tagged(write))),
             );
         }
+
         ends.push((member.role, mark));
     }
+
     if !outputs.is_empty() {
         // The head is only written after the outputs, but it can be read meanwhile.
         let store = ledger.store()?;
@@ -240,12 +258,14 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
         let (keys, writes): (Vec<_>, Vec<_>) = outputs.into_iter().unzip();
         let (_, head, _) =
             try_join3(store.write(writes), store.read_one(&key), ledger.now()).await?;
+
         if head.is_none() {
             // The batch was deleted while these jobs ran.
             store.forget(&keys).await?;
         }
         ledger.continue_from(head);
     }
+
     ledger.record(&ends, repairs).await
 }
 
@@ -254,6 +274,7 @@ async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
         return Ok(());
     };
     ledger.plan(longest, |_| {}).await?;
+
     let head = ledger.recent_head().await?;
     for run in runs {
         if let Some(Role::Dependent(at)) = run.running.member().map(|member| member.role)
@@ -267,10 +288,11 @@ async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
                 .await?;
         }
     }
+
     Ok(())
 }
 
-/// Deletes the stored form of dependents whose end is recorded. A dead letter has its own.
+/// Deletes the stored payloads of callbacks and workflow jobs whose end is recorded. A dead letter has its own copy.
 async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     let mut sizes = BTreeMap::new();
     for run in runs.iter().filter(|run| run.decision.outcome.is_final()) {
@@ -278,6 +300,7 @@ async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
             sizes.insert(ledger.job_key(at), run.running.body().len());
         }
     }
+
     // A small job has one part, which need not be read first.
     let (small, large): (Vec<_>, Vec<_>) =
         sizes.keys().cloned().partition(|key| sizes[key] < PART / 2);

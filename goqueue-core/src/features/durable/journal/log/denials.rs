@@ -1,4 +1,4 @@
-//! The times that `has_step` has returned false. A later run has to get the same answers, even if the step is stored by then.
+//! Counts *denials*: the calls in which `has_step` has returned false. A later run has to get the same answers, even if the step is stored by then.
 
 use std::{collections::BTreeMap, mem};
 
@@ -12,7 +12,7 @@ use crate::step::{
 pub(super) struct Denials {
     /// How often `has_step` has returned false for each step in this run.
     counts: BTreeMap<Id, usize>,
-    /// The steps for which it has done so since the last leaf began, and whether the handler has awaited something else since.
+    /// The steps for which `has_step` has returned false since the last leaf began, and whether the handler has awaited something else since.
     new: Vec<(Id, bool)>,
 }
 
@@ -26,6 +26,7 @@ impl Denials {
                 self.counts.entry(leaf).and_modify(|count| *count -= 1);
             }
         }
+
         new.len() as u32
     }
 
@@ -33,13 +34,14 @@ impl Denials {
     pub(super) fn with_those_of(&self, history: &History) -> BTreeMap<Id, usize> {
         let mut all = denials_in(history);
         for (id, own) in &self.counts {
-            // Nothing has followed from the new ones yet.
+            // Nothing has followed from the new denials yet.
             let own = own - self.new.iter().filter(|(other, _)| other == id).count();
             if own > 0 {
                 let most = all.entry(*id).or_default();
                 *most = own.max(*most);
             }
         }
+
         all
     }
 }
@@ -54,7 +56,7 @@ pub(super) fn denials_in(history: &History) -> BTreeMap<Id, usize> {
 
 impl Log {
     /// Returns the answer of `has_step` for a step that this run has not got yet. As many calls get false as in the earlier runs.
-    /// `history` is the stored one, if it is not loaded.
+    /// `history` is the stored history, if the log has not loaded it.
     pub(in crate::features::durable::journal) fn has_step(
         &mut self,
         id: Id,
@@ -67,9 +69,11 @@ impl Log {
         let before = denied.filter(|other| *other == id).count();
         let all: usize = self.denials.counts.values().sum();
         let own = self.denials.counts.entry(id).or_default();
+
         if is_stored && *own >= before {
             return true;
         }
+
         if all < MAX_STEPS {
             *own += 1;
             self.denials.new.push((id, false));

@@ -1,4 +1,4 @@
-//! The leaves that a handler has dropped without a result, for example after a timeout of tokio.
+//! The steps and waits (*leaves*, see `../mod.rs`) that a handler has dropped without a result, for example after a timeout of tokio.
 //!
 //! No run can make that timer fire sooner. So a later run keeps the leaf pending until the handler drops it again.
 
@@ -30,7 +30,7 @@ const SAME_TIME: Duration = Duration::from_millis(10);
 pub(super) struct Drops {
     /// How long after the start of a run the handler has dropped a leaf, at most. In milliseconds.
     pub(super) dropped_after: Option<u64>,
-    /// The times at which the handler has repeated a drop of the history. Until each, the other leaves had to wait.
+    /// The times at which the handler has repeated a drop of the history. The other leaves had to wait for each of these drops.
     repeated_at: Vec<Instant>,
     pub(super) unexpected: Vec<Unexpected>,
     /// The waits that have lost a race, until they begin again.
@@ -67,11 +67,13 @@ impl Log {
         if !leaf.goal.needs_turn_to_begin() && cause != Cause::Error {
             self.drops.lost.insert(leaf.id);
         }
+
         let now = Instant::now();
         let was_held_up = self.has_held_up(name, leaf);
         let is_following = self.next().is_some();
         let listed = self.repeat(leaf.id, Event::is_drop);
         let repeated = listed.filter(|event| event.is_drop());
+
         let event = match (repeated, cause) {
             (Some(Event::Outrun), _) => Event::Outrun,
             (Some(_), _) | (None, Cause::Other) => Event::Dropped,
@@ -83,15 +85,18 @@ impl Log {
                 return false;
             }
         };
+
         if event == Event::Dropped {
             // Rounded, so that it seldom changes.
             let after = millis(after).max(1_000).next_power_of_two();
             self.drops.dropped_after = self.drops.dropped_after.max(Some(after));
         }
+
         let was_recent = repeated.is_none() && self.drops.recent.remove(&leaf.id);
         if is_following && matches!(repeated, Some(Event::Dropped | Event::Left)) {
             self.drops.repeated_at.push(now);
         }
+
         let is_starved = was_held_up && event == Event::Dropped && listed.is_none() && !was_recent;
         if (repeated.is_none() && !has_run) || is_starved {
             self.drops.unexpected.push(Unexpected {
@@ -101,6 +106,7 @@ impl Log {
                 starved_at: is_starved.then_some(now),
             });
         }
+
         // A step with leaves inside is not held back itself, since its inner steps are.
         let is_recent =
             event == Event::Dropped && (was_recent || (has_run && !self.has_inner(name)));
@@ -113,6 +119,7 @@ impl Log {
             let is_new = entry.is_recent_drop() && !was_recent;
             self.drops.has_new_drop |= is_new;
         }
+
         repeated.is_some()
     }
 
@@ -122,6 +129,7 @@ impl Log {
             Some((Event::Dropped | Event::Left, _)) => Some(Instant::now()),
             _ => self.drops.repeated_at.last().copied(),
         };
+
         !step.goal.is_wait()
             && matches!(step.phase, Phase::New | Phase::Running)
             && free_since.is_some_and(|since| since - step.opened_at > since.elapsed())
@@ -144,6 +152,7 @@ impl Log {
             let mut others = self.drops.repeated_at.iter();
             others.all(|other| at.max(*other) - at.min(*other) >= SAME_TIME)
         };
+
         let starved = self.drops.unexpected.iter().find(|drop| {
             (drop.starved_at).is_some_and(|at| is_alone(at) || has_begun(Id::of(&drop.name)))
         });
@@ -157,6 +166,7 @@ impl Log {
         if !self.entries.iter().any(is_tentative) {
             return;
         }
+
         let held = self.held_failures();
         let is_new = |entry: &&mut Entry| {
             is_tentative(entry)
@@ -166,6 +176,7 @@ impl Log {
                     _ => false,
                 }
         };
+
         for entry in self.entries.iter_mut().filter(is_new) {
             entry.standing = Standing::Caught;
             self.is_needed = true;
@@ -174,7 +185,7 @@ impl Log {
         }
     }
 
-    /// Has the history stored as it is now, without waiting for the next step or the end of the run.
+    /// Asks the task to store the current history, without waiting for the next step or the end of the run.
     pub(in crate::features::durable::journal) fn store_soon(&mut self) {
         self.saved.urgent = self.revision;
     }
@@ -191,7 +202,7 @@ impl Log {
         self.is_needed = true;
     }
 
-    /// Finds the drops in the history that this run has made before it had read that.
+    /// Matches the drops that this run has made before it had read the history with the drops in the history.
     pub(super) fn match_early_drops(&mut self) {
         for at in 0..self.entries.len() {
             let Entry { event, id, .. } = self.entries[at];
@@ -213,6 +224,7 @@ impl Log {
             drops += usize::from(is_own);
             !is_own || drops <= KEPT_DROPS
         });
+
         if self.has_diverged {
             self.expected
                 .retain(|(event, id, _)| *id != of || !event.is_drop());
@@ -226,6 +238,7 @@ impl Log {
         let is_next = |(event, _): (Event, usize)| event.is_drop();
         let last = || self.expected.iter().rfind(|(_, id, _)| *id == leaf.id);
         let is_own_drop = |entry: &Entry| entry.id == leaf.id && entry.event.is_drop();
+
         self.expected_end(leaf.id).is_some_and(is_next)
             && last().is_some_and(|(event, ..)| event.is_drop())
             && (!leaf.goal.is_wait() || !self.entries.iter().any(is_own_drop))

@@ -1,4 +1,6 @@
 //! The errors that a handler has got from its leaves, and whether a later run gets them again.
+//!
+//! A failure is *final* if later runs get it again. It is *held* while the handler keeps the error beside a wait and the step waits for its retry. `../mod.rs` defines the other terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,7 +57,7 @@ pub(super) struct Failure {
     pub(super) unwritten: Option<String>,
     /// Whether the step has used up its own attempts.
     is_spent: bool,
-    /// Whether this run has had it first.
+    /// Whether the failure is new in this run.
     is_new: bool,
     /// Why the handler may keep the error through a wait without having looked at it.
     kept: Option<Kept>,
@@ -132,12 +134,15 @@ impl Log {
             Some(Event::Held) => Standing::Held,
             _ => Standing::Caught,
         };
+
         if self.retries.failures.values().sum::<u32>() as usize >= MAX_STEPS {
             return;
         }
+
         let number = self.retries.failures.entry(name.into()).or_default();
         *number += 1;
         let unwritten = (!is_stored).then(|| failure_name(name, *number));
+
         let entry = self.add(Event::Failure, name, &leaf.within);
         entry.standing = standing;
         entry.failure = Some(Failure::new(error, place, unwritten));
@@ -153,16 +158,17 @@ impl Log {
         }
     }
 
-    /// Makes all final but the failures that wait for their retry.
+    /// Makes all drops and failures final, except for the failures that wait for their retry.
     pub(in crate::features::durable::journal) fn confirm_unheld(&mut self) {
         self.confirm(|entry| entry.standing != Standing::Held);
     }
 
-    /// Makes the failure of a step final that has used up its own attempts, and has it stored without waiting for the next step.
+    /// Makes a failure final after its step has used up its own attempts. The failure is stored without waiting for the next step.
     pub(in crate::features::durable::journal) fn confirm_failure(&mut self, error: &JobError) {
         let before = self.revision;
         self.confirm(|entry| entry.error().is_some_and(|own| own.is_clone_of(error)));
         self.saved.has_new_failure |= self.revision > before;
+
         let is_meant = |entry: &&Entry| entry.error().is_some_and(|own| own.is_clone_of(error));
         let step = self.entries.iter().find(is_meant).map(|entry| entry.id);
         let attempts = self
@@ -179,6 +185,7 @@ impl Log {
         let held = self.held_failures();
         let is_held = |entry: &Entry| entry.standing == Standing::Held && entry.is_among(&held);
         let since = &self.entries[self.entries.iter().position(is_held)?..];
+
         Some(Hold {
             revision: since[0].revision,
             left,
@@ -213,8 +220,7 @@ impl Log {
         }
     }
 
-    /// Has the job show the latest of those errors that the handler still has, unless its step is retried beside the wait. Returns
-    /// it with its step if this run has had it first.
+    /// Makes the job show the latest kept error that the handler still has, unless its step is retried beside the wait. Returns the error with its step if it is new in this run.
     pub(in crate::features::durable::journal) fn show_kept_error(
         &mut self,
     ) -> Option<(String, JobError, Kept)> {
@@ -230,6 +236,7 @@ impl Log {
             .as_ref()
             .map(|(_, error)| shown_part(error.message()));
         self.revision += u32::from(self.retries.kept_error != self.saved.history.kept_error);
+
         let (step, error) = latest?;
         let mut failures = self
             .entries
@@ -246,6 +253,7 @@ impl Log {
         let is_held = |error: &JobError| {
             error.clones() > errors().filter(|own| own.is_clone_of(error)).count()
         };
+
         let meant = self.entries.iter().filter(|entry| is_meant(entry));
         let held = meant.filter_map(|entry| Some((&entry.name, entry.error()?)));
         // Collected before the errors are cloned, since their clones are counted.
@@ -271,14 +279,17 @@ impl Log {
         delay: Duration,
     ) -> (Duration, bool) {
         self.confirm(|entry| !entry.is_among(held));
+
         let mut has_waited = true;
         for entry in self.entries.iter_mut().filter(|entry| entry.is_among(held)) {
             has_waited &= entry.standing == Standing::Held;
             entry.standing = Standing::Held;
         }
+
         if let Some(at) = self.retries.due_at.filter(|_| has_waited) {
             return (at - Instant::now(), false);
         }
+
         self.retries.count = self.retries() + 1;
         self.retries.due_at = Some(after(Instant::now(), delay));
         self.retries.of_steps = None;
@@ -293,8 +304,7 @@ impl Log {
         self.retries.of_steps = Some(StepRetry { due, error });
     }
 
-    /// Has the next run try again the leaf whose error the handler has returned, perhaps inside another one. If the job `dies`,
-    /// that includes dead children, also those whose errors nothing has followed. `last` is the highest number of a leaf.
+    /// Makes the next run retry the leaf whose error the handler has returned, perhaps wrapped in another error. If the job `dies`, dead children are retried too: the child with the returned error, and children after whose errors no leaf has begun. `last` is the highest number of a leaf.
     pub(in crate::features::durable::journal) fn note_returned(
         &mut self,
         answer: &JobError,
@@ -318,14 +328,17 @@ impl Log {
                 .rev()
                 .filter_map(|entry| entry.failure.as_ref())
         };
+
         let wrapped = || failures().find(is_wrapped).map(|failure| &failure.error);
         let returned = errors().find(is_same).or_else(wrapped).cloned();
+
         let mut dead = Vec::new();
         for entry in &mut self.entries {
             let is_returned = entry
                 .error()
                 .zip(returned.as_ref())
                 .is_some_and(|(error, returned)| returned.is_clone_of(error));
+
             if let Some(Failure { error, place, .. }) = &entry.failure
                 && let Some(ChildError {
                     step,
@@ -338,6 +351,7 @@ impl Log {
                 dead.push(Id::of(step));
                 entry.event = Event::Again;
             }
+
             let is_firm = entry.standing == Standing::Firm;
             // The returned error belongs to another leaf, so the step that was given up stays given up.
             let is_beside = entry.is_replaced && returned.is_some();
@@ -353,10 +367,12 @@ impl Log {
                 Standing::Tentative
             };
         }
+
         self.forget_recent_drops(|_| true);
         if dies {
             self.retries.count = 0;
         }
+
         self.retry(dead);
         self.revision += 1;
     }

@@ -1,5 +1,4 @@
-//! What the history says: the events of a run, and those of earlier runs that it has yet to repeat. Together they are the job's
-//! next [`History`].
+//! The event log of a run: its own events, and the events of earlier runs that it has yet to repeat. Together they are the job's next [`History`]. `../mod.rs` defines the terms.
 
 mod denials;
 mod drops;
@@ -121,8 +120,10 @@ impl Log {
                 _ => self.expected.push_back((event, id, position)),
             }
         }
+
         let again = (self.expected.iter()).filter(|(event, ..)| *event == Event::Again);
         self.retries.tried_again = again.map(|(_, id, _)| *id).collect();
+
         self.add_outer(history.outer.iter().copied());
         self.catch_up.clone_from(&history.catch_up);
         self.retries.not_before = history.not_before;
@@ -131,11 +132,13 @@ impl Log {
         self.retries.count = history.retries;
         self.pauses.busy_before = Duration::from_millis(history.busy_for);
         self.drops.dropped_after = self.drops.dropped_after.max(history.dropped_after);
+
         if history.death.is_some() {
             // This is the retry of the dead letter. If its worker is lost, the next run must not take that for the earlier death.
             self.revision += 1;
             self.store_soon();
         }
+
         self.saved.history = history;
         self.match_early_drops();
     }
@@ -200,6 +203,7 @@ impl Log {
         let (event, position) = self
             .expected_end(of)
             .filter(|(event, _)| is_kind(*event) || *event == Event::Again)?;
+
         let at = self
             .expected
             .partition_point(|(.., other)| *other < position);
@@ -222,22 +226,25 @@ impl Log {
             is_recent: false,
             is_answer: false,
         });
+
         &mut self.entries[at]
     }
 
-    /// Notes that the handler comes to a leaf, which may be due to the failures and drops so far. Those that wait for their retry
-    /// only count if it `ends_holds`.
+    /// Notes that the handler comes to a leaf, which may be due to the failures and drops so far. Failures that wait for their retry only count if `ends_holds` is set.
     pub(super) fn note_begin(&mut self, name: &str, is_wait: bool, ends_holds: bool) {
         self.drops.unexpected.retain(|other| other.name != name);
         let id = Id::of(name);
         self.drops.lost.remove(&id);
+
         // A layer may call the handler again.
         self.retries.death = None;
+
         // The urgent changes may be stored already, but the history also has to name this step before it runs.
         if !is_wait && self.saved.urgent > 0 && self.saved.urgent == self.revision {
             self.revision += 1;
         }
         self.revision += self.denials.confirm(id);
+
         for entry in &mut self.entries {
             let standing = match entry.standing {
                 Standing::Held if !ends_holds => continue,
@@ -246,6 +253,7 @@ impl Log {
                 Standing::Caught => continue,
                 Standing::Tentative | Standing::Held => Standing::Caught,
             };
+
             entry.standing = standing;
             self.is_needed = true;
             self.revision += 1;
@@ -262,12 +270,14 @@ impl Log {
     ) {
         self.forget_surplus_drops(leaf.id);
         self.repeat(leaf.id, Event::is_result);
+
         if leaf.goal.needs_turn_to_begin() && error.is_none() {
             let earlier = |entry: &&mut Entry| entry.is_effect && entry.revision <= leaf.revision;
             for entry in self.entries.iter_mut().filter(earlier) {
                 entry.is_replaced = true;
             }
         }
+
         if leaf.is_inside() || error.is_some() {
             let failure = error.map(|error| Failure::new(error, place, None));
             let entry = self.add(Event::Result, name, &leaf.within);
@@ -297,7 +307,7 @@ impl Log {
 
     /// Notes that something other than a leaf has woken the handler, this long after its start.
     pub(super) fn note_busy(&mut self, time: Duration) {
-        // With room for a slower run, and rounded so that it seldom changes.
+        // Doubled to leave room for a slower run, and rounded so that it seldom changes.
         let time = (millis(time.min(LINGER)) * 2).next_power_of_two();
         if time > self.pauses.busy_for {
             self.pauses.busy_for = time;

@@ -1,4 +1,4 @@
-//! Which steps are around a leaf.
+//! Tracks which steps enclose each step or wait (*leaf*).
 
 use std::{collections::BTreeMap, iter};
 
@@ -22,6 +22,7 @@ impl Log {
             self.nesting.outer.remove(&Id::of(name));
             return;
         };
+
         self.nesting.outer.insert(Id::of(name), Id::of(outer));
         if !self.has_inner(outer) {
             self.note_inner(outer, further_out);
@@ -45,7 +46,7 @@ impl Log {
         leaf: Id,
     ) -> impl Iterator<Item = Id> {
         let outer = |id: &Id| self.nesting.outer.get(id).copied();
-        // Limited, since a deploy may have swapped two steps.
+        // The length is limited, since a deploy that has swapped two steps may have created a cycle.
         iter::successors(outer(&leaf), outer).take(self.nesting.outer.len())
     }
 

@@ -1,7 +1,7 @@
 //! Gives a later run time for the other things that the handler awaits beside its waits, such as timers of tokio.
 //!
 //! That run begins those awaits again, but has all stored results at once. So a result that came long after them would overtake them.
-//! To prevent that, the run pauses where the job was once suspended, for twice as long as they took there.
+//! To prevent that, the run pauses where the job was once suspended, for twice as long as those awaits took there.
 //!
 //! A pause anywhere else could let a timeout of tokio elapse that the earlier runs have met.
 
@@ -24,7 +24,7 @@ const LEAST: Duration = Duration::from_millis(8);
 pub(super) struct Pauses {
     /// The longest time for which the handler has used no leaf until another await has woken it.
     longest: Option<Duration>,
-    /// When the pause ends that the run is repeating.
+    /// The end of the pause that the run is repeating.
     until: Option<Instant>,
     /// For how long an earlier run has awaited other things than leaves.
     pub(super) busy_before: Duration,
@@ -53,17 +53,19 @@ impl Log {
         let Some(time) = self.pauses.longest.filter(has_ended) else {
             return;
         };
+
         // A later run also waits for the handler to repeat its drops, and the two times would add up.
         let has_drop = self.entries.iter().any(|one| one.event.is_drop());
         let is_repeated = (self.entries.last()).is_some_and(|one| one.event == Event::Pause);
         let left = MOST.saturating_sub(self.paused());
+
         if !has_drop && !is_repeated && !left.is_zero() && self.next().is_none() {
             self.add(Event::Pause, "", &[]).id = Id::of_pause((time * 2).max(LEAST).min(left));
             self.is_needed = true;
         }
     }
 
-    /// Returns when the pause ends that is next in the history. Goes on to the next event instead if the pause is over, or if the
+    /// Returns the end of the next pause in the history. Goes on to the next event instead if the pause is over, or if the
     /// handler does not need it.
     pub(in crate::features::durable::journal) fn repeat_pause(
         &mut self,
@@ -76,9 +78,11 @@ impl Log {
             .until
             .take()
             .unwrap_or(now + id.as_pause().min(MOST));
+
         if is_needed && now < until {
             return Some(*self.pauses.until.insert(until));
         }
+
         self.skip();
         self.add(Event::Pause, "", &[]).id = id;
         None

@@ -1,7 +1,6 @@
 //! The running steps that a handler has dropped, while nothing has followed from that.
 //!
-//! Such a *recent* drop is stored at once, since the handler may be busy for long before its next effect. But it does not give the
-//! step up. Its cause may not come again, such as a shutdown of the application. So a later run holds only that step back, and lets it
+//! Such a *recent* drop is stored at once, since the handler may be busy for long before its next effect. But the step is not given up, since the cause of the drop, such as a shutdown of the application, may not recur. So a later run holds only that step back, and lets it
 //! run if the handler does not drop it in time. After a failure of the job, the step runs again at once.
 
 use std::collections::BTreeSet;

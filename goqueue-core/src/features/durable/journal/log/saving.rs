@@ -41,6 +41,7 @@ impl Log {
                 || self.denials.with_those_of(&self.saved.history) != denials_in(history)
                 || self.recent_drops() != self.saved_recent_drops()
         };
+
         self.saved.revision >= revision || !is_needed()
     }
 
@@ -48,8 +49,9 @@ impl Log {
     fn own_events(&self) -> (Vec<(Event, Id)>, Failures) {
         let mut events = Vec::new();
         let mut failures = Vec::new();
-        // The steps that have ended, and whether one may run again.
+        // The steps that have ended, and for each whether it may run again.
         let mut closed = BTreeMap::<&String, bool>::new();
+
         for entry in self.entries.iter().rev() {
             let event = entry.stored_event();
             // A later run skips the code of a step that has ended. If it tries that step again, it needs the drops inside.
@@ -63,10 +65,12 @@ impl Log {
             {
                 continue;
             }
+
             events.push((event, entry.id));
             if !matches!(event, Event::Began | Event::Again) {
                 closed.insert(&entry.name, matches!(event, Event::Caught | Event::Held));
             }
+
             if let Some(Failure {
                 error,
                 place,
@@ -77,11 +81,12 @@ impl Log {
                 failures.push((name.clone(), Failed::new(error, place.clone())));
             }
         }
+
         events.reverse();
         (events, failures)
     }
 
-    /// `pending` are the waits, and `open` the steps, that a later run has to come to before it gets new results.
+    /// Returns the records to write for the current revision. `pending` are the waits, and `open` the steps, that a later run has to come to before it gets new results.
     pub(in crate::features::durable::journal) fn changes(
         &self,
         pending: &[Id],
@@ -94,6 +99,8 @@ impl Log {
         } else {
             Default::default()
         };
+
+        // Each later run has to wait for the stored drops, so keep only the first drops of each pending wait.
         let mut drops = map_of(pending.iter().map(|id| (*id, 0)));
         events.retain(|(event, id)| {
             let count = drops.get_mut(id).filter(|_| event.is_drop());
@@ -102,6 +109,7 @@ impl Log {
                 *count <= KEPT_DROPS
             })
         });
+
         events.extend(self.expected.iter().map(|(event, id, _)| (*event, *id)));
         if self.is_needed && self.next().is_none() {
             events.extend(pending.iter().map(|id| (Event::Began, *id)));
@@ -109,9 +117,11 @@ impl Log {
         }
         let recent = self.recent_drops().into_iter();
         events.extend(recent.map(|id| (Event::Recent, id)));
+
         let has = |is_it: fn(Event) -> bool| events.iter().any(|(event, _)| is_it(*event));
         let mut history = History::default();
         history.not_before = self.retries.not_before;
+
         // This run may end before it has come as far as the earlier ones.
         let busy_for = self.pauses.busy_for.max(self.saved.history.busy_for);
         history.busy_for = if self.is_needed { busy_for } else { 0 };
@@ -119,6 +129,7 @@ impl Log {
             .drops
             .dropped_after
             .filter(|_| has(|one| one.is_drop() || one == Event::Recent));
+
         history.retries = self.retries.count;
         history.catch_up = self
             .catch_up
@@ -127,12 +138,15 @@ impl Log {
         history.step_retry =
             (self.retries.of_steps.clone()).filter(|_| has(|one| one == Event::Held));
         history.kept_error.clone_from(&self.retries.kept_error);
+
         let is_for_retry = has(|one| one == Event::Again) || !self.retries.dead_children.is_empty();
         history.death = self.retries.death.clone().filter(|_| is_for_retry);
+
         let inner = events
             .iter()
             .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));
         let outer = map_of(inner.filter_map(|id| Some((id, *self.nesting.outer.get(&id)?))));
+
         let retries = self
             .retries
             .dead_children
@@ -144,9 +158,11 @@ impl Log {
         let lost = lost.map(|id| (Event::Lost, *id));
         history.set_events(retries.chain(events).chain(denials).chain(lost));
         history.set_outer(outer);
+
         if history != History::default() || self.saved.history != History::default() {
             history.restarts = restarts;
         }
+
         Changes {
             revision: self.revision,
             history: Some(history).filter(|new| *new != self.saved.history),
@@ -159,6 +175,7 @@ impl Log {
         if let Some(history) = changes.history {
             self.saved.history = history;
         }
+
         let written = set_of(changes.failures.into_iter().map(|(name, _)| name));
         let entries = self.entries.iter_mut();
         for failure in entries.filter_map(|entry| entry.failure.as_mut()) {

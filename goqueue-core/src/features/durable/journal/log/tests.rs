@@ -1,3 +1,5 @@
+//! Tests of what the log passes on to the next run.
+
 use std::time::Duration;
 
 use super::*;
@@ -66,6 +68,7 @@ fn a_drop_is_stored_once_a_step_follows() {
     let mut run = Run::default();
     run.times_out("a");
     assert!(!run.next_run().has_given_up("a"));
+
     let next = run.step("b");
     assert!(!run.log.is_saved(next.revision));
     assert!(run.next_run().has_given_up("a"));
@@ -78,12 +81,14 @@ fn only_the_handlers_own_error_asks_for_another_try_of_a_dropped_step() {
         let mut run = Run::default();
         run.times_out("a");
         run.succeeds("b");
+
         let error = if is_own {
             JobError::from("one of two has timed out")
         } else {
             run.fails("mail")
         };
         run.log.note_returned(&error, false, 3);
+
         assert_eq!(run.next_run().has_given_up("a"), !is_own);
     }
 }
@@ -93,12 +98,14 @@ fn a_drop_outlasts_a_divergence_and_each_round_of_a_loop() {
     let mut run = Run::default();
     (0..7).for_each(|_| run.times_out("a"));
     run.succeeds("b");
+
     let mut run = run.next_run();
     run.log.diverge();
     for _ in 0..7 {
         assert!(run.has_given_up("a"));
         run.times_out("a");
     }
+
     assert!(!run.has_given_up("a"));
 }
 
@@ -107,8 +114,10 @@ fn as_many_calls_of_has_step_get_false_as_before() {
     let mut run = Run::default();
     let id = Id::of("charge");
     assert!(!run.log.has_step(id, false, None));
+
     run.step("charge");
     assert!(!run.log.is_saved(run.log.revision()));
+
     let mut run = run.next_run().next_run();
     assert!(!run.log.has_step(id, true, None));
     assert!(run.log.has_step(id, true, None));
