@@ -74,6 +74,7 @@ fn erase<'a, F: Future + Send + 'a, T: Send>(
     results.resize_with(futures.len(), || None);
     let mut erased = Vec::<Erased<'a>>::with_capacity(futures.len());
     let mut slots = results.iter_mut();
+
     for future in futures {
         let Some(slot) = slots.next() else { break };
         erased.push(Box::pin(async move {
@@ -81,6 +82,7 @@ fn erase<'a, F: Future + Send + 'a, T: Send>(
             Ok(())
         }));
     }
+
     erased
 }
 
@@ -123,6 +125,7 @@ mod tests {
     async fn results_keep_their_order_and_limits_apply() {
         let seconds = [5, 1, 3];
         let results = Some(vec![5, 1, 3]);
+
         assert_eq!(
             timed(try_join_all(taking(&seconds))).await,
             (results.clone(), 5)
@@ -141,6 +144,7 @@ mod tests {
     async fn only_the_fallible_functions_end_at_an_error() {
         assert_eq!(timed(try_buffered(2, taking(&[5, 2]))).await, (None, 5));
         assert_eq!(timed(try_unordered(2, taking(&[5, 2]))).await, (None, 2));
+
         for results in [
             join_all(taking(&[5, 2])).await,
             unordered(1, taking(&[5, 2])).await,

@@ -17,13 +17,13 @@ use crate::{
     job::{CODEC, Envelope},
 };
 
-/// The name for values other than payloads. They pass from job to job, such as the output of a child to its parent.
+/// The job name that codecs get for values other than payloads. It is empty, since such values pass from job to job, such as the output of a child to its parent.
 const NO_JOB: &str = "";
 
 /// The error of a codec that has not encoded a value.
 pub(crate) type EncodeError = BoxError;
 
-/// In the order in which they were added.
+/// The codecs of a handle, in the order in which they were added.
 #[derive(Clone, Default)]
 pub(crate) struct Codecs(Arc<[Arc<dyn PayloadCodec>]>);
 
@@ -56,9 +56,10 @@ impl Codecs {
     /// Returns the codec for a label.
     pub(crate) fn find(&self, label: &str) -> Result<&dyn PayloadCodec, DecodeError> {
         let own = self.0.iter().rev().map(|codec| &**codec);
-        // Reading these needs no secret, so it needs no setting either.
+        // Decompressing needs no secret, so it works without any setting.
         #[cfg(feature = "compression")]
         let own = own.chain([&super::compression::DEFAULT as &dyn PayloadCodec]);
+
         { own }
             .find(|codec| codec.knows(label))
             .ok_or_else(|| DecodeError::Missing(label.into()))
@@ -70,12 +71,14 @@ impl Codecs {
         for codec in self.0.iter().filter(|codec| !codec.encrypts()) {
             labels.extend(codec.encode(name, data)?);
         }
+
         for codec in self.0.iter().rev().filter(|codec| codec.encrypts()) {
             if let Some(label) = codec.encode(name, data)? {
                 labels.push(label);
                 break;
             }
         }
+
         if !labels.iter().all(|label| is_label(label)) {
             return Err(
                 "expected a label of 1 to 100 ASCII letters, digits, `.`, `-` and `_`".into(),
@@ -86,10 +89,12 @@ impl Codecs {
 
     fn decode(&self, name: &str, text: &str) -> Result<String, DecodeError> {
         let (labels, base64) = split(text)?;
-        // Only a program that has all of them can tell whether the value is damaged.
+
+        // Only a program that has all codecs of the value can tell whether the value is damaged.
         for label in labels.split(',') {
             self.find(label)?;
         }
+
         let mut data = bytes(base64)?;
         for label in labels.rsplit(',') {
             let codec = self.find(label)?;
@@ -97,6 +102,7 @@ impl Codecs {
                 .unwrap_or_else(|_| Err("the codec panicked".into()))
                 .map_err(|error| DecodeError::Damaged(format!("`{label}`: {error}")))?;
         }
+
         String::from_utf8(data).map_err(|_| DecodeError::Damaged("expected UTF-8".into()))
     }
 
@@ -105,6 +111,7 @@ impl Codecs {
         if self.is_empty() {
             return Ok(None);
         }
+
         let mut data = text.as_bytes().to_vec();
         let labels = self.encode(NO_JOB, &mut data)?;
         Ok((!labels.is_empty()).then(|| join(&labels, &data, "").into()))
@@ -119,6 +126,7 @@ impl Codecs {
         if self.is_empty() {
             return Ok(());
         }
+
         let mut data = Box::<str>::from(std::mem::take(&mut job.payload))
             .into_string()
             .into_bytes();
@@ -131,10 +139,12 @@ impl Codecs {
             };
             Ok((RawValue::from_string(json)?, !labels.is_empty()))
         };
+
         let (payload, is_encoded) = encode().map_err(|source| Error::Codec {
             action: format!("encode the payload of job `{}`", job.name),
             source,
         })?;
+
         job.payload = payload;
         job.requires.extend(is_encoded.then(|| CODEC.into()));
         Ok(())
@@ -168,6 +178,7 @@ impl Codecs {
         {
             other.payload = one.payload.clone();
         }
+
         one.encode() == other.encode()
     }
 }

@@ -13,7 +13,7 @@ const LEVEL: u8 = 6;
 
 pub(super) static DEFAULT: Compression = Compression::new();
 
-/// A [codec](super) that compresses large values with zlib. It leaves those that would not get smaller.
+/// A [codec](super) that compresses large values with zlib. It skips values that would not get smaller.
 /// Needs the Cargo feature `compression`.
 ///
 /// Every program with the feature `compression` reads such values, also without this codec.
@@ -67,11 +67,13 @@ impl PayloadCodec for Compression {
         if !(self.min_size..=self.max_size).contains(&data.len()) {
             return Ok(None);
         }
+
         let small = compress_to_vec_zlib(data, LEVEL);
         // Base64 adds a third, and the label and its mark some bytes.
         if small.len() * 4 / 3 + 32 >= data.len() {
             return Ok(None);
         }
+
         *data = small;
         Ok(Some(LABEL))
     }

@@ -65,6 +65,7 @@ fn labels_of(text: &str) -> &str {
 pub(super) fn join(labels: &[&str], data: &[u8], quote: &str) -> String {
     let head: usize = labels.iter().map(|label| label.len() + 1).sum();
     let mut text = String::with_capacity(head + (data.len() * 4).div_ceil(3) + 2 * quote.len());
+
     text.push_str(quote);
     for (number, label) in (1..).zip(labels) {
         text.push_str(label);
@@ -72,6 +73,7 @@ pub(super) fn join(labels: &[&str], data: &[u8], quote: &str) -> String {
     }
     BASE64_URL_SAFE_NO_PAD.encode_string(data, &mut text);
     text.push_str(quote);
+
     text
 }
 

@@ -65,7 +65,8 @@ impl Keys {
         let name = name.as_ref();
         let cipher = XChaCha20Poly1305::new(&key.into());
         self.has_invalid_name |= !is_key_name(name);
-        // So a worker that has other bytes under this name leaves jobs alone, and does not take them for damaged.
+
+        // The label contains a check value of the key. So a worker that has a different key under this name leaves the jobs to others, instead of treating them as damaged.
         let check = derive(&cipher, b"goqueue key test", 0) >> 32;
         let label = format!("key.{name}.{check:08x}");
         self.keys.push(Key { label, cipher });
@@ -87,6 +88,7 @@ impl Keys {
     pub fn read(path: impl AsRef<Path>) -> io::Result<[u8; 32]> {
         let mut text = Vec::new();
         File::open(path)?.take(1024).read_to_end(&mut text)?;
+
         let invalid = |given: &str| {
             let message = format!("expected 32 bytes in base64, got {given}");
             io::Error::new(io::ErrorKind::InvalidData, message)
@@ -109,6 +111,7 @@ fn derive(cipher: &XChaCha20Poly1305, purpose: &[u8; 16], input: u64) -> u64 {
     let mut nonce = XNonce::default();
     nonce[..16].copy_from_slice(purpose);
     nonce[16..].copy_from_slice(&input.to_le_bytes());
+
     // Only a message of 256 GiB fails.
     let tag = cipher.encrypt_inout_detached(&nonce, &[], (&mut [][..]).into());
     (u128::from_be_bytes(tag.unwrap_or_default().into()) >> 64) as u64
@@ -130,12 +133,14 @@ impl PayloadCodec for Keys {
         let Some(key) = self.keys.first().filter(|_| !self.is_read_only) else {
             return Ok(None);
         };
+
         let nonce = random_nonce();
         data.reserve_exact(TAG + NONCE);
         key.cipher
             .encrypt_in_place(&nonce, name.as_bytes(), data)
             .map_err(|_| "the value is too large to encrypt")?;
         data.extend_from_slice(&nonce);
+
         Ok(Some(&key.label))
     }
 
@@ -145,9 +150,11 @@ impl PayloadCodec for Keys {
 
     fn decode(&self, label: &str, name: &str, data: &mut Vec<u8>) -> Result<(), BoxError> {
         const FAILED: &str = "authentication failed: the data or the name of its job was changed";
+
         let cipher = self.find(label).ok_or("unknown key")?;
         let nonce = XNonce::from(*data.last_chunk::<NONCE>().ok_or(FAILED)?);
         data.truncate(data.len() - NONCE);
+
         let opened = cipher.decrypt_in_place(&nonce, name.as_bytes(), data);
         opened.map_err(|_| FAILED.into())
     }

@@ -11,7 +11,7 @@ const QUOTING: [&str; 4] = [
     "unknown variant",
     "unknown field",
 ];
-/// Those that only name parts of the type.
+/// The messages of serde that only name parts of the type.
 const HARMLESS: [&str; 4] = [
     "missing field `",
     "duplicate field `",
@@ -30,23 +30,25 @@ pub fn undecodable_payload(
         Some(error) => without_values(error, was_encoded),
         None => error.to_string(),
     };
+
     JobError::undecodable(format!(
         "failed to deserialize payload as `{wanted}`: {error}"
     ))
 }
 
-/// Returns the message of a failed deserialization without the value that it quotes. What a type says in its own words may quote
-/// anything, so that is left out if the value was encoded.
+/// Returns the message of a failed deserialization without the value that it quotes. The custom message of a type may quote anything, so it is left out if the value was encoded.
 pub(crate) fn without_values(error: &Error, was_encoded: bool) -> String {
     let text = error.to_string();
     if !error.is_data() || HARMLESS.iter().any(|start| text.starts_with(start)) {
         return text;
     }
+
     let place = match error.line() {
         0 => String::new(),
         line => format!(" at line {line} column {}", error.column()),
     };
     let message = text.strip_suffix(&place).unwrap_or(&text);
+
     let Some(start) = QUOTING.iter().find(|start| message.starts_with(**start)) else {
         return if was_encoded {
             format!("invalid value{place}")
@@ -54,12 +56,14 @@ pub(crate) fn without_values(error: &Error, was_encoded: bool) -> String {
             text
         };
     };
+
     // The kind of the value, such as `: string`.
     let given = &message[start.len()..];
     let kind = given.split(['`', '"', ',']).next().unwrap_or_default();
     let is_whole = !["no variants", "no fields"]
         .iter()
         .any(|end| message.ends_with(end));
+
     match given.rfind(", expected ").filter(|_| is_whole) {
         Some(at) if given.starts_with([':', ' ']) && is_kind(kind) => {
             format!("{start}{}{}{place}", kind.trim_end(), &given[at..])
@@ -121,6 +125,7 @@ mod tests {
                 said::<Nothing>(r#"{"ann, expected bob":1}"#, was_encoded),
                 said::<u8>("ann", was_encoded),
             ];
+
             let expected = [
                 "invalid type: string, expected u8",
                 "invalid value: integer, expected u8",

@@ -16,8 +16,7 @@ pub(crate) const MAX_ENCODED: usize = 61 * 1024;
 /// For how long a job is left to other workers if this one cannot decode one of its values.
 const WITHOUT_KEY: Duration = Duration::from_secs(30);
 
-/// An output, or the value of a step or a signal. One of the fields is set, so a release without codecs misses `value` and
-/// never takes the encoded text for it.
+/// An output, or the value of a step or a signal. Exactly one field is set. So a release without codecs finds `value` missing, and never mistakes the encoded text for the value.
 ///
 /// Records with further fields repeat these two, since serde cannot flatten raw JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,11 +59,13 @@ impl StoredValue {
             let error = format!("{what} is too large: {size} bytes{how}, limit is {limit}");
             Err(JobError::permanent(error))
         };
+
         let json = to_json(value)
             .map_err(|error| JobError::permanent(format!("failed to serialize {what}: {error}")))?;
         if json.get().len() > MAX_OUTPUT {
             return too_large("", json.get().len(), MAX_OUTPUT);
         }
+
         let stored = Self::of_json(codecs, json)
             .map_err(|error| JobError::from(format!("failed to encode {what}: {error}")))?;
         match stored.encoded_size() {
@@ -114,6 +115,7 @@ impl StoredValue {
             tracing::warn!(%error, what, "failed to decode a value, leaving its job for another worker");
             JobError::snooze(WITHOUT_KEY)
         })?;
+
         serde_json::from_str(json.get()).map_err(|error| {
             let error = without_values(&error, self.encoded.is_some());
             JobError::permanent(format!("failed to deserialize {what}: {error}"))

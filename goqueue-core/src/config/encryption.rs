@@ -1,6 +1,6 @@
 //! The table `[encryption]`.
 //!
-//! No message quotes a value of it: a key may have been given in place of its name or its file.
+//! No error message quotes a value of this table: a key may have been given in place of its name or its file.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -48,6 +48,7 @@ impl RawEncryption {
             codec::{KEY_NAME, Keys, is_key_name},
             sorted::Order,
         };
+
         /// The value of `write` that stores new values as they are.
         const NONE: &str = "none";
 
@@ -58,6 +59,7 @@ impl RawEncryption {
                 let problem = format!("expected {KEY_NAME}, other than `{NONE}`");
                 return Err(ConfigError::new("encryption.keys", problem));
             }
+
             let setting = format!("encryption.keys.{name}");
             let key = Keys::read(path).map_err(|error| {
                 let hint = match super::unexpanded(path) {
@@ -67,16 +69,20 @@ impl RawEncryption {
                 let problem = format!("failed to read the file of the key: {error}{hint}");
                 ConfigError::new(&setting, problem)
             })?;
+
             keys.push((name, key));
             settings.push((setting, "***".into()));
         }
+
         let write = self.write.unwrap_or_default();
+        // The key named by `write` goes first, since the first key encrypts.
         keys.order_by_key(|(name, _)| **name != write);
         let Some(((first, key), others)) = keys.split_first() else {
             let problem =
                 "expected at least one key, such as `{ \"2026-12\" = \"/run/secrets/key\" }`";
             return Err(ConfigError::new("encryption.keys", problem));
         };
+
         let add = |all: Keys, (name, key): &(&String, [u8; 32])| all.also(name, *key);
         let mut all = others.iter().fold(Keys::new(first, *key), add);
         if write == NONE {
@@ -86,6 +92,7 @@ impl RawEncryption {
             let problem = format!("expected the name of a key (`{names}`), or `{NONE}`");
             return Err(ConfigError::new("encryption.write", problem));
         }
+
         settings.insert(0, ("encryption.write".into(), write));
         let codecs = Codecs::of(all);
         Ok(Encryption { codecs, settings })

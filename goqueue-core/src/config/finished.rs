@@ -14,9 +14,9 @@ use crate::driver::DriverUrl;
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct FinishedConfig {
-    /// How long they are kept. `None` keeps none.
+    /// How long finished jobs are kept. `None` keeps none.
     pub keep: Option<Duration>,
-    /// The most that are kept. Each earlier attempt of a job counts as well.
+    /// The maximum number of finished jobs to keep. Each earlier attempt of a job counts as well.
     pub max_jobs: Option<u64>,
     /// The URL of another backend that keeps them. Needed for SQS.
     pub url: Option<DriverUrl>,
@@ -42,6 +42,7 @@ impl RawFinished {
     /// Validates the table, and adds its password to `passwords`.
     pub(super) fn read(self, passwords: &mut Passwords) -> Result<FinishedConfig, ConfigError> {
         let refuse = |key: &str, problem: &str| Err(ConfigError::new(key, problem));
+
         if let Some(keep) = self.keep.filter(|keep| *keep < Duration::from_secs(1)) {
             let problem = format!("expected at least 1s (omit it to keep none), got {keep:?}");
             return refuse("finished.keep", &problem);
@@ -53,6 +54,7 @@ impl RawFinished {
             }
             _ => {}
         }
+
         let key = "finished.password_file";
         let url = self.url.map(DriverUrl::new);
         match (&url, &self.password_file) {
@@ -60,6 +62,7 @@ impl RawFinished {
             (Some(url), Some(file)) => passwords.add(url.clone(), Password::file(key, file)?),
             (None, Some(_)) => return refuse(key, "expected `finished.url` beside it"),
         }
+
         Ok(FinishedConfig {
             keep: self.keep,
             max_jobs: self.max_jobs,

@@ -1,3 +1,5 @@
+//! The definition of a limit over all workers, and its validation.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -73,10 +75,12 @@ impl Limit {
     ) -> Result<(), ConfigError> {
         let fail =
             |key: &str, problem: &str| ConfigError::new(format!("limits.{name}{key}"), problem);
+
         if QueueName::new(name).is_err() {
             let problem = "expected a name of 1 to 64 ASCII letters, digits, `_`, `-` or `.`";
             return Err(fail("", problem));
         }
+
         let mut queues = BTreeSet::new();
         for queue in &self.queues {
             QueueName::new(queue).map_err(|error| fail(".queues", &error.to_string()))?;
@@ -88,6 +92,7 @@ impl Limit {
         if queues.is_empty() {
             return Err(fail(".queues", "expected at least one queue, got none"));
         }
+
         if self.concurrency == Some(0) {
             let problem = "expected at least 1, got 0; to stop all jobs, pause their queues";
             return Err(fail(".concurrency", problem));
@@ -98,6 +103,7 @@ impl Limit {
                 "expected `concurrency`, `rate` or both, got neither",
             ));
         }
+
         for (other_name, other) in others {
             if other_name != name && queues == other.queues.iter().collect() {
                 self.check_against(name, other_name, other)?;
@@ -111,13 +117,14 @@ impl Limit {
         let Some((key, own, theirs)) = self.difference(other) else {
             return Ok(());
         };
+
         let problem = format!(
             "{own} contradicts limit `{other_name}`, which allows {theirs} for the same queues"
         );
         Err(ConfigError::new(format!("limits.{name}{key}"), problem))
     }
 
-    /// Returns a key for which both limits have a number, with the numbers, if these differ. Rates with different windows
+    /// Returns a key that the two limits set to different values, with both values. Rates with different windows
     /// complement each other.
     fn difference(&self, other: &Self) -> Option<(&'static str, String, String)> {
         if let Some((own, theirs)) = self.concurrency.zip(other.concurrency)
@@ -125,6 +132,7 @@ impl Limit {
         {
             return Some((".concurrency", own.to_string(), theirs.to_string()));
         }
+
         let (own, theirs) = self.rate.zip(other.rate)?;
         (own.window() == theirs.window() && own != theirs)
             .then(|| (".rate", own.to_string(), theirs.to_string()))
@@ -133,11 +141,12 @@ impl Limit {
 
 /// Checks the limits of a configuration.
 pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigError> {
-    // One limit for each set of queues and kind of number: the concurrency, or the rate in a window.
+    // Maps a set of queues and a rate's window to a limit that has both. The window `None` stands for the concurrency.
     let mut known = BTreeMap::new();
     for (name, limit) in limits {
         limit.check(name, &BTreeMap::new())?;
     }
+
     for (name, limit) in limits.iter().rev() {
         let queues = set_of(&limit.queues);
         let windows = limit.rate.map(|rate| Some(rate.window()));
@@ -148,5 +157,6 @@ pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigEr
             limit.check_against(name, other_name, other)?;
         }
     }
+
     Ok(())
 }

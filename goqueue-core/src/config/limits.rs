@@ -50,6 +50,7 @@ pub(super) fn read(
         concurrency: raw.concurrency,
         rate: raw.rate,
     };
+
     let limits = raw
         .into_iter()
         .map(|(name, raw)| (name, limit(raw)))

@@ -72,12 +72,14 @@ pub(super) fn from_environment(
             let problem = format!("expected at most {DEEPEST} `__` separators in a variable name");
             return Err(ConfigError::new("", problem).into());
         }
-        // Left by a `.env` file with CRLF, or by a secret that was stored with its line end.
+
+        // A trailing line end comes from a `.env` file with CRLF, or from a secret that was stored with one.
         let value = match value.to_str() {
             Some(text) if is_service_link(name, text) => continue,
             Some(text) => text.trim_end_matches(['\r', '\n']).into(),
             None => value,
         };
+
         if name == FILE_VARIABLE {
             named = Some(value);
         } else if !OTHERS.iter().any(|prefix| name.starts_with(prefix)) {
@@ -89,13 +91,15 @@ pub(super) fn from_environment(
             settings.insert(name.to_owned(), value);
         }
     }
+
     let lists = take_lists(&mut settings)?;
-    // With another variable for a key inside the table, either could win.
+    // Rejects a variable for a whole table before the merge, where it could lose against a variable for a key inside that table.
     for (name, value) in &settings {
         check_table(&key_of(name), &value.as_str().into(), &|_| {
             Some(name.clone())
         })?;
     }
+
     let file = match (file, named) {
         (Some(path), _) => Some(path.to_owned()),
         (None, Some(path)) if path.is_empty() => {
@@ -109,10 +113,12 @@ pub(super) fn from_environment(
         (None, Some(path)) => Some(path.into()),
         (None, None) => Some(Path::new(DEFAULT_FILE).to_owned()).filter(|path| path.exists()),
     };
+
     let mut layers = config::Config::builder();
     if let Some(path) = &file {
         layers = layers.add_source(file_source(path)?);
     }
+
     let of_file = |_: &str| file.as_ref().map(|path| path.display().to_string());
     let respelt = take_respelt(&mut settings, &merge(layers.clone(), &of_file)?)?;
     let keys = settings.keys().rev().map(|name| (key_of(name), name));
@@ -122,16 +128,19 @@ pub(super) fn from_environment(
             .map(|one| (one.path.join("."), &one.variable)),
     );
     let variables = map_of(lists.iter().flat_map(QueueList::keys).chain(keys));
+
     layers = layers.add_source(
         Environment::with_prefix("GOQUEUE")
             .prefix_separator("_")
             .separator("__")
             .source(Some(settings.clone().into_iter().collect())),
     );
+
     let origin = |key: &str| match variables.get(key) {
         Some(name) => Some((*name).clone()),
         None => of_file(key),
     };
+
     let mut value = merge(layers, &origin)?;
     for list in &lists {
         list.replace_in(&mut value);
@@ -139,6 +148,7 @@ pub(super) fn from_environment(
     for variable in &respelt {
         variable.apply(&mut value);
     }
+
     finish(value, &origin)
 }
 
@@ -160,6 +170,7 @@ fn is_service_link(name: &str, value: &str) -> bool {
     let is_port = |words: &[&str]| matches!(words, ["PORT", _, "TCP" | "UDP" | "SCTP"]);
     // `GOQUEUE_REDIS_PORT=6379` is a mistaken setting.
     let is_link = matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _)));
+
     !name.contains("__")
         && (name == "GOQUEUE_PORT"
             || (name.ends_with("_PORT") && is_link)
@@ -181,6 +192,7 @@ fn file_source(path: &Path) -> Result<File<config::FileSourceString, FileFormat>
         origin: Some(path.display().to_string()),
         problem,
     };
+
     let text = read_text(path).map_err(|error| {
         let base = match env::current_dir() {
             Ok(directory) if path.is_relative() => {
@@ -190,6 +202,7 @@ fn file_source(path: &Path) -> Result<File<config::FileSourceString, FileFormat>
         };
         fail(format!("failed to read file{base}: {error}"))
     })?;
+
     Ok(File::from_str(&text, FileFormat::Toml))
 }
 
@@ -197,15 +210,18 @@ fn read_text(path: &Path) -> io::Result<String> {
     if let Some(problem) = unexpanded(path) {
         return Err(io::Error::other(problem));
     }
+
     let mut bytes = Vec::new();
     let mut file = fs::File::open(path)?.take((LARGEST << 20) + 1);
     file.read_to_end(&mut bytes)?;
+
     if file.limit() == 0 {
         return Err(io::Error::other(format!("expected at most {LARGEST} MiB")));
     }
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = *bytes {
         return Err(io::Error::other("expected UTF-8, got UTF-16"));
     }
+
     String::from_utf8(bytes).map_err(io::Error::other)
 }
 
@@ -219,6 +235,7 @@ fn merge(
         origin: origin(""),
         problem: without_source(&error.to_string()),
     };
+
     layers
         .build()
         .and_then(|c| c.try_deserialize())
@@ -231,25 +248,30 @@ fn finish(mut value: Value, origin: Origin<'_>) -> Result<Config> {
             check_table(table, given, origin)?;
         }
     }
+
     leaves("", &value, &mut |key, value| {
         let text = value.as_str().filter(|_| !is_secret(key));
         if let Some(warning) = text.map(bare).and_then(duration_warning) {
             tracing::warn!("config key `{key}`: {warning}");
         }
     });
+
     let mut sources = Sources::default();
     sources.add_all(&value, origin);
     let drivers = take_driver_tables(&mut value, origin)?;
-    // One by one, since each variable with a number makes `read` start over.
+
+    // Reads the limits one by one first, since each variable with a number makes `read` start over.
     let limits = value.get_mut("limits").and_then(Value::as_object_mut);
     for (name, limit) in limits.into_iter().flatten() {
         read::<RawLimit>(limit, &format!("limits.{name}"), origin)?;
     }
+
     let raw: RawConfig = read(&mut value, "", origin)?;
     let config = Config::try_from(raw).map_err(|mut error| {
         error.origin = origin(&error.key);
         error
     })?;
+
     Ok(Config {
         tables: drivers,
         sources,
@@ -273,11 +295,13 @@ fn take_driver_tables(value: &mut Value, origin: Origin<'_>) -> Result<DriverTab
     let Some(settings) = value.as_object_mut() else {
         return Ok(DriverTables(taken));
     };
+
     for name in foreign_tables() {
         if let Some(table) = settings.remove(name) {
             taken.insert(name.into(), table);
         }
     }
+
     let is_unknown =
         |(key, value): &(&String, &Value)| value.is_object() && !TABLES.contains(&key.as_str());
     if let Some((key, _)) = settings.iter().find(is_unknown) {
@@ -289,6 +313,7 @@ fn take_driver_tables(value: &mut Value, origin: Origin<'_>) -> Result<DriverTab
             problem,
         });
     }
+
     Ok(DriverTables(taken))
 }
 
@@ -301,6 +326,7 @@ fn without_source(message: &str) -> String {
             .trim_start_matches(|c: char| c.is_ascii_digit());
         rest.trim_start().starts_with('|')
     };
+
     let lines: Vec<_> = message
         .lines()
         .filter(|line| !is_quote(line))
@@ -314,6 +340,7 @@ fn check_table(key: &str, given: &Value, origin: Origin<'_>) -> Result<(), Confi
     if given.is_object() || !tables().any(|table| table == key) {
         return Ok(());
     }
+
     let given = match given {
         Value::String(text) if text.contains("://") => {
             "a URL; set the backend's URL in `driver` (variable `GOQUEUE_DRIVER`)"
@@ -339,12 +366,14 @@ pub(super) fn read<T: DeserializeOwned>(
             Ok(read) => return Ok(read),
             Err(error) => error,
         };
+
         let path = error.path().to_string();
         let key = match (prefix, path.as_str()) {
             ("", path) => path.to_owned(),
             (prefix, ".") => prefix.to_owned(),
             (prefix, path) => format!("{prefix}.{path}"),
         };
+
         // Variables are text. Only the target type tells whether `2024` is a number or a string.
         let is_variable = || origin(&key).is_some_and(|origin| origin.starts_with(PREFIX));
         if let Some(text) = at(value, error.path()).filter(|_| is_variable())
@@ -353,6 +382,7 @@ pub(super) fn read<T: DeserializeOwned>(
             *text = meant;
             continue;
         }
+
         let mut said = in_words(error.inner().to_string());
         if let Some(meant) = meant(&path).filter(|_| prefix.is_empty()) {
             let _ = write!(said, "; did you mean {meant}?");
@@ -363,6 +393,7 @@ pub(super) fn read<T: DeserializeOwned>(
         } else {
             said
         };
+
         return Err(ConfigError {
             origin: origin(&key),
             key,
@@ -378,10 +409,11 @@ fn at<'a>(value: &'a mut Value, path: &serde_path_to_error::Path) -> Option<&'a 
     })
 }
 
-/// Returns another reading of a variable that its setting has refused.
+/// Reinterprets the text of a variable that has failed to deserialize: without quotes, as a flag, in lower case, or as a number.
 fn reread(text: &str, error: &serde_json::Error) -> Option<Value> {
     let error = error.to_string();
     let lower = text.to_ascii_lowercase();
+
     if bare(text) != text {
         Some(bare(text).into())
     } else if error.ends_with("expected a boolean") {
@@ -424,6 +456,7 @@ fn in_words(message: String) -> String {
     if message == "invalid type: null, expected f64" {
         return "invalid value: inf or nan, expected a finite number".into();
     }
+
     let replaced = TYPES
         .iter()
         .find_map(|(of_rust, words)| Some(message.strip_suffix(of_rust)?.to_owned() + words));

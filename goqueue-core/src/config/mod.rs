@@ -304,8 +304,7 @@ impl Config {
         config
     }
 
-    /// Adds the file or the variable that set a setting to an error about it. Drivers do not know
-    /// it.
+    /// Adds the origin of a setting, its file or variable, to an error about that setting. Drivers do not know the origin.
     #[must_use]
     pub fn located(&self, mut error: Error) -> Error {
         let origin = |key: &str| self.sources.of(key).filter(|origin| origin != BY_PROGRAM);
@@ -316,6 +315,7 @@ impl Config {
             }
             _ => {}
         }
+
         error
     }
 

@@ -14,7 +14,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use super::{Config, ConfigError, redact, unexpanded};
 use crate::{driver::DriverUrl, error::BoxError};
 
-/// The maximum size of a password file, in KiB. Tokens have a few.
+/// The maximum size of a password file, in KiB. Access tokens take a few KiB.
 const LARGEST: u64 = 64;
 
 /// What a new connection logs in with. `Debug` hides it.
@@ -104,6 +104,7 @@ impl Password {
             let problem = "expected a file path, got an empty value";
             return Err(ConfigError::new(key, problem));
         }
+
         match unexpanded(&path) {
             Some(problem) => Err(ConfigError::new(key, problem)),
             None => Ok(Self(Source::File { key, path })),
@@ -134,6 +135,7 @@ impl Password {
                 }
             }
         };
+
         let checked = login.and_then(|login| match login.expose() {
             "" => Err("it is empty".into()),
             text if text.contains('\0') => Err("it contains a NUL character".into()),
@@ -153,6 +155,7 @@ fn read(path: &Path) -> io::Result<Login> {
     if file.limit() == 0 {
         return Err(io::Error::other(format!("expected at most {LARGEST} KiB")));
     }
+
     // Spaces and quotes may be part of a password.
     let line = text.trim_start_matches('\u{feff}');
     let line = line.trim_end_matches(['\r', '\n']);
@@ -161,6 +164,7 @@ fn read(path: &Path) -> io::Result<Login> {
             "expected one line, with only the password",
         ));
     }
+
     Ok(line.into())
 }
 
@@ -183,7 +187,7 @@ impl fmt::Debug for Password {
 /// The passwords of a configuration. Each belongs to one URL, so that it reaches no other server.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Passwords {
-    /// Later ones win.
+    /// A later entry overrides an earlier one for the same URL.
     by_url: Vec<(DriverUrl, Password)>,
     /// The URLs that `driver` has had before. The table of a driver was written for the first URL of its kind.
     former: Vec<DriverUrl>,
@@ -256,6 +260,7 @@ impl Config {
             let login = callback();
             Box::pin(async move { login.await.map(Into::into) })
         });
+
         let password = Password(Source::Callback(Arc::new(AssertUnwindSafe(callback))));
         self.passwords.add(url.into(), password);
         self
@@ -266,6 +271,7 @@ impl Config {
     pub(crate) fn with_own_server(&self, driver_name: &str) -> Self {
         let mut config = self.clone();
         let unset = Self::default().driver;
+
         if config.driver == unset {
             config.driver = DriverUrl::new(format!("{driver_name}://"));
             for (url, _) in &mut config.passwords.by_url {
@@ -274,6 +280,7 @@ impl Config {
                 }
             }
         }
+
         config
     }
 
@@ -298,6 +305,7 @@ impl Config {
                            `with_driver`, or `with_password_for` with the URL";
             return Err(ConfigError::new("", problem));
         }
+
         let keeps_own = self.passwords.is_second_server(&self.driver) && has_password(&self.driver);
         file.filter(|_| !keeps_own)
             .map(|path| Password::file(format!("{table}.password_file"), path))

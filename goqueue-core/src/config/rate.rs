@@ -1,3 +1,5 @@
+//! Rates such as `90/10s`, and their text form.
+
 use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -66,6 +68,7 @@ impl FromStr for Rate {
         if duration_warning(&window).is_some() {
             return Err(invalid(text, "`m` for minutes or `month`, not `M`"));
         }
+
         let rate = || Self::new(count.trim().parse().ok()?, parse_duration(&window)?).ok();
         rate().ok_or_else(|| invalid(text, FORM))
     }
@@ -99,6 +102,7 @@ impl<'de> Deserialize<'de> for Rate {
                 text.parse().map_err(E::custom)
             }
         }
+
         from.deserialize_str(Text)
     }
 }

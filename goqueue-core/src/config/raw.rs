@@ -54,6 +54,7 @@ impl RawState {
     fn passwords(&self) -> Result<Passwords, ConfigError> {
         let key = "state.password_file";
         let mut passwords = Passwords::default();
+
         match (&self.url, &self.password_file) {
             (_, None) => {}
             (Some(url), Some(file)) => {
@@ -61,6 +62,7 @@ impl RawState {
             }
             (None, Some(_)) => return Err(ConfigError::new(key, "expected `state.url` beside it")),
         }
+
         Ok(passwords)
     }
 }
@@ -188,6 +190,7 @@ impl Default for RawWorker {
             idle_poll,
             ..
         } = WorkerConfig::default();
+
         Self {
             concurrency,
             lease,
@@ -234,6 +237,7 @@ impl TryFrom<RawConfig> for Config {
             raw.enqueue_timeout,
             Duration::from_millis(1),
         )?;
+
         let mut passwords = raw.state.passwords()?;
         Ok(Self {
             driver: DriverUrl::new(raw.driver),
@@ -267,11 +271,13 @@ impl TryFrom<RawWorker> for WorkerConfig {
             let problem = format!("expected 1 to {MAX_CONCURRENCY}, got {}", raw.concurrency);
             return Err(ConfigError::new("worker.concurrency", problem));
         }
+
         within("worker.lease", raw.lease, MIN_LEASE)?;
         if raw.lease > MAX_LEASE {
             let problem = format!("expected at most {MAX_LEASE:?}, got {:?}", raw.lease);
             return Err(ConfigError::new("worker.lease", problem));
         }
+
         if let Some(timeout) = raw.timeout {
             within("worker.timeout", timeout, Duration::from_millis(1))?;
         }
@@ -283,6 +289,7 @@ impl TryFrom<RawWorker> for WorkerConfig {
             let problem = "expected at least 1, got 0";
             return Err(ConfigError::new("worker.max_lost_workers", problem));
         }
+
         Ok(Self {
             concurrency: raw.concurrency,
             lease: raw.lease,
@@ -316,6 +323,7 @@ impl TryFrom<RawRetry> for RetryPolicy {
                 format!("expected {allowed}, got {given}"),
             ))
         };
+
         if raw.max_attempts == 0 {
             return refuse("max_attempts", &0, "at least 1 (the first run counts)");
         }
@@ -361,9 +369,11 @@ fn by_queue<T: PartialOrd + Display>(
             );
             return Err(ConfigError::new(key, problem));
         }
+
         let name = QueueName::new(name).map_err(|e| ConfigError::new(key, e.to_string()))?;
         Ok((name, number))
     };
+
     given.into_iter().map(check).collect()
 }
 

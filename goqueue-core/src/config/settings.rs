@@ -42,7 +42,7 @@ impl Sources {
         self.0.get(key).cloned().flatten()
     }
 
-    /// Returns whether `key` is set, also by a text of TOML, which has no name.
+    /// Returns whether `key` is set, even if its source is TOML text and so has no name.
     pub(super) fn has(&self, key: &str) -> bool {
         self.0.contains_key(key)
     }
@@ -70,6 +70,7 @@ impl Config {
             sources: &self.sources,
             settings: Vec::new(),
         };
+
         list.put("driver", &self.driver);
         list.put("enqueue_timeout", &written(self.enqueue_timeout));
         self.put_worker(&mut list);
@@ -79,6 +80,7 @@ impl Config {
             "dead_letter.retention",
             &written(self.dead_letter.retention),
         );
+
         if let Some(url) = &self.state {
             list.put("state.url", url);
             if self.passwords.of(url).is_some_and(Password::is_file) {
@@ -87,6 +89,7 @@ impl Config {
         }
         self.put_finished(&mut list);
         self.put_limits(&mut list);
+
         for (key, value) in &self.encryption.settings {
             list.put(key, value);
         }
@@ -97,6 +100,7 @@ impl Config {
                 other => list.put(key, other),
             });
         }
+
         list.settings
     }
 
@@ -107,6 +111,7 @@ impl Config {
                 .strip_prefix(key)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         };
+
         let mut sources = self.sources.named();
         let (_, variable) = sources
             .find(|(other, source)| is_meant(other) && source.starts_with(super::load::PREFIX))?;
@@ -122,11 +127,13 @@ impl Config {
             Some(timeout) => list.put("worker.timeout", &written(timeout)),
             None => list.put("worker.timeout", &"no limit"),
         }
+
         list.put("worker.max_lost_workers", &worker.max_lost_workers);
         list.put(
             "worker.unknown_job_timeout",
             &written(worker.unknown_job_timeout),
         );
+
         if worker.queues.is_empty() {
             list.put("worker.queues", &"those of the job types, and default");
         }
@@ -136,6 +143,7 @@ impl Config {
         for (name, jobs) in &worker.queue_concurrency {
             list.put(&format!("worker.queue_concurrency.{name}"), jobs);
         }
+
         list.put("worker.strict", &worker.strict);
         list.put("worker.reserve_ahead", &worker.reserve_ahead);
         list.put("worker.prefetch", &worker.prefetch);
@@ -176,6 +184,7 @@ impl Config {
     fn put_retry(&self, list: &mut List<'_>) {
         // Serialized as it is stored with a job: durations in whole milliseconds.
         let retry = serde_json::to_value(self.retry).unwrap_or_default();
+
         for key in [
             "max_attempts",
             "initial_delay",
@@ -224,6 +233,7 @@ pub(super) fn leaves(key: &str, value: &Value, visit: &mut dyn FnMut(&str, &Valu
     let Value::Object(entries) = value else {
         return visit(key, value);
     };
+
     for (name, value) in entries {
         let key = if key.is_empty() {
             name.clone()

@@ -20,11 +20,12 @@ impl Config {
     }
 
     /// Warns once in a process if the program has not loaded this configuration, and [`load`](Self::load) would return other
-    /// settings. `call` is the function that has got it, and `cure` the call that applies them. For the log and the drivers; not part
+    /// settings. `call` names the function that received this configuration, and `cure` the call that would apply those settings. For the log and the drivers; not part
     /// of the public API.
     #[doc(hidden)]
     pub fn warn_of_unread(&self, call: &str, cure: &str) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+
         let is_loaded = |setting: &Setting| {
             setting
                 .source
@@ -34,6 +35,7 @@ impl Config {
         if self.settings().iter().any(is_loaded) {
             return;
         }
+
         let unread = match Self::load() {
             Ok(loaded) => {
                 let mut settings = loaded.settings_beyond(self);
@@ -45,6 +47,7 @@ impl Config {
             }
             Err(error) => format!("the file and the environment ({error})"),
         };
+
         if !unread.is_empty() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
             tracing::warn!("`{call}` does not read {unread}; `{cure}` does");
         }
@@ -58,6 +61,7 @@ impl Config {
         unapplied.retain(|Setting { key, .. }| {
             key == "driver" || keys.contains(&key.as_str()) || key.split('.').next() == Some(driver)
         });
+
         if !unapplied.is_empty() {
             tracing::warn!(
                 "`with_config` does not apply {}; pass the configuration to the call that connects",
@@ -73,6 +77,7 @@ impl Config {
             let mut known = known.iter();
             known.any(|other| other.key == own.key && other.value == own.value)
         };
+
         let mut settings = self.settings();
         settings.retain(|setting| !is_known(setting));
         settings

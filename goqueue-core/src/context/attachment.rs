@@ -59,7 +59,7 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns whether it has dropped the handler because that only waits.
+    /// Returns whether this value has dropped the handler, because the handler was only waiting.
     fn is_suspended(&self) -> bool {
         false
     }
@@ -139,7 +139,7 @@ impl Attachments {
         self.iter().find_map(downcast)
     }
 
-    /// Concurrent callers get the same value.
+    /// Returns the value of this type, and adds the default if there is none. Concurrent callers get the same value.
     pub(crate) fn get_or_default<T: Attachment + Default>(&self) -> &T {
         let node = self.0.get_or_init(|| Node::new(Box::<T>::default()));
         downcast(&*node.value).unwrap_or_else(|| node.rest.get_or_default())

@@ -42,6 +42,7 @@ impl JobContext {
     ) -> T {
         let threads = self.running().attachments.get_or_default::<Threads>();
         let span = tracing::Span::current();
+
         match threads
             .tracker
             .spawn_blocking(move || span.in_scope(|| JobScope::default().enter(work)))
@@ -58,13 +59,14 @@ impl JobContext {
 }
 
 impl RunningJob {
-    /// Returns the wait for the threads that a handler has left behind, if there are any. They count as hanging after `left`.
+    /// Returns a future that waits for the threads that a handler has left behind, if there are any. They count as hanging after `left`.
     pub(crate) fn abandon_threads(&self, left: Duration) -> Option<BoxFuture<'_, ()>> {
         let threads = self.attachments.get::<Threads>()?;
         threads.tracker.close();
         if threads.tracker.is_empty() {
             return None;
         }
+
         threads.abandoned.get_or_init(|| (Instant::now(), left));
         Some(threads.tracker.wait().boxed())
     }

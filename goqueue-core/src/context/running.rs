@@ -48,14 +48,14 @@ pub(crate) struct RunningJob {
     reserved: Reserved,
     /// When the worker got it.
     pub(crate) started: Instant,
-    /// Decoded by the first one who asks.
+    /// Decoded on first use.
     envelope: Mutex<Option<Arc<Envelope>>>,
     pub(crate) attachments: Attachments,
     /// By the clock of this process, counted from the start of the driver call, so that the lease
     /// of the backend never ends earlier.
     expires_at: Mutex<Instant>,
     stopped: Mutex<Option<Interruption>>,
-    /// Created when something waits for it: most jobs end before.
+    /// Cancelled when the job is stopped. Created on first use, since most jobs never need it.
     token: OnceLock<CancellationToken>,
     /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run), after which the job is settled as usual.
     handler_token: OnceLock<CancellationToken>,
@@ -174,23 +174,25 @@ impl RunningJob {
 
     pub(crate) fn free_slot(&self) {
         let mut slots = self.slots.lock();
-        // The slot of the queue goes first, since the other one starts the next reservation.
+        // The queue's slot is freed first, since freeing the worker's slot starts the next reservation.
         slots.1 = None;
         slots.0 = None;
     }
 
-    /// Polls the handler, and lets the futures in it find out that they are.
+    /// Polls the handler. During the poll, futures can find out with `is_in_handler` and `polled` that they are part of it.
     pub(crate) fn poll_handler<F: Future + ?Sized>(
         &self,
         handler: Pin<&mut F>,
         waker: &Waker,
     ) -> Poll<F::Output> {
         struct Restore((usize, usize));
+
         impl Drop for Restore {
             fn drop(&mut self) {
                 POLLED.set(self.0);
             }
         }
+
         let _restore = Restore(POLLED.replace((ptr::from_ref(self).addr(), waker.data().addr())));
         handler.poll(&mut Context::from_waker(waker))
     }
@@ -219,12 +221,12 @@ impl RunningJob {
         conductor.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Has the attachments asked again whether they take over the handler.
+    /// Wakes the handler's task, so that it asks the attachments again whether one takes over the handler.
     pub(crate) fn wake_handler(&self) {
         self.handler.wake();
     }
 
-    /// Returns how much of its timeout the handler has left, after that has passed since its start.
+    /// Returns the rest of the timeout, if an attachment has moved its start. Called when the original timeout has expired.
     pub(crate) fn more_time(&self, timeout: Duration) -> Option<Duration> {
         let start = self
             .attachments
@@ -308,6 +310,7 @@ impl RunningJob {
     /// settled, and one whose handler is not called cannot finish.
     pub(crate) fn stop(&self, reason: Interruption) {
         use Interruption::{LeaseLost, Revoked, Shutdown, Uncalled};
+
         let mut stopped = self.stopped.lock();
         if let (None, _) | (_, LeaseLost) | (Some(Shutdown | Revoked), Uncalled) =
             (*stopped, reason)
@@ -315,6 +318,7 @@ impl RunningJob {
             *stopped = Some(reason);
         }
         drop(stopped);
+
         for token in self.token.get().into_iter().chain(self.handler_token.get()) {
             token.cancel();
         }
@@ -338,6 +342,7 @@ impl RunningJob {
         // A shorter lease could end before the worker renews it.
         let by = by.max(self.expires_at().saturating_duration_since(Instant::now()));
         let until = after(Instant::now(), by);
+
         let outcomes = driver.extend(vec![self.lease().clone()], by).await?;
         match outcomes.first() {
             Some(LeaseOutcome::Done) => {

@@ -1,3 +1,5 @@
+//! The values that a worker shares with its handlers, looked up by type.
+
 use std::{
     any::{Any, TypeId, type_name},
     collections::HashMap,
@@ -12,6 +14,7 @@ pub(crate) struct StateMap(HashMap<TypeId, Value>);
 #[derive(Clone)]
 struct Value {
     value: Arc<dyn Any + Send + Sync>,
+    /// The name of the type, for errors. `None` for values of the runtime.
     of: Option<&'static str>,
 }
 
@@ -69,6 +72,7 @@ impl fmt::Display for MissingState {
         if given.is_empty() {
             return f.write_str(": add it with `Worker::builder(..).state(..)`");
         }
+
         let given = given.join("`, `");
         write!(
             f,
@@ -105,6 +109,7 @@ mod tests {
             state.get::<u8>().unwrap_err().to_string(),
             "the worker has no state of type `u8`: add it with `Worker::builder(..).state(..)`"
         );
+
         state.insert(Arc::new(1_u8));
         assert_eq!(**state.get::<Arc<u8>>().unwrap(), 1);
         assert_eq!(

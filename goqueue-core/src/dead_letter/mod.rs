@@ -86,6 +86,7 @@ impl DeadLetter {
         let error = error.into();
         let attempts = 1;
         let died_at = 0;
+
         Self {
             id,
             name,

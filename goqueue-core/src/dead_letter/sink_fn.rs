@@ -1,3 +1,5 @@
+//! Turns an async function into a sink for dead letters.
+
 use std::{fmt, future::Future};
 
 use async_trait::async_trait;

@@ -52,7 +52,7 @@ pub struct Dispatcher {
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
 }
 
-// Earlier releases have this trait, which the fields no longer imply. No code of the program runs while a field is locked.
+// This auto trait is part of the released API, but the fields do not imply it. No code of the program runs while a field is locked.
 impl std::panic::UnwindSafe for Dispatcher {}
 
 impl Dispatcher {

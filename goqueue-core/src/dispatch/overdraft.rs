@@ -5,18 +5,18 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The bytes of the jobs that were stored beyond the backend's limit, less those of the jobs that
 /// have ended since.
 ///
-/// The backend's own figure of its memory would not do as a bound. It also grows with the errors
+/// The memory usage that the backend reports cannot serve as the bound. That usage also grows with the errors
 /// of the jobs that fail at the bound, and then no job could end any more.
 #[derive(Debug, Default)]
 pub(crate) struct Overdraft(AtomicUsize);
 
 impl Overdraft {
-    /// The debt from which a run gets nothing for its first successor.
+    /// The debt at which a run can no longer borrow for the first job that it enqueues.
     pub(crate) const LIMIT: usize = 4 << 20;
-    /// The same for its further successors.
+    /// The higher limit for a run that has already borrowed.
     pub(crate) const LIMIT_WITHIN_RUN: usize = 32 << 20;
 
-    /// Adds to the debt, unless that has reached `limit`. Returns the debt before.
+    /// Adds to the debt, unless it has reached `limit`. Returns the previous debt.
     pub(crate) fn borrow(&self, bytes: usize, limit: usize) -> Option<usize> {
         let add = |debt: usize| (debt < limit).then(|| debt.saturating_add(bytes));
         self.0.fetch_update(Relaxed, Relaxed, add).ok()

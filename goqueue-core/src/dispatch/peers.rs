@@ -21,8 +21,7 @@ use crate::{job::QueueName, system};
 const MAX_PEERS: usize = 1_024;
 /// The most marks that are remembered.
 const MAX_MARKS: usize = 16;
-/// A step lasts at least this long for each known process. A server sends the notification and the notice to one after the other, and
-/// PostgreSQL wakes a process of its own for each.
+/// The minimum length of a step of waiting, per known process. The server sends the notification and the notice to the processes one by one, and PostgreSQL wakes a server process for each.
 const FAN_OUT: Duration = Duration::from_micros(400);
 
 /// Tells other processes that a queue was empty.
@@ -43,11 +42,13 @@ impl Notice {
     pub(super) fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split(' ');
         let queue = QueueName::new(fields.next()?).ok()?;
+
         let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
         let sender = number()?;
         let mark = number()?;
         let has_taken = number()?;
         let millis = number()?;
+
         Some(Self {
             queue,
             sender,
@@ -65,6 +66,7 @@ impl fmt::Display for Notice {
         let mark = self.mark;
         let millis = self.due_in.map_or(0, |time| time.as_millis() + 1);
         let has_taken = u8::from(self.has_taken);
+
         write!(f, "{queue} {sender:x} {mark:x} {has_taken} {millis:x}")
     }
 }
@@ -72,7 +74,7 @@ impl fmt::Display for Notice {
 /// The processes that wait for one queue, as far as this one knows.
 #[derive(Debug)]
 pub(super) struct Peers {
-    /// Chosen with the first notice.
+    /// The id of this process, chosen when it sends its first notice.
     own: Option<u64>,
     others: BTreeSet<u64>,
     /// The highest id so far.
@@ -111,23 +113,28 @@ impl Peers {
         self.marks.push(mark);
     }
 
-    /// Applies a notice, also an own one. Returns whether it answers all notifications so far.
+    /// Applies a notice, which may come from this process. Returns whether its sender had received all notifications so far.
     pub(super) fn receive(&mut self, notice: &Notice) -> bool {
         if self.own != Some(notice.sender) {
             self.others.insert(notice.sender);
             // A process that has just begun does not know this one yet.
             self.must_announce |= notice.sender > self.newest;
         }
+
         self.newest = self.newest.max(notice.sender);
         if self.others.len() > MAX_PEERS {
             self.others.pop_first();
         }
+
+        // A sender that has taken jobs goes to the end of the order.
         self.first = notice.sender.wrapping_sub(notice.has_taken.into());
+
         let is_current = self.marks.contains(&notice.mark);
         if self.marks.len() == MAX_MARKS {
             self.marks.remove(0);
         }
         self.marks.push(system::hash([notice.sender, notice.mark]));
+
         is_current
     }
 
@@ -141,6 +148,7 @@ impl Peers {
     ) -> Option<Notice> {
         let is_needed = self.must_announce || is_awaited && !self.others.is_empty();
         self.must_announce = false;
+
         is_needed.then(|| Notice {
             queue: queue.clone(),
             sender: *self.own.get_or_insert_with(new_id),
@@ -155,6 +163,7 @@ impl Peers {
         if step.is_zero() {
             return step;
         }
+
         let fan_out = FAN_OUT * u32::try_from(self.others.len()).unwrap_or(u32::MAX);
         step.max(fan_out) * self.steps()
     }
@@ -212,6 +221,7 @@ mod tests {
         let line = notice(u64::MAX, 7).to_string();
         assert_eq!(Notice::parse(&line), Some(notice(u64::MAX, 7)));
         assert_eq!(Notice::parse(&(line + " more")), Some(notice(u64::MAX, 7)));
+
         for line in ["", "q", "q 1 2 1", "q 1 2 1 x", "{q} 1 2 1 0", "q -1 2 1 0"] {
             assert_eq!(Notice::parse(line), None, "{line}");
         }
@@ -224,6 +234,7 @@ mod tests {
         let before = peers.mark();
         peers.count_notification();
         let after = peers.mark();
+
         assert!(!peers.receive(&notice(1, before)));
         assert!(peers.receive(&notice(2, after)), "notices do not count");
     }
@@ -234,6 +245,7 @@ mod tests {
         for sender in 0..5_000 {
             peers.receive(&notice(sender, 0));
         }
+
         assert_eq!(
             (peers.others.len(), peers.marks.len()),
             (MAX_PEERS, MAX_MARKS)

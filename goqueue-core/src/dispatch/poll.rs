@@ -35,21 +35,25 @@ impl dyn Driver {
             claims: Vec::new(),
             notices: Vec::new(),
         };
+
         if !request.cancel.is_cancelled() {
             pass.poll(&request.queues, idle).await?;
         }
+
         let mut queues = pass.dispatcher.queues.lock().to_claim(&request.queues);
         // The shares of the empty queues are divided at once, which saves a second claim.
         let spare = (queues.iter()).fold(request.max, |left, from| left.saturating_sub(from.share));
         weights.divide(spare, &mut queues);
+
         let request_now = ReserveRequest {
             queues,
             cancel: request.cancel.clone(),
             ..*request
         };
-        // Not idle, since these queues most likely have jobs.
+        // The idle time is zero, since these queues most likely have jobs.
         let found = self.claim_round(&request_now, weights, Duration::ZERO, wait, &mut pass);
         let jobs = found.await?.jobs;
+
         let next = pass.dispatcher.queues.lock().next(&request.queues);
         Ok(Found { jobs, next })
     }
@@ -70,10 +74,12 @@ impl Pass<'_> {
         if queues.is_empty() {
             return Ok(());
         }
+
         let began = Instant::now();
         let answers = self.polling.poll(&queues, idle).await?;
         let time = began.elapsed();
         self.dispatcher.queues.lock().note_poll_time(time);
+
         for ((queue, question), next) in queues.iter().zip(questions).zip(answers) {
             if next.is_zero() {
                 self.dispatcher.queues.lock().wake(queue);
@@ -81,10 +87,11 @@ impl Pass<'_> {
                 self.found_empty(queue, question, Some(next));
             }
         }
+
         Ok(())
     }
 
-    /// Without `next`, the claim of this queue may have failed.
+    /// Records that a queue is empty. If `next` is `None`, the claim may have failed, so notifications are not relied on.
     fn found_empty(&mut self, queue: &QueueName, question: Question, next: Option<Duration>) {
         let interval = self.polling.poll_interval();
         let is_notified = next.is_some() && self.polling.is_notified(queue);
@@ -92,6 +99,7 @@ impl Pass<'_> {
             next: next.unwrap_or(interval),
             notified_for: is_notified.then_some(interval),
         };
+
         let mut queues = self.dispatcher.queues.lock();
         self.notices
             .extend(queues.found_empty(queue, question, empty));
@@ -111,10 +119,12 @@ impl Quota for Pass<'_> {
             return;
         };
         let (_, question) = self.claims.swap_remove(at);
+
         let has_jobs = !claim.jobs.is_empty();
         if has_jobs {
             self.dispatcher.queues.lock().found_jobs(queue);
         }
+
         let is_known_empty =
             || self.polling.last_claim_finds_empty() && claim.next != Some(Duration::ZERO);
         if !claim.has_more && (!has_jobs || is_known_empty()) {

@@ -22,8 +22,7 @@ use crate::{
     retry::TransientBackoff,
 };
 
-/// The single jobs that wait for their call. Separate for each runtime, so that one that is not running delays no
-/// other.
+/// The single jobs that wait for their call. Each runtime has its own list, so that a stalled runtime does not delay the others.
 #[derive(Debug, Default)]
 pub(super) struct Pushes(Mutex<HashMap<runtime::Id, State>>);
 
@@ -48,11 +47,13 @@ impl Pushes {
     fn join(&self, job: NewJob, limit: usize) -> Turn {
         let mut runtimes = self.0.lock();
         let state = runtimes.entry(Handle::current().id()).or_default();
+
         if state.in_progress >= limit {
             let (caller, outcome) = oneshot::channel();
             state.pending.push(Pending { job, caller });
             return Turn::Later(outcome);
         }
+
         state.in_progress += 1;
         Turn::Now(Box::new(job))
     }
@@ -63,19 +64,22 @@ impl Pushes {
         let Some(state) = runtimes.get_mut(&runtime) else {
             return Vec::new();
         };
+
         // Callers that gave up already count their push as failed.
         state.pending.retain(|pending| !pending.caller.is_closed());
+
         let mut fits = limits.fitting();
         let count = state
             .pending
             .iter()
             .take_while(|one| fits(one.job.body.len()))
             .count();
+
         let rest = state.pending.split_off(count);
         mem::replace(&mut state.pending, rest)
     }
 
-    /// Ends a call, unless jobs are pending. Returns whether there are any.
+    /// Ends a call, unless jobs are pending. Returns true if they are; the caller then has to send them.
     fn end_call(&self, runtime: runtime::Id) -> bool {
         let mut runtimes = self.0.lock();
         let Some(state) = runtimes.get_mut(&runtime) else {
@@ -84,10 +88,12 @@ impl Pushes {
         if !state.pending.is_empty() {
             return true;
         }
+
         state.in_progress -= 1;
         if state.in_progress == 0 {
             runtimes.remove(&runtime);
         }
+
         false
     }
 
@@ -114,9 +120,11 @@ impl dyn Driver {
         {
             return Box::pin(self.push_to(job, recipient));
         }
+
         if can.batch.single_pushes < usize::MAX && job.is_plain() {
             return Box::pin(self.push_gathered(job));
         }
+
         Box::pin(self.push_alone(job))
     }
 
@@ -127,6 +135,7 @@ impl dyn Driver {
         let pushed = tokio::spawn(async move {
             let duration = recipient.lease();
             let reserved = driver.push_leased(job, duration).await?;
+
             // Without a lease the job is ready, and dropping the recipient wakes the reservation.
             if let Some(reserved) = reserved
                 && let Err(unwanted) = recipient.pass(reserved)
@@ -134,8 +143,10 @@ impl dyn Driver {
             {
                 tokio::spawn(driver.repeat_release(unwanted.lease, duration));
             }
+
             Ok(PushOutcome::Stored)
         });
+
         pushed.await.unwrap_or_else(|error| {
             Err(Error::Backend {
                 driver: self.capabilities().driver,
@@ -150,6 +161,7 @@ impl dyn Driver {
     async fn repeat_release(self: Arc<Self>, lease: Lease, duration: Duration) {
         let began = Instant::now();
         let mut backoff = TransientBackoff::new();
+
         loop {
             sleep(backoff.next_pause()).await;
             match self.release(lease.clone()).await {
@@ -231,6 +243,7 @@ impl Followup {
         loop {
             // Callers that just got a result may push more: let them join.
             yield_now().await;
+
             let pushes = &self.driver.dispatcher().pushes;
             let pending = pushes.take(self.runtime, limits);
             if pending.is_empty() {
@@ -240,6 +253,7 @@ impl Followup {
                 self.is_done = true;
                 return;
             }
+
             let split = |pending: Pending| (pending.job, pending.caller);
             let (jobs, callers): (Vec<_>, Vec<_>) = pending.into_iter().map(split).unzip();
             // Sending fails if the caller gave up.

@@ -2,6 +2,8 @@
 //!
 //! A queue that was found empty is left out of claims until it is woken, a notification names it, or a poll finds a job.
 //! So a job costs the same beside any number of empty queues.
+//!
+//! A *notice* tells other processes that a queue was found empty. `peers.rs` explains notices, and the order in which processes react to a new job.
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
@@ -15,7 +17,7 @@ use crate::{driver::QueueShare, job::QueueName};
 const POLLS_PER_STEP: u32 = 6;
 /// The shortest and the longest step.
 const STEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
-/// Stands for any longer time, which could overflow an instant.
+/// The cap on delays, since a longer one could overflow an `Instant`.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 #[derive(Debug, Default)]
@@ -29,7 +31,7 @@ pub(super) struct Queues {
 struct Entry {
     /// When to poll the empty queue. `None` if it may have jobs.
     poll_at: Option<Instant>,
-    /// Whether a new job would be reported before that.
+    /// Whether the backend would send a notification for a job that arrives before `poll_at`.
     is_notified: bool,
     /// Since when a notification is unanswered.
     notified_at: Option<Instant>,
@@ -40,8 +42,9 @@ struct Entry {
     peers: Peers,
     /// Whether other processes may be waiting for a notice.
     is_awaited: bool,
+    /// Whether this process has claimed jobs since the queue was last known to be empty.
     has_taken: bool,
-    /// Whether the processes ahead have had their time for the job that is asked for.
+    /// Whether this process has waited in vain for the processes ahead of it. If it then finds a job, it forgets those processes.
     is_late: bool,
 }
 
@@ -87,6 +90,7 @@ impl Entry {
             self.is_awaited = true;
             self.version += 1;
         }
+
         Question {
             version: self.version,
             mark: self.peers.mark(),
@@ -129,6 +133,7 @@ impl Queues {
                 ..Entry::default()
             };
             let entry = self.entries.entry(from.queue.clone()).or_insert_with(new);
+
             if !(is_notified && entry.is_notified) {
                 entry.poll_at = entry.poll_at.map(|_| now);
             }
@@ -139,9 +144,11 @@ impl Queues {
     pub(super) fn begin_poll(&mut self, shares: &[QueueShare]) -> (Vec<QueueName>, Vec<Question>) {
         let now = Instant::now();
         let step = self.step();
+
         // A process that claims anyway leaves no queue to others, since that would break the order of its queues.
         let is_busy = self.of(shares).any(|entry| entry.needs_claim(now, step));
         let patience = if is_busy { Duration::ZERO } else { step };
+
         let needs_poll = |entry: &Entry| {
             let is_due = has_come(entry.reacts_at(entry.due_at, patience), now);
             !entry.needs_claim(now, step) && (is_due || has_come(entry.polls_at(patience), now))
@@ -149,6 +156,7 @@ impl Queues {
         if !self.of(shares).any(needs_poll) {
             return Default::default();
         }
+
         let ask = |from: &QueueShare| {
             let entry = self.entries.get_mut(&from.queue)?;
             let is_left = !is_busy && entry.notified_at.is_some() && !needs_poll(entry);
@@ -174,6 +182,7 @@ impl Queues {
         if !self.of(shares).any(|entry| entry.needs_claim(now, step)) {
             return Vec::new();
         }
+
         let may_have_jobs = |from: &&QueueShare| {
             let entry = self.entries.get(&from.queue);
             entry.is_none_or(|entry| entry.needs_claim(now, Duration::ZERO))
@@ -208,14 +217,18 @@ impl Queues {
         if entry.version != question.version {
             return None;
         }
+
         let due_in = notified_for.and_then(|interval| (next < interval).then_some(next));
         entry.poll_at = Some(after(notified_for.unwrap_or(next)));
         entry.due_at = due_in.map(after);
         (entry.is_notified, entry.is_late) = (notified_for.is_some(), false);
+
         let reasons = (
             mem::take(&mut entry.is_awaited),
             mem::take(&mut entry.has_taken),
         );
+
+        // Notices are only sent for queues with notifications.
         notified_for?;
         entry.peers.notice(queue, question.mark, reasons, due_in)
     }
@@ -229,6 +242,7 @@ impl Queues {
             let poll_at = entry.polls_at(step).unwrap_or(now);
             entry.reacts_at(since, step).unwrap_or(poll_at).min(poll_at)
         };
+
         self.of(shares).map(next).min().map(|at| at - now)
     }
 
@@ -238,7 +252,7 @@ impl Queues {
         }
     }
 
-    /// Has all queues polled.
+    /// Makes the poll of each empty queue due now.
     pub(super) fn wake_all(&mut self) {
         let now = Instant::now();
         for entry in self.entries.values_mut() {
@@ -259,16 +273,18 @@ impl Queues {
         let Some(entry) = self.entries.get_mut(&notice.queue) else {
             return false;
         };
+
         let due_at = notice.due_in.map(after);
         if entry.peers.receive(notice) {
             (entry.notified_at, entry.due_at) = (None, due_at);
-            // Otherwise a worker that has been full would later move the order back to others that still are.
+            // Otherwise a worker that was full would send an outdated notice later, and move the order back to workers that are still full.
             (entry.is_awaited, entry.has_taken) = (false, false);
         } else {
             // The queue was empty a moment ago, so no job has waited for long.
             entry.notified_at = entry.notified_at.map(|_| Instant::now());
             entry.due_at = entry.due_at.into_iter().chain(due_at).min();
         }
+
         entry.notified_at.or(entry.due_at).is_some()
     }
 }
@@ -285,6 +301,7 @@ mod tests {
         let interval = Duration::from_secs(1);
         let shares = [QueueShare::new(name.clone(), 1)];
         let mut queues = Queues::default();
+
         let poll = |queues: &mut Queues| {
             let question = queues.begin_poll(&shares).1.pop()?;
             let next = interval;
@@ -295,6 +312,7 @@ mod tests {
             let mark = queues.entries[&name].peers.mark();
             Notice::parse(&format!("q 1 {mark:x} 0 0")).unwrap()
         };
+
         queues.begin(&shares, true);
         let own = poll(&mut queues).unwrap().unwrap();
         queues.receive(&own);
@@ -304,6 +322,7 @@ mod tests {
         queues.notify(&name);
         assert_eq!(poll(&mut queues), None);
         assert_eq!(queues.next(&shares), Some(STEP.0));
+
         queues.receive(&notice_of_other(&queues));
         assert_eq!(poll(&mut queues), Some(None));
     }

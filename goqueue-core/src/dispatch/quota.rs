@@ -49,6 +49,7 @@ impl Dispatcher {
         let waiting = self
             .waiters
             .wait(&ReserveRequest::new(queues, 0, Duration::ZERO));
+
         loop {
             wake();
             waiting.woken().await;

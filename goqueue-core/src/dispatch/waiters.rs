@@ -1,3 +1,5 @@
+//! The reservations that wait for a job, and direct dispatch of a pushed job to one of them.
+
 use std::{mem, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
@@ -49,6 +51,7 @@ impl Waiters {
             state: Mutex::new(State::Polling),
             changed: Notify::new(),
         });
+
         self.0.lock().push(Arc::clone(&waiter));
         Waiting {
             waiters: self,
@@ -77,6 +80,7 @@ impl Waiters {
         if !job.is_plain() || !crate::job::Route::of(&job.body).is_plain() {
             return None;
         }
+
         let waiters = self.0.lock();
         let mut waiting = waiters.iter().filter(|one| one.queues.contains(&job.queue));
         let waiter = waiting.find(|waiter| {
@@ -87,6 +91,7 @@ impl Waiters {
             }
             is_open
         })?;
+
         Some(Recipient(Arc::clone(waiter)))
     }
 }
@@ -133,6 +138,7 @@ impl Waiting<'_> {
         if matches!(*state, State::Promised) {
             return None;
         }
+
         match mem::replace(&mut *state, State::Polling) {
             State::Dispatched(job) => Some(job),
             _ => None,
@@ -152,6 +158,7 @@ impl Waiting<'_> {
         else {
             return (found, None);
         };
+
         match found {
             Ok(mut jobs) => {
                 jobs.insert(0, job);
@@ -191,6 +198,7 @@ impl Recipient {
         if !matches!(*state, State::Promised) {
             return Err(job);
         }
+
         *state = State::Dispatched(job);
         Ok(())
     }
@@ -276,10 +284,13 @@ mod tests {
     async fn only_the_queues_waited_for_wake() {
         let waiters = Waiters::default();
         let waiting = waiters.wait(&request(&["a", "b"]));
+
         waiters.wake(&queue("c"));
         assert!(!is_woken(&waiting).await);
+
         waiters.wake(&queue("b"));
         assert!(is_woken(&waiting).await);
+
         drop(waiting);
         assert!(waiters.0.lock().is_empty());
     }
@@ -290,11 +301,13 @@ mod tests {
         let waiting = waiters.wait(&request(&["a"]));
         let job = job("a");
         assert!(waiters.recipient(&job).is_none(), "it is still polling");
+
         waiting.open();
         let recipient = waiters.recipient(&job).unwrap();
         assert_eq!(recipient.lease(), Duration::from_secs(30));
         assert!(waiters.recipient(&job).is_none(), "it gets one job");
         assert!(waiting.dispatched().is_none(), "it is promised, not stored");
+
         recipient.pass(reserved(&job)).unwrap();
         assert!(is_woken(&waiting).await);
         assert_eq!(waiting.dispatched().unwrap().lease.id, job.id);
@@ -307,12 +320,15 @@ mod tests {
         let waiting = waiters.wait(&request(&["a"]));
         let first = job("a");
         let second = job("a");
+
         waiting.open();
         let recipient = waiters.recipient(&first).unwrap();
         assert!(waiting.dispatched().is_none());
+
         // While the reservation polls once more, the next push arrives.
         recipient.pass(reserved(&first)).unwrap();
         let (found, unwanted) = waiting.end(Ok(vec![reserved(&second)]), 1);
+
         assert_eq!(found.unwrap()[0].lease.id, first.id);
         assert_eq!(unwanted.unwrap().lease.id, second.id);
     }
@@ -321,11 +337,13 @@ mod tests {
     async fn no_job_overtakes_another_that_was_pushed_during_the_poll() {
         let waiters = Waiters::default();
         let waiting = waiters.wait(&request(&["a"]));
+
         waiters.wake(&queue("a"));
         waiting.open();
         assert!(waiters.recipient(&job("a")).is_none());
         assert!(is_woken(&waiting).await);
         assert!(waiting.dispatched().is_none());
+
         waiting.open();
         waiters.wake(&queue("a"));
         assert!(waiters.recipient(&job("a")).is_none());
@@ -336,6 +354,7 @@ mod tests {
         let waiters = Waiters::default();
         let waiting = waiters.wait(&request(&["a"]));
         waiting.open();
+
         let delayed = NewJob {
             delay: Duration::from_millis(1),
             ..job("a")
@@ -344,6 +363,7 @@ mod tests {
             ordering_key: Some("k".into()),
             ..job("a")
         };
+
         for other in [job("b"), delayed, ordered] {
             assert!(waiters.recipient(&other).is_none(), "{other:?}");
         }
@@ -355,6 +375,7 @@ mod tests {
         let waiters = Waiters::default();
         let waiting = waiters.wait(&request(&["a"]));
         waiting.open();
+
         drop(waiters.recipient(&job("a")).unwrap());
         assert!(is_woken(&waiting).await);
         assert!(waiting.dispatched().is_none());
@@ -380,8 +401,10 @@ mod tests {
             waiting.open();
             let recipient = waiters.recipient(&job("a")).unwrap();
             recipient.pass(reserved(&job("a"))).unwrap();
+
             assert_eq!(ended(waiting, found, max), expected);
         }
+
         let waiting = waiters.wait(&request(&["a"]));
         assert_eq!(ended(waiting, failed(), 1), (None, false));
     }

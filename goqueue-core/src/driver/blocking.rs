@@ -1,4 +1,6 @@
 //! The calls that show which jobs are blocked by an ordering key or a group.
+//!
+//! A group has a limited number of *places*. Only a job that has a place can be claimed, and the other jobs of the group are blocked.
 
 use std::time::Duration;
 
@@ -52,7 +54,7 @@ pub trait Blocking: Send + Sync {
 pub struct ReadyCounts {
     /// The jobs that a claim could take.
     pub free: u64,
-    /// Those of them that have a place in a held group.
+    /// The free jobs that have a place in a held group.
     pub held: u64,
     /// The jobs behind an earlier one with their ordering key.
     pub by_key: u64,
@@ -89,9 +91,9 @@ impl ReadyCounts {
 pub enum Standing {
     /// Nothing blocks the job, and it has no place in a group.
     Free,
-    /// It has a place in its group.
+    /// The job has a place in its group.
     Placed,
-    /// It waits for one.
+    /// The job waits for a place in its group.
     BehindGroup,
     /// An earlier job has the same ordering key. Has the id of the job whose turn it is, if that is cheap to find.
     BehindKey(Option<JobId>),
@@ -103,7 +105,7 @@ pub enum Standing {
 pub struct GroupCounts {
     /// The jobs that have a place.
     pub places: u64,
-    /// The jobs that wait for one.
+    /// The jobs that wait for a place.
     pub blocked: u64,
     /// Whether no count has stopped early.
     pub is_exact: bool,

@@ -100,9 +100,9 @@ impl UniqueKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Position {
-    /// Behind them, as usual.
+    /// Behind the ready jobs, as usual.
     Back,
-    /// Before them, if the backend can do that.
+    /// Before the ready jobs, if the backend can do that.
     Front,
 }
 
@@ -206,6 +206,7 @@ impl Claim {
                 })
             })
             .collect();
+
         match failed {
             Some(error) if claims.iter().all(|claim| claim.jobs.is_empty()) => Err(error),
             _ => Ok(claims),

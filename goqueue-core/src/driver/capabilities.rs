@@ -1,3 +1,5 @@
+//! What a backend supports, and its limits.
+
 use std::time::Duration;
 
 /// The capabilities of a backend.
@@ -106,10 +108,11 @@ pub struct BatchLimits {
 
 impl BatchLimits {
     /// Returns a test for the jobs of one push, in order: given the size of the next body, it says whether that job still
-    /// fits. The first one always does, and none after one that did not.
+    /// fits. The first job always fits. Once a job does not fit, no later one does.
     pub(crate) fn fitting(self) -> impl FnMut(usize) -> bool {
         let mut jobs = 0;
         let mut bytes = 0;
+
         move |size| {
             (jobs, bytes) = (jobs + 1, bytes + size);
             jobs == 1 || (jobs <= self.jobs && bytes <= self.bytes)

@@ -10,7 +10,7 @@ use crate::{error::Result, job::JobId};
 /// The runtime puts a job together from its runs, applies further filters, and ignores a run that was added twice.
 #[async_trait]
 pub trait FinishedStore: Send + Sync {
-    /// Stores up to 500 runs in order. Gives each the next [`seq`](RunPosition::seq), whichever it has.
+    /// Stores up to 500 runs in order. Gives each the next [`seq`](RunPosition::seq), and ignores the value that the run came with.
     ///
     /// # Errors
     /// If the backend cannot be reached. The same applies to all methods of this trait.
@@ -161,6 +161,7 @@ impl StoredRun {
         let texts = [&self.details, &self.head.name]
             .into_iter()
             .chain(&self.tags);
+
         128 + values
             .map(Bytes::len)
             .chain(texts.map(String::len))
@@ -172,6 +173,7 @@ impl StoredRun {
         let head = &self.head;
         let outcome = (head.outcome != "succeeded").then_some((RunField::Outcome, &*head.outcome));
         let tags = self.tags.iter().map(|tag| (RunField::Tag, &**tag));
+
         [
             (RunField::Name, &*head.name),
             (RunField::Queue, &*head.queue),

@@ -1,3 +1,5 @@
+//! Rejects new calls of a closed driver, and waits for those in flight.
+
 use tokio_util::{
     sync::CancellationToken,
     task::{TaskTracker, task_tracker::TaskTrackerToken},
@@ -37,6 +39,7 @@ impl Gate {
                 driver: self.driver,
             });
         }
+
         Ok(pass)
     }
 

@@ -1,3 +1,5 @@
+//! The calls that count, list and remove jobs and dead letters.
+
 use std::{fmt, str::FromStr, time::Duration};
 
 use async_trait::async_trait;
@@ -40,7 +42,7 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<JobInfo>>;
 
-    /// Like [`peek`](Inspect::peek), but passes only a bounded number of jobs in other states. So a page may be short or
+    /// Like [`peek`](Inspect::peek), but skips only a bounded number of jobs in other states. So a page may be short or
     /// empty although there is a next one. The default calls `peek`.
     async fn quick_peek(
         &self,
@@ -75,7 +77,7 @@ pub trait Inspect: Send + Sync {
         ))
     }
 
-    /// Makes those of these jobs due now that are [`Scheduled`](JobState::Scheduled), and returns their number. Changes
+    /// Makes the [`Scheduled`](JobState::Scheduled) jobs among `ids` due now, and returns their number. Changes
     /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. All copies
     /// of a job become due, and count as one. The default returns [`Error::Unsupported`].
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {

@@ -1,3 +1,5 @@
+//! Reserved jobs, their leases, and the tokens that tell deliveries apart.
+
 use std::{
     any::Any,
     fmt,
@@ -39,7 +41,7 @@ pub struct Lease {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct LeaseToken(Token, Place);
 
-/// What the holder wants for the job's place in its group. It does not tell deliveries apart.
+/// Whether a job that is released with a delay keeps its place in its group. Comparisons and hashes of tokens ignore it.
 #[derive(Clone, Default)]
 enum Place {
     #[default]
@@ -208,9 +210,11 @@ mod tests {
     fn a_shared_token_equals_its_clones_only_and_gives_its_value_back() {
         let value = Arc::new(String::from("receipt"));
         let token = LeaseToken::shared(Arc::clone(&value));
+
         assert_eq!(token, token.clone());
         assert_ne!(token, LeaseToken::shared(Arc::new((*value).clone())));
         assert_ne!(token, LeaseToken::from("receipt"));
+
         assert_eq!(token.as_shared::<String>(), Some(value));
         assert!(token.as_shared::<u64>().is_none() && token.as_text().is_none());
         assert!(!format!("{token:?}").contains("receipt"));

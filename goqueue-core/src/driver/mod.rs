@@ -141,6 +141,7 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         } else {
             "enqueue_in"
         };
+
         Err(crate::error::Error::Unsupported { driver, capability })
     }
 
@@ -162,6 +163,7 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         } else {
             "cancel_in"
         };
+
         Err(crate::error::Error::Unsupported { driver, capability })
     }
 
@@ -303,8 +305,7 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns the long poll of a backend that jobs have to be waited for at. Other backends are
-    /// asked again when they said that the next job is due.
+    /// Returns the long poll, if workers have to wait for jobs at the backend. Other backends are asked again at the time that they have reported for their next job.
     fn long_poll(&self) -> Option<&dyn LongPoll> {
         None
     }

@@ -51,11 +51,12 @@ impl RecordPatch {
         }
     }
 
-    /// Returns the write that applies the patch to the stored record. `None` if that is not as expected.
+    /// Returns the write that applies the patch to the stored record. `None` if the record lacks the expected bytes, or is too short.
     #[must_use]
     pub fn to_write(&self, stored: Option<&Record>) -> Option<RecordWrite> {
         let mut record = self.record.clone();
         let mut condition = WriteCondition::Absent;
+
         if let Some(stored) = stored {
             let has = |(at, part): &(usize, Bytes)| {
                 stored.value.get(*at..at + part.len()) == Some(&part[..])
@@ -63,12 +64,14 @@ impl RecordPatch {
             if !self.expected.iter().all(has) {
                 return None;
             }
+
             let mut value = stored.value.to_vec();
             for (at, new) in &self.changes {
                 value.get_mut(*at..at + new.len())?.copy_from_slice(new);
             }
             (record.value, condition) = (value.into(), WriteCondition::Version(stored.version));
         }
+
         let mut write = RecordWrite::new(self.key.clone(), condition, Some(record));
         write.expires_in = Some(self.expires_in);
         Some(write)

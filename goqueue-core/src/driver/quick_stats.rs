@@ -46,6 +46,7 @@ impl QuickStats {
         if stats.scheduled + stats.running >= Self::LIMIT {
             estimated.extend([JobState::Scheduled, JobState::Running]);
         }
+
         Self { stats, estimated }
     }
 
@@ -72,6 +73,7 @@ impl QuickStats {
             };
             *count = found?.jobs.max(*count);
         }
+
         Some(self)
     }
 }
@@ -96,12 +98,14 @@ impl StateSample {
     #[must_use]
     pub fn rows(first: u64, last: u64) -> (u64, Vec<u64>) {
         let step = last.saturating_sub(first) / PROBES + 1;
-        // Equal distances would see only one of several queues that take turns.
+
+        // Evenly spaced rows could all belong to one queue, if the jobs of several queues alternate.
         let row = |part: u64| {
             let mut hasher = DefaultHasher::new();
             hasher.write_u64(part);
             first.saturating_add((part * step).saturating_add(hasher.finish() % step))
         };
+
         (step, (0..PROBES).map(row).collect())
     }
 }

@@ -71,7 +71,7 @@ impl KeySearch<'_> {
     }
 }
 
-/// What a driver adds for groups, priorities and debouncing. It finds the first two with
+/// What a driver adds for groups, priorities and debouncing. The driver reads the group and the priority of a job with
 /// [`Route::of`](crate::job::Route::of).
 #[async_trait]
 pub trait Routing: Send + Sync {
@@ -98,13 +98,12 @@ pub trait Routing: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Takes a unique key away from a job, if it has it, and ends its hold. The job stays, in whatever state.
+    /// Frees a unique key if this job holds it, and ends the key's hold. The job stays, in whatever state.
     async fn free_key(&self, _queue: &QueueName, _key: &str, _holder: JobId) -> Result<()> {
         Err(unsupported::<Self>("replace"))
     }
 
-    /// Returns for each job whether no transaction has [pinned](Feature::Pins) it. If so, one that [frees its key](KeyHolder::frees_key)
-    /// no longer has it, and no transaction can pin it later. With `waits`, the call may wait a few seconds for a transaction.
+    /// Returns for each job whether no transaction has [pinned](Feature::Pins) it. An unpinned job that [frees its key](KeyHolder::frees_key) loses the key in this call, and no transaction can pin that job later. With `waits`, the call may wait a few seconds for a transaction.
     ///
     /// The default is right for a backend without transactions, or whose transactions exclude all other writers.
     async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
@@ -168,8 +167,7 @@ impl GroupRoute {
         Self { has_rate, ..*self }.keeps_place(verdict)
     }
 
-    /// Like [`keeps_place_under`](Self::keeps_place_under), but takes every delay in a group with a rate for a wait
-    /// for that rate, also a snooze.
+    /// Like [`keeps_place_under`](Self::keeps_place_under), but treats every delay in a group with a rate as a wait for that rate, even a snooze.
     #[must_use]
     pub fn keeps_place(&self, verdict: &Verdict) -> bool {
         matches!(verdict, Verdict::Release { delay } if self.has_rate || delay.is_zero())

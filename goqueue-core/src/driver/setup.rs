@@ -18,13 +18,13 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Connects to `state.url` and `finished.url`. If the latter cannot be reached, its first use connects, so that an outage
-    /// of that backend keeps no program from starting.
+    /// Connects to `state.url` and `finished.url`. If `finished.url` cannot be reached, the queue connects on first use, so that an outage of that backend does not keep programs from starting.
     pub(crate) async fn connect(driver: &dyn Driver, config: &Config) -> Result<Self> {
         let mut setup = Self {
             config: config.clone(),
             ..Self::default()
         };
+
         // A further backend must not get the password of a pool's server.
         let own = config.with_own_server(driver.capabilities().driver);
         let config_of = |url: &DriverUrl| own.clone().with_driver(url.clone());
@@ -32,9 +32,11 @@ impl Setup {
             // Neither must a sink that connects with the configuration of the queue.
             setup.config = config_of(&config.driver);
         }
+
         if let Some(url) = &config.state {
             setup.state = Some(url.connect(&config_of(url)).await?);
         }
+
         let finished = config.finished.url.as_ref();
         if let Some(url) = finished.filter(|url| **url != own.driver) {
             let config = setup.finished_config.insert(config_of(url));
@@ -45,6 +47,7 @@ impl Setup {
                 connected => setup.finished = Some(connected?),
             }
         }
+
         Ok(setup)
     }
 
@@ -53,6 +56,7 @@ impl Setup {
         if let Some(state) = &self.state {
             driver.share_state_through(Arc::clone(state));
         }
+
         let setup = Arc::new(self);
         *driver.dispatcher().setup.lock() = Some(Arc::clone(&setup));
         setup

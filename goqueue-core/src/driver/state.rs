@@ -1,3 +1,5 @@
+//! The state store: small records with conditional writes, which all processes share.
+
 use std::{
     collections::BTreeSet,
     time::{Duration, SystemTime},
@@ -83,6 +85,7 @@ pub trait StateStore: Send + Sync {
         let Some(write) = patch.to_write(stored.as_ref()) else {
             return Ok(None);
         };
+
         let record = write.record.clone();
         let is_done = self.write(vec![write]).await? == [WriteOutcome::Done];
         Ok(record.filter(|_| is_done))
@@ -159,10 +162,12 @@ impl RecordKey {
     #[must_use]
     pub fn stored(kind: &str, id: impl Into<String>) -> Self {
         static KINDS: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+
         let mut kinds = KINDS.lock();
         let known = kinds.get(kind).copied();
         let kind = known.unwrap_or_else(|| kind.to_owned().leak());
         kinds.insert(kind);
+
         Self::new(kind, id)
     }
 }

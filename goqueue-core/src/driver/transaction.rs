@@ -112,7 +112,7 @@ impl<T: DerefMut<Target: Transaction<Kind>>, Kind> Transaction<Pointer<Kind>> fo
 }
 
 /// What a job can be stored in: a [`Transaction`], or a connection of sqlx 0.9, as in `&mut *tx`.
-// Not one trait: a transaction of sqlx points to its connection, and would have two implementations.
+// This is separate from `Transaction`, because a transaction of sqlx dereferences to its connection. With one trait, it would have two implementations.
 #[diagnostic::on_unimplemented(
     message = "goqueue cannot enqueue in `{Self}`",
     note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
@@ -183,5 +183,6 @@ pub fn check_removable(driver: &'static str, body: &[u8], has_ordering_key: bool
     } else {
         return Ok(());
     };
+
     Err(Error::Unsupported { driver, capability })
 }

@@ -57,7 +57,7 @@ pub trait Transfer: Send + Sync {
         })
     }
 
-    /// Gives those of these jobs that are waiting [another priority](crate::job::Route::with_priority), and returns how many have
+    /// Gives the waiting jobs among `ids` [another priority](crate::job::Route::with_priority), and returns how many have
     /// changed. A job keeps its due time, and its place among the jobs of its ordering key or its group.
     ///
     /// # Errors
@@ -183,7 +183,7 @@ impl ExportedJob {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attempts {
-    /// How many they are.
+    /// The number of deliveries.
     pub count: u32,
     /// How many of them ended because their lease expired.
     pub lost: u32,

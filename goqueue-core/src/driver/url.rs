@@ -35,6 +35,7 @@ impl DriverUrl {
         let url = bare(url.as_ref());
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
         let has_driver = |scheme| entries().any(|entry| entry.schemes.contains(&scheme));
+
         Self(match &*scheme.to_ascii_lowercase() {
             "sqlite" if !rest.starts_with("//") => format!("sqlite://{rest}").into(),
             "mariadb" if !has_driver("mariadb") => format!("mysql:{rest}").into(),
@@ -87,9 +88,11 @@ impl DriverUrl {
     fn entry(&self) -> Result<&'static DriverEntry> {
         let scheme = self.scheme();
         let has_scheme = |entry: &&DriverEntry| entry.schemes.contains(&scheme.as_str());
-        // The same driver may be registered twice, and only once with its code.
+
+        // A driver may be registered both as disabled and as compiled in. The compiled entry goes first.
         let mut found: Vec<_> = entries().filter(has_scheme).collect();
         found.order_by_key(|entry| entry.missing_feature.is_some());
+
         match found.first() {
             None => Err(Error::UnknownDriver {
                 given: scheme,
@@ -128,6 +131,7 @@ fn list(schemes: impl Iterator<Item = &'static &'static str>, end: &str) -> Stri
     if schemes.is_empty() {
         return "none".into();
     }
+
     let schemes = schemes.into_iter().map(|scheme| format!("{scheme}{end}"));
     schemes.collect::<Vec<_>>().join(", ")
 }
@@ -143,6 +147,7 @@ impl fmt::Display for DriverUrl {
         let Some((scheme, rest)) = self.parts() else {
             return f.write_str("***");
         };
+
         // A password may contain `@`, `/` or `?`: nothing before the last `@` is shown.
         let (secret, rest) = match rest.rsplit_once('@') {
             // The `@` may be part of an option, and a password may follow it.
@@ -156,6 +161,7 @@ impl fmt::Display for DriverUrl {
             Some((_, rest)) => ("***@", rest),
             None => ("", rest),
         };
+
         match rest.split_once('?') {
             Some((visible, _)) => write!(f, "{scheme}://{secret}{visible}?***"),
             None => write!(f, "{scheme}://{secret}{rest}"),

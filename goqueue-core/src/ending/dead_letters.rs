@@ -1,4 +1,4 @@
-//! Deletes dead letters. Their jobs have had their outcomes, so no intention is stored: reviews find what a lost caller leaves.
+//! Deletes dead letters. The outcomes of their jobs are already recorded, so no intention (see `mod.rs`) is stored. If the caller is lost, workers find the leftover records later.
 
 use super::{Cause, Ends, Ties};
 use crate::{
@@ -14,6 +14,7 @@ const CHUNK: usize = 500;
 
 pub(crate) async fn delete_dead(queue: &Queue, name: &QueueName, which: Selection) -> Result<u64> {
     let inspect = queue.driver_inspect()?;
+
     let mut deleted = 0;
     match which {
         _ if !queue.can_look_up() || queue.optional_store().is_none() => {
@@ -36,6 +37,7 @@ pub(crate) async fn delete_dead(queue: &Queue, name: &QueueName, which: Selectio
             }
         }
     }
+
     Ok(deleted)
 }
 
@@ -45,15 +47,18 @@ async fn delete(queue: &Queue, name: &QueueName, ids: Vec<JobId>) -> Result<u64>
         Cause::Deleted,
         Vec::from_iter(ids.iter().copied().map(Ties::none)),
     );
+
     let deleted = queue
         .driver_inspect()?
         .delete_dead(name, Selection::Ids(ids))
         .await?;
+
     ends.is_certain = deleted == ends.jobs.len() as u64;
     if deleted > 0
         && let Err(error) = ends.tell(queue).await
     {
         tracing::debug!(%error, queue = %name, "failed to delete the records of dead letters; a worker does it");
     }
+
     Ok(deleted)
 }

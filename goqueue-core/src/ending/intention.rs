@@ -1,4 +1,4 @@
-//! The record that names jobs before they are removed.
+//! The *intention*: a record that names jobs before they are removed, so that a worker can finish the work of a caller that is lost. See `mod.rs`.
 
 use std::{mem, time::Duration};
 
@@ -13,7 +13,7 @@ use crate::{
     system::random_number,
 };
 
-/// An intention. A worker of the source completes it.
+/// The kind of an intention's record. It stays behind in a move, and a worker of the source backend completes it.
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "ending",
     owner: Owner::None,
@@ -35,7 +35,7 @@ pub(super) fn write(key: RecordKey, ends: &Ends, pause: Duration) -> Write {
     Write::set(key, ends).listed().wakes_in(pause)
 }
 
-/// Jobs that are about to end. If this is dropped, a worker tells the listeners of those that are gone.
+/// Jobs that are about to end. If this is dropped, a worker tells the listeners about the jobs that are gone.
 pub(crate) struct Intention {
     pub(super) queue: Queue,
     pub(super) ends: Ends,
@@ -54,11 +54,12 @@ impl Intention {
         }
     }
 
-    /// Makes no call if no listener wants any of the jobs.
+    /// Stores the intention, in several records if it is large. Makes no call if no listener wants any of the jobs.
     pub(crate) async fn store(queue: &Queue, ends: Ends) -> Result<Self> {
         let Some(store) = queue.optional_store() else {
             return Ok(Self::unstored(queue, ends));
         };
+
         let mut parts = Vec::<Ends>::new();
         let mut room = 0;
         let mut is_needed = false;
@@ -70,6 +71,7 @@ impl Intention {
             if !is_wanted {
                 continue;
             }
+
             let size = serde_json::to_vec(job).map_or(0, |json| json.len() + 1);
             if size > room {
                 parts.push(Ends::new(&ends.queue, ends.cause, Vec::new()));
@@ -80,6 +82,7 @@ impl Intention {
                 part.jobs.push(job.clone());
             }
         }
+
         let keys = Vec::from_iter(
             parts
                 .iter()
@@ -94,6 +97,7 @@ impl Intention {
             Err(error) => tracing::debug!(%error, "failed to note jobs before their removal"),
             Ok(_) => {}
         }
+
         Ok(Self {
             keys,
             ..Self::unstored(queue, ends)
@@ -108,6 +112,7 @@ impl Intention {
             .iter()
             .map(|job| queue.remove_copy(&ends.queue, job.id));
         let removals = concurrent::try_buffered(AT_ONCE, Vec::from_iter(removals)).await?;
+
         let mut each = removals.iter();
         self.ends
             .jobs
@@ -125,6 +130,7 @@ impl Intention {
         if removed == positions.len() {
             return Ok(removed);
         }
+
         let queue = &self.queue;
         let mut each = positions.iter();
         let stays = |_: &mut Ties| !each.next().is_some_and(|at| export.has_removed(*at));
@@ -135,6 +141,7 @@ impl Intention {
             let is_wanted = |job: &Ties| queue.end_listeners().any(|one| one.wants(queue, job));
             self.unconfirmed.retain(is_wanted);
         }
+
         Ok(removed)
     }
 
@@ -144,6 +151,7 @@ impl Intention {
             self.ends.tell(&self.queue).await?;
             (self.ends.jobs, self.ends.is_certain) = (mem::take(&mut self.unconfirmed), false);
         }
+
         if !self.ends.is_certain && self.queue.can_look_up() {
             let queue = &self.queue;
             let name = &self.ends.queue;
@@ -155,6 +163,7 @@ impl Intention {
             let gone = concurrent::try_buffered(AT_ONCE, jobs).await?;
             self.ends.jobs = Vec::from_iter(gone.into_iter().flatten());
         }
+
         self.ends.tell(&self.queue).await?;
         self.withdraw().await;
         Ok(())

@@ -111,12 +111,14 @@ impl Ties {
 
     pub(crate) fn of_stored(id: JobId, body: &[u8], has_attempts: bool, due_in: Duration) -> Self {
         let job = Envelope::decode(body).ok();
+
         let first_due =
             |job: &Envelope| job.enqueued_at.saturating_add(job.delayed_for.unwrap_or(0));
         let is_back = !due_in.is_zero()
             && job
                 .as_ref()
                 .is_some_and(|job| job.delayed_for.is_none() || first_due(job) < now_millis());
+
         Self {
             id,
             has_run: has_attempts || is_back,
@@ -137,10 +139,10 @@ pub(crate) struct Ends {
     /// When the jobs were last seen, by the clock of the caller.
     pub(crate) seen_at: u64,
     pub(crate) jobs: Vec<Ties>,
-    /// Otherwise it is only known that they are gone.
+    /// Whether the jobs are known to have ended for this cause. Otherwise it is only known that they are gone.
     #[serde(skip)]
     pub(crate) is_certain: bool,
-    /// Whether the caller that has removed them tells of it. Until a worker does, a mover may have taken them.
+    /// Whether the report comes from the caller that has removed the jobs. If it comes from a worker later, a mover may have taken them instead.
     #[serde(skip)]
     pub(crate) is_fresh: bool,
 }
@@ -165,7 +167,7 @@ impl Ends {
         }
     }
 
-    /// Tells all listeners, also after an error of one.
+    /// Tells all listeners, even if one of them fails.
     pub(crate) async fn tell(&self, queue: &Queue) -> Result<()> {
         let mut result = Ok(());
         for listener in queue.end_listeners().filter(|_| !self.jobs.is_empty()) {
@@ -185,7 +187,7 @@ pub(crate) trait OnEnd: Sync {
         false
     }
 
-    /// Gets all jobs, also those that it does not want. Has to be safe to repeat, and to leave an end that is stored.
+    /// Called with all ended jobs, including those that this listener does not want. Must be safe to repeat, and must not overwrite an end that is already stored.
     fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>>;
 }
 
@@ -220,7 +222,7 @@ impl Queue {
         }
     }
 
-    /// Ends those of these jobs that are waiting.
+    /// Ends the waiting jobs among `jobs`.
     pub(crate) async fn end_jobs(
         &self,
         name: &QueueName,
@@ -232,7 +234,7 @@ impl Queue {
         intention.tell().await.map(|()| removals)
     }
 
-    /// Removes what is left in a queue of a job whose end the listeners know.
+    /// Removes a job from its queue without telling the listeners, which learn of its end in another way.
     pub(crate) async fn remove_copy(&self, name: &QueueName, id: JobId) -> Result<Removal> {
         let remove = self.driver_inspect()?.remove(name, id);
         self.within_deadline(REMOVE, remove).await

@@ -23,6 +23,7 @@ pub(super) fn choose(
 ) -> (Vec<usize>, Vec<Ties>) {
     let mut positions = Vec::new();
     let mut jobs = Vec::new();
+
     for (at, one) in page.iter().enumerate().filter(|(_, one)| !one.must_stay) {
         let job = &one.job;
         let ties = Ties::of_stored(job.id, &job.body, one.has_attempts, job.delay);
@@ -31,11 +32,12 @@ pub(super) fn choose(
             jobs.push(ties);
         }
     }
+
     (positions, jobs)
 }
 
 impl Queue {
-    /// Cancels some of `count` jobs of one stage as a purge would, and returns their ids. Only does so if they are at least a tenth of
+    /// Cancels some of `count` jobs of one stage (see `order.rs`) as a purge would, and returns their ids. Only does so if they are at least a tenth of
     /// their queue, since a pass reads the other jobs too, and makes Redis drop its index of ids.
     ///
     /// A pass removes the oldest jobs first, which could start a blocked job or fail a parent. So it leaves children, and jobs with an
@@ -51,13 +53,16 @@ impl Queue {
         let Some(transfer) = self.driver().transfer().filter(|_| applies) else {
             return Ok(cancelled);
         };
+
         let stats = self.driver_inspect()?.quick_stats(name).await?.stats;
         if stats.ready + stats.scheduled > SPARSEST * count as u64 {
             return Ok(cancelled);
         }
+
         let Some(mut export) = transfer.export(name).await? else {
             return Ok(cancelled);
         };
+
         let is_meant = |ties: &Ties, is_ready| {
             let job = ties.job.as_deref();
             is_chosen(ties.id) && !takes_turns(job) && stage_of(job, is_ready) as u8 <= stage
@@ -65,22 +70,26 @@ impl Queue {
         let most = count.min(PER_CALL.max(count / 4));
         // Producers may add jobs as fast as the pass reads them.
         let mut unread = SPARSEST as usize * count;
+
         while cancelled.len() < most && unread > 0 {
             let page = export.next().await?;
             if page.is_empty() {
                 break;
             }
+
             unread = unread.saturating_sub(page.len());
             let (positions, jobs) = choose(&page, is_meant);
             if jobs.is_empty() {
                 continue;
             }
+
             let ends = Ends::new(name, Cause::Cancelled, jobs);
             let mut intention = Intention::store(self, ends).await?;
             intention.remove_from(&mut *export, &positions).await?;
             cancelled.extend(intention.ends.jobs.iter().map(|job| job.id));
             intention.tell().await?;
         }
+
         export.end().await;
         Ok(cancelled)
     }

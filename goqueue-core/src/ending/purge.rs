@@ -28,8 +28,9 @@ struct Purge<'a> {
     /// When the first page was removed.
     recorded: Option<u64>,
     purged: u64,
-    /// The last stage whose jobs are removed for now, and the first later one in which it has seen a job.
+    /// The last stage whose jobs are removed in this round.
     stage: Stage,
+    /// The earliest later stage in which the purge has seen a job.
     next_stage: Option<Stage>,
 }
 
@@ -42,11 +43,13 @@ pub(crate) async fn purge(
     if queue.can_look_up() {
         return remove_all(queue, name, has_batches).await;
     }
-    // Such a backend cannot tell an empty queue from one whose jobs are out of reach. Its counts can, although they lag.
+
+    // A backend that cannot list its jobs cannot tell an empty queue from one whose jobs are out of reach. Its counts can, although they lag.
     let inspect = queue.driver_inspect()?;
     let before = inspect.stats(name).await?;
     let purged = remove_all(queue, name, has_batches).await?;
     let after = inspect.stats(name).await?;
+
     let blocked = if queue.capabilities().ordering && before.running > 0 {
         after.ready.min(before.ready.saturating_sub(purged))
     } else {
@@ -61,6 +64,7 @@ pub(crate) async fn purge(
             "delayed jobs cannot be received; pause the queue, and purge it again when they are due"
         }
     };
+
     Err(Error::NotPurged {
         queue: name.to_string(),
         purged,
@@ -79,6 +83,7 @@ async fn remove_all(
     if queue.optional_store().is_none() {
         return inspect.purge(name).await;
     }
+
     let started = queue.now_millis();
     let stats = inspect.quick_stats(name).await?.stats;
     let is_large = stats.ready + stats.scheduled > FEW;
@@ -91,6 +96,7 @@ async fn remove_all(
         stage: Stage::Ready,
         next_stage: None,
     };
+
     if queue.can_look_up() {
         return match purge.by_reading().await {
             // A backend that is full refuses intentions, and a purge is the remedy.
@@ -101,6 +107,7 @@ async fn remove_all(
             done => done.map(|()| purge.purged),
         };
     }
+
     if (is_large || stats.scheduled > 0) && !has_batches.await? {
         return inspect.purge(name).await;
     }
@@ -109,6 +116,7 @@ async fn remove_all(
             queue.unsupported("purging a queue with delayed jobs, which cannot be received")
         );
     }
+
     purge.by_reserving(stats.ready).await.map(|()| purge.purged)
 }
 
@@ -121,9 +129,11 @@ impl Purge<'_> {
     fn is_released(&self, job: &Ties) -> bool {
         let is_dependent =
             (job.batch.as_ref()).is_some_and(|of| matches!(of.role, Role::Dependent(_)));
+
         // A job of the millisecond in which the purge has started may be older, so it only stays if a removal has preceded it.
         let is_later =
             job.enqueued_at > self.started || self.recorded.is_some_and(|at| job.enqueued_at >= at);
+
         is_dependent && is_later
     }
 
@@ -143,6 +153,7 @@ impl Purge<'_> {
             }
             // A pass may end early when a worker takes one of its jobs.
             while self.one_by_one().await? {}
+
             match self.next_stage.take() {
                 Some(stage) => self.stage = stage,
                 None => return Ok(()),
@@ -155,24 +166,28 @@ impl Purge<'_> {
         let Some(mut export) = transfer.export(self.name).await? else {
             return Ok(false);
         };
+
         let mut has_older = false;
         loop {
             let page = export.next().await?;
             if page.is_empty() {
                 break;
             }
+
             let (positions, jobs) = choose(&page, |job, is_ready| {
                 !self.is_released(job) && !self.postpones(job, is_ready)
             });
             if jobs.is_empty() {
                 continue;
             }
+
             let is_older = jobs.iter().any(|job| job.enqueued_at <= self.started);
             let mut intention = self.intend(jobs).await?;
             let removed = intention.remove_from(&mut *export, &positions).await?;
             self.tell(intention, removed).await?;
             has_older |= is_older && removed > 0;
         }
+
         export.end().await;
         Ok(has_older)
     }
@@ -181,6 +196,7 @@ impl Purge<'_> {
     async fn one_by_one(&mut self) -> Result<bool> {
         let before = self.purged;
         let inspect = self.queue.driver_inspect()?;
+
         for state in [JobState::Scheduled, JobState::Ready] {
             let mut pages = Pages::of(CHUNK);
             while let Some(listed) = pages
@@ -193,10 +209,12 @@ impl Purge<'_> {
                 if state == JobState::Ready && jobs.is_empty() {
                     break;
                 }
+
                 jobs.retain(|job| !self.postpones(job, state == JobState::Ready));
                 self.remove(jobs).await?;
             }
         }
+
         Ok(self.purged > before)
     }
 
@@ -215,11 +233,12 @@ impl Purge<'_> {
         intention.tell().await
     }
 
-    /// For a backend that shows jobs only to the caller that reserves them.
+    /// Purges by reserving and acknowledging jobs, for a backend that shows jobs only to the caller that reserves them.
     async fn by_reserving(&mut self, ready: u64) -> Result<()> {
         let mut with_members = Vec::new();
         let mut kept = Vec::new();
         let mut is_done = false;
+
         while !is_done {
             let share = QueueShare::new(self.name.clone(), CHUNK);
             let mut request = ReserveRequest::new(vec![share], CHUNK, Duration::from_secs(60));
@@ -229,6 +248,7 @@ impl Purge<'_> {
             if reserved.is_empty() {
                 break;
             }
+
             let mut jobs = Vec::new();
             let mut acks = Vec::new();
             for Reserved { lease, body, .. } in reserved {
@@ -245,25 +265,30 @@ impl Purge<'_> {
                     acks.push(Settlement { lease, verdict });
                 }
             }
+
             self.purged += jobs.len() as u64;
             // Ends although producers continue.
             is_done = self.purged >= ready && jobs.iter().all(|job| job.enqueued_at > self.started);
             if jobs.is_empty() {
                 continue;
             }
+
             let mut intention = self.intend(jobs).await?;
             self.queue.driver().settle(acks).await?;
+
             let jobs = &mut intention.ends.jobs;
             if jobs.iter().all(|job| job.batch.is_none()) {
                 intention.tell().await?;
                 continue;
             }
+
             if self.queue.config().finished.keep.is_none() {
                 jobs.iter_mut().for_each(|job| job.job = None);
             }
             with_members.push(intention);
         }
-        // Afterwards, so that the callbacks are not purged as well.
+
+        // Batches learn of their purged members only now, so that their callbacks are not purged as well.
         for intention in with_members {
             intention.tell().await?;
         }

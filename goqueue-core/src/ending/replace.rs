@@ -29,7 +29,7 @@ fn replaced_key(job: JobId) -> RecordKey {
 /// The jobs that do not run because of one call.
 #[derive(Default)]
 struct Replaced {
-    /// Those that had the key.
+    /// The jobs that held the unique key.
     holders: Vec<(JobId, Intention)>,
     /// The caller's job, if it was overtaken.
     own: Option<Envelope>,
@@ -40,11 +40,13 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Replaced) -> Result<E
     let (Some(routing), Some(unique)) = (queue.driver().routing(), &job.unique) else {
         return Err(queue.unsupported("replace"));
     };
+
     loop {
         match answer(job.id, queue.push_job(job.clone()).await?)? {
             Enqueued::Duplicate(holder) if holder != job.id => {
                 let found = queue.look_up(&job.queue, holder).await?;
                 let found = found.as_ref().map(Ties::of_listed);
+
                 // Only a holder after the first one is known to have come during this call.
                 if replaced
                     .holders
@@ -58,7 +60,8 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Replaced) -> Result<E
                         return Ok(Enqueued::Stored(job.id));
                     }
                 }
-                // Before the key is freed, since nothing else would lead a repeated call to the holder.
+
+                // The intention is stored before the key is freed, since nothing else would lead a repeated call to the holder.
                 let intention = intend(queue, &job.queue, found).await;
                 routing.free_key(&job.queue, &unique.key, holder).await?;
                 replaced.holders.push((holder, intention));
@@ -81,6 +84,7 @@ async fn intend(queue: &Queue, name: &QueueName, job: Option<Ties>) -> Intention
 /// Returns the envelope of `job` if the new holder of its key would have replaced it.
 fn overtaken(job: &NewJob, other: &Envelope, now: u64) -> Option<Envelope> {
     let own = Envelope::decode(&job.body).ok()?;
+
     // Concurrent calls take about equally long. A job from before that is a dead letter that was retried, or one that was moved.
     let taken = now.saturating_sub(own.enqueued_at);
     let is_concurrent = own.enqueued_at <= other.enqueued_at.saturating_add(taken);
@@ -92,7 +96,8 @@ impl Intention {
     async fn replace(mut self) -> Result<bool> {
         let ends = self.ends.clone();
         let is_running = self.remove().await? == [Removal::Running];
-        // One that was enqueued without `replace` is retried if it fails.
+
+        // Marks a running job as replaced. A job that was enqueued without `replace` gets no mark, and is retried if it fails.
         if let Some(job) = ends.jobs.first().and_then(|ties| ties.job.as_ref())
             && let Some(store) = self
                 .queue
@@ -103,6 +108,7 @@ impl Intention {
                 .write_one(intention::write(replaced_key(job.id), &ends, TAKE_OVER))
                 .await?;
         }
+
         self.tell().await.map(|()| is_running)
     }
 
@@ -113,11 +119,12 @@ impl Intention {
         let Some(id) = self.ends.jobs.first().map(|job| job.id) else {
             return Ok(false);
         };
+
         let is_stored = self.keys.contains(&replaced_key(id));
         let found = queue.look_up(name, id).await?.as_ref().map(Ties::of_listed);
         let is_needed = match found.and_then(|ties| Some((ties.job.clone()?, ties))) {
             None if !is_stored => return Ok(false),
-            // The process that has ended it has told the listeners.
+            // The process that has ended the job has told the listeners.
             None => false,
             Some((job, ties)) if is_stored || queue.has_successor(&job).await? => {
                 let ends = Ends::new(name, Cause::Replaced, vec![ties]);
@@ -126,6 +133,7 @@ impl Intention {
             // The call may yet be repeated.
             Some((job, _)) => queue.key_holder(&job).await? != Some(id),
         };
+
         self.ends.jobs.retain(|_| is_needed);
         Ok(is_needed)
     }
@@ -143,11 +151,13 @@ impl Queue {
         let stored = self.within_deadline("enqueue", store).await;
         self.report_enqueued(&prepared, &stored);
         let stored = stored?;
+
         for (id, intention) in replaced.holders {
             if let Err(error) = intention.replace().await {
                 tracing::warn!(%error, job = %id, "failed to end a replaced job; a worker does it");
             }
         }
+
         let own = Vec::from_iter(replaced.own.map(Ties::of));
         if let Err(error) = Ends::new(&prepared.job.queue, Cause::Replaced, own)
             .tell(&self)
@@ -155,6 +165,7 @@ impl Queue {
         {
             tracing::warn!(%error, job = %prepared.job.id, "failed to store the outcome of a replaced job");
         }
+
         Ok(stored)
     }
 
@@ -163,6 +174,7 @@ impl Queue {
         if !job.is_debounced {
             return Ok(false);
         }
+
         match (self.key_holder(job).await?, self.optional_store()) {
             (Some(holder), _) => Ok(holder != job.id),
             (None, Some(store)) => Ok(store.read_one(&replaced_key(job.id)).await?.is_some()),
@@ -184,6 +196,7 @@ impl Queue {
         let Some(id) = self.key_holder(job).await?.filter(|id| *id != job.id) else {
             return Ok(false);
         };
+
         let new = self.look_up(&job.queue, id).await?;
         Ok(job.is_debounced
             || new.is_some_and(|new| Envelope::decode(&new.body).is_ok_and(|new| new.is_debounced)))

@@ -1,7 +1,7 @@
 //! Ends a job in the program's own transaction.
 //!
 //! The transaction removes the job and stores the intention. This process tells the listeners when
-//! it notices the commit. If it ends first, a worker does.
+//! it notices the commit. If the process exits first, a worker tells them. `mod.rs` explains intentions and listeners.
 
 use std::time::Duration;
 
@@ -78,6 +78,7 @@ async fn tell_after_commit(mut intention: Intention, key: RecordKey) -> Result<(
     {
         return Ok(());
     }
+
     intention.keys.push(key);
     intention.tell().await
 }

@@ -1,3 +1,5 @@
+//! The error of enqueuing many jobs, with the result of each.
+
 use std::fmt;
 
 use super::{Error, Result};
@@ -48,6 +50,7 @@ impl fmt::Display for BulkError {
         let failed = self.failed().count();
         let all = self.outcomes.len();
         write!(f, "{failed} of {all} jobs were not stored")?;
+
         match self.first_error() {
             Some(error) => write!(f, "; first error: {error}"),
             None => Ok(()),

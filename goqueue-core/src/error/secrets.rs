@@ -33,11 +33,13 @@ pub fn redact(text: &str) -> Cow<'_, str> {
     if !text.contains(['@', '?']) {
         return text.into();
     }
+
     // A password may contain `@`, `/` or a space: nothing before the last `@` is shown.
     let mut starts = text.match_indices("://").map(|(at, _)| at);
     let start = starts.find(|at| !has_no_login(&text[..*at], &text[at + 3..]));
     let mut ends = text.rmatch_indices('@').map(|(at, _)| at);
     let end = ends.find(|at| !text[..*at].ends_with(LOGIN_SYNTAX));
+
     match (start, end) {
         (Some(start), Some(end)) if start < end => {
             let mut rest = &text[end..];
@@ -48,6 +50,7 @@ pub fn redact(text: &str) -> Cow<'_, str> {
             {
                 rest = rest.trim_start_matches(|c: char| !c.is_whitespace());
             }
+
             format!(
                 "{}://***{}",
                 redact_words(&text[..start]),
@@ -67,6 +70,7 @@ fn has_no_login(before: &str, after: &str) -> bool {
     if after.starts_with(LOGIN_SYNTAX) {
         return true;
     }
+
     let word = after.split(char::is_whitespace).next().unwrap_or_default();
     if word
         .split_once(':')
@@ -74,6 +78,7 @@ fn has_no_login(before: &str, after: &str) -> bool {
     {
         return false;
     }
+
     let authority = after.split(['/', '?']).next().unwrap_or_default();
     let has_paths = ["http", "https", "sqlite"]
         .iter()
@@ -97,6 +102,7 @@ fn redact_words(text: &str) -> String {
             }
             _ => word,
         };
+
         let end = host.trim_end_matches(|c: char| !c.is_alphanumeric()).len();
         match host.find('?') {
             Some(query) if query < end => {
@@ -107,6 +113,7 @@ fn redact_words(text: &str) -> String {
             _ => shown.push_str(host),
         }
     }
+
     shown
 }
 

@@ -49,16 +49,17 @@ impl Queue {
 
             let mut job = self.enqueue_raw("sample", "null");
             job.draft.options = options.clone();
-            // Keeps the sample from the codecs of the program.
+            // The program's codecs must not see the sample.
             job.over.is_encoded = true;
 
             match job.into_template() {
                 Ok(_) => accepted = options,
                 Err(error @ Error::Unsupported { .. }) => refused.push((attribute, error)),
-                // It needs an attribute that was refused before.
+                // This attribute needs another one that was already refused.
                 Err(_) => {}
             }
         }
+
         refused
     }
 }

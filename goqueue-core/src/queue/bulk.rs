@@ -1,3 +1,5 @@
+//! Enqueues many jobs, in chunks that fit the limits of the backend.
+
 use std::{
     future::IntoFuture,
     sync::Arc,
@@ -52,6 +54,7 @@ impl Queue {
             options: JobOptions::default(),
             is_reproducible: true,
         });
+
         EnqueueAll {
             queue: self.clone(),
             drafts: drafts.collect(),
@@ -82,17 +85,20 @@ impl EnqueueAll {
         let mut line = Line::new(&queue, self.drafts, self.over);
         let mut next = line.chunk();
         let mut failed: Option<Arc<Error>> = None;
+
         while let Some(Chunk { places, jobs }) = next.take() {
             if let Some(error) = &failed {
                 line.fail(places, error);
                 next = line.chunk();
                 continue;
             }
+
             let push = queue.push_past_cancelled(jobs);
             let push = queue.within_deadline("enqueue", push);
             // The next chunk is prepared while the backend stores this one.
             let (pushed, following) = join(push, async { line.chunk() }).await;
             next = following;
+
             match pushed {
                 Ok(outcomes) => {
                     for ((place, id), outcome) in places.into_iter().zip(outcomes) {
@@ -112,9 +118,11 @@ impl EnqueueAll {
             .into_iter()
             .map(|answer| answer.unwrap_or_else(|| Err(queue.driver().unanswered())))
             .collect();
+
         for (place, job) in &noted {
             queue.hooks().after(Some(job), &answers[*place]);
         }
+
         if answers.iter().all(Result::is_ok) {
             answers.into_iter().collect()
         } else {
@@ -179,6 +187,7 @@ impl<'a> Line<'a> {
                 Err(error) => self.answers.push(Some(Err(error))),
             }
         }
+
         None
     }
 
@@ -207,14 +216,17 @@ fn cut(
 ) -> Option<Chunk> {
     let mut chunk = Chunk::default();
     let mut fits = limits.fitting();
+
     while let Some((place, job)) = left_over.take().or_else(&mut next) {
         if !fits(job.body.len()) {
             *left_over = Some((place, job));
             break;
         }
+
         chunk.places.push((place, job.id));
         chunk.jobs.push(job);
     }
+
     (!chunk.jobs.is_empty()).then_some(chunk)
 }
 
@@ -234,6 +246,7 @@ mod tests {
             ordering_key: None,
             unique: None,
         };
+
         sizes.iter().map(|size| job(*size)).enumerate().collect()
     }
 
@@ -241,6 +254,7 @@ mod tests {
         let mut left_over = None;
         let mut jobs = jobs(sizes).into_iter();
         let chunks = std::iter::from_fn(|| cut(limits, &mut left_over, || jobs.next()));
+
         chunks
             .map(|chunk| chunk.places.iter().map(|(place, _)| *place).collect())
             .collect()
@@ -254,6 +268,7 @@ mod tests {
             full_call: 1,
             single_pushes: usize::MAX,
         };
+
         assert_eq!(pieces(&[1, 1, 1, 1], limits), [vec![0, 1, 2], vec![3]]);
         assert_eq!(pieces(&[60, 40, 1, 99], limits), [vec![0, 1], vec![2, 3]]);
         assert!(pieces(&[], limits).is_empty());
@@ -267,6 +282,7 @@ mod tests {
             full_call: 1,
             single_pushes: usize::MAX,
         };
+
         assert_eq!(pieces(&[100, 1, 100], limits), [vec![0], vec![1], vec![2]]);
     }
 }

@@ -74,6 +74,7 @@ impl Queue {
 /// own backend has state records that the queue would no longer find.
 pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
     let setup = Setup::connect(driver, config).await?;
+
     if let Some(own) = driver.state()
         && let Some(other) = setup.state.as_ref().and_then(|state| state.state())
         && has_record(other, |_| true).await? == Some(false)
@@ -84,11 +85,12 @@ pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
                        start a worker with `Queue::connect` to do without them";
         return Err(config.located(ConfigError::new("state.url", problem).into()));
     }
+
     setup.keep_in(driver);
     Ok(())
 }
 
-/// Returns whether a store has a record of such a kind, or `None` if its first pages do not tell.
+/// Returns whether a store has a record whose kind matches `is_meant`. Returns `None` if the store cannot be scanned, or if its first pages do not settle the question.
 async fn has_record(
     store: &dyn StateStore,
     is_meant: fn(RecordKind) -> bool,
@@ -101,6 +103,7 @@ async fn has_record(
             // Not every store can scan, and a program needs no permission for it.
             Err(_) => return Ok(None),
         };
+
         let mut kinds = page
             .items
             .iter()
@@ -109,12 +112,14 @@ async fn has_record(
         if is_found || page.next.is_none() {
             return Ok(Some(is_found));
         }
+
         request.after = page.next;
     }
+
     Ok(None)
 }
 
-/// Leaves out statistics, what workers store again by themselves, and the receipts of `once_in`, which are found in either backend.
+/// Returns whether jobs depend on records of this kind. They do not depend on statistics, on records that workers recreate, or on the receipts of `once_in`, which are found in either backend.
 fn is_needed_by_jobs(kind: RecordKind) -> bool {
     let is_renewed = matches!(
         kind.on_move,

@@ -15,11 +15,12 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// If a job is invalid or has [`replace`](Enqueue::replace), none is stored. After an error of the backend, any may be.
+    /// If a job is invalid or has [`replace`](Enqueue::replace), none is stored. After an error of the backend, any of the jobs may have been stored.
     pub async fn enqueue_each(&self, jobs: Vec<Enqueue>) -> Result<Vec<Enqueued>> {
         if jobs.iter().any(|job| job.over.replaces) {
             return Err(self.unsupported("replace in a list of jobs"));
         }
+
         let jobs: Result<Vec<_>> = jobs.into_iter().map(Enqueue::prepare).collect();
         self.push_all(jobs?).await
     }

@@ -1,3 +1,5 @@
+//! The builder for enqueuing one job, and the setters that other builders share.
+
 use std::{
     future::IntoFuture,
     time::{Duration, SystemTime},
@@ -54,6 +56,7 @@ impl Enqueue {
             options,
             is_reproducible: true,
         };
+
         Self {
             queue,
             draft,
@@ -310,6 +313,7 @@ impl Enqueue {
                 .queue
                 .unsupported("replace in a transaction, batch or workflow"));
         }
+
         prepare(&self.queue, self.draft, &self.over)
     }
 
@@ -332,6 +336,7 @@ impl IntoFuture for Enqueue {
         // are fast.
         let Self { queue, draft, over } = self;
         let prepared = prepare(&queue, draft, &over);
+
         if over.replaces {
             return Box::pin(queue.push_replacing(prepared));
         }
@@ -352,13 +357,14 @@ pub(crate) fn push(
     })
 }
 
-/// Not an `async fn`, whose future would have room for the job.
+/// Pushes a job within the enqueue timeout. This is not an `async fn`, because that future would be larger by the size of the job.
 fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     let id = job.id;
     let push = match job.unique {
         Some(_) => Box::pin(queue.push_one_past_cancelled(job)),
         None => queue.push_job(job),
     };
+
     async move { answer(id, queue.within_deadline("enqueue", push).await?) }
 }
 

@@ -1,7 +1,6 @@
 //! Keeps an expiry relative to the time at which a job is due, for jobs that are defined now and pushed later.
 //!
-//! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second header marks the expiry as
-//! one to move. Workers of earlier releases ignore it, and keep the time of the definition.
+//! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second header tells the worker to postpone the expiry. Workers of earlier releases ignore that header, and keep the expiry that was computed at the definition.
 
 use std::time::SystemTime;
 
@@ -10,7 +9,7 @@ use crate::job::{Envelope, Headers};
 
 /// The header of the deadline middleware, in milliseconds since the Unix epoch.
 pub(crate) const EXPIRES_AT: &str = "goqueue-expires-at";
-/// A copy of that header. They differ if a later hook has set a time of its own.
+/// Marks the expiry as relative, with a copy of `EXPIRES_AT`. The two differ if a later hook has set its own expiry.
 const RELATIVE: &str = "goqueue-relative-expiry";
 
 impl IncomingJob {
@@ -52,7 +51,7 @@ impl Queue {
     }
 }
 
-/// Moves a relative expiry of a job that is due this many milliseconds later than at its definition.
+/// Postpones a relative expiry, for a job that is due `by` milliseconds later than it was at its definition.
 pub(crate) fn postpone_expiry(headers: &mut Headers, by: i128) {
     if let Some(relative) = headers.remove(RELATIVE)
         && let Some(time) = headers

@@ -17,7 +17,7 @@ use crate::{
 pub(crate) struct FinishedBackend {
     /// The configuration of `finished.url`.
     config: Option<Box<Config>>,
-    /// The other backend that keeps them, once it is connected.
+    /// The separate backend for finished jobs, once it is connected.
     other: OnceCell<Arc<dyn Driver>>,
     /// The number of runs that were not stored.
     pub(crate) missed: AtomicU64,
@@ -39,6 +39,7 @@ impl FinishedBackend {
             let connect = || config.driver.connect(config);
             self.other.get_or_try_init(connect).await?;
         }
+
         Ok(self.other.get().map(|driver| &**driver))
     }
 

@@ -1,7 +1,6 @@
 //! Keeps the unique keys of a job type in force after it is renamed.
 //!
-//! Such a key begins with the name of its type. While a job has the key under another name of the
-//! type, a new job asks for that one. So it becomes a duplicate or replaces that job as usual.
+//! Such a key begins with the name of its type. While a stored job holds the key under another name of the type, a new job asks for that former key. So the new job becomes a duplicate, or replaces the stored job, as usual.
 
 use std::time::Duration;
 
@@ -37,6 +36,7 @@ impl Queue {
                     checks.push(adopt(routing, job, keys, patience));
                 }
             }
+
             concurrent::unordered(AT_ONCE, checks).await;
         })
     }
@@ -89,6 +89,7 @@ impl NewJob {
             self.ordering_key = Some(ordering_key_of(&key));
             envelope.ordering_key.clone_from(&self.ordering_key);
         }
+
         envelope.unique_key = Some(key.clone());
         unique.key = key;
         self.body = envelope.encode();

@@ -2,7 +2,9 @@
 //!
 //! A job that cannot store its successor fails, and stays. So a backlog of such jobs would never
 //! drain. Each process may therefore store a few megabytes more than its workers take out. Other
-//! producers are refused as before.
+//! producers are refused.
+//!
+//! A *successor* is a job that a running job enqueues. The bytes that are stored beyond the backend's limit are the *debt*, which `Overdraft` counts.
 
 use std::{cell::Cell, future::poll_fn, iter, pin::pin, sync::Arc};
 
@@ -36,18 +38,19 @@ pub async fn on_behalf_of_job<T>(future: impl Future<Output = T>) -> T {
 /// What one run of a job has stored in a full backend.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct JobScope {
-    /// Set by its first successor beyond the limit. The bound for the others is then higher, since
+    /// Set once the run has stored a successor beyond the limit. Its further successors get a higher bound, since
     /// a run that fails halfway stores its first successors again in each attempt.
     has_overdrawn: bool,
 }
 
 impl JobScope {
-    /// Calls `poll`, during which all handles count as those of this run.
+    /// Calls `poll`. Jobs that it enqueues through any handle count as successors of this run.
     pub(crate) fn enter<T>(&mut self, poll: impl FnOnce() -> T) -> T {
         struct Leave<'a> {
             own: &'a mut JobScope,
             outer: Option<JobScope>,
         }
+
         impl Drop for Leave<'_> {
             fn drop(&mut self) {
                 *self.own = SCOPE.replace(self.outer).unwrap_or_default();
@@ -59,7 +62,7 @@ impl JobScope {
         poll()
     }
 
-    /// Returns the debt from which the current run may borrow no more.
+    /// Returns the debt at which the current run must stop borrowing.
     fn credit() -> usize {
         match SCOPE.get() {
             Some(scope) if scope.has_overdrawn => Overdraft::LIMIT_WITHIN_RUN,
@@ -150,6 +153,7 @@ impl Queue {
             }
             pushed => pushed?,
         };
+
         if !outcomes.iter().any(is_refused) {
             self.note_room(&jobs, &outcomes);
             return Ok(outcomes);
@@ -169,6 +173,7 @@ impl Queue {
             }
             None => {}
         }
+
         Ok(outcomes)
     }
 
@@ -195,6 +200,7 @@ impl Queue {
         if debt.is_none() && !self.are_queues_short(&jobs).await {
             return None;
         }
+
         JobScope::note_overdraft();
         let Some(debt) = debt else {
             return Some(self.driver().push_past_limit(jobs, Position::Back).await);
@@ -214,6 +220,7 @@ impl Queue {
                 self.overdraft().repay(size);
             }
         }
+
         Some(pushed)
     }
 
@@ -229,11 +236,13 @@ impl Queue {
             let Ok(stats) = inspect.stats(queue).await else {
                 return false;
             };
+
             let held = stats.ready + stats.scheduled + stats.running + stats.dead;
             if held.saturating_mul(largest as u64) >= Overdraft::LIMIT as u64 {
                 return false;
             }
         }
+
         true
     }
 }

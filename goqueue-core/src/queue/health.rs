@@ -1,3 +1,5 @@
+//! Checks whether the backend is reachable and has room for jobs.
+
 use std::time::Duration;
 
 use super::Queue;

@@ -80,8 +80,7 @@ impl IncomingJob {
         &self.name
     }
 
-    /// Returns the payload, before any [codec](crate::codec) encodes it. Only for the job of a stored schedule whose key this
-    /// worker lacks, it is the encoded form.
+    /// Returns the payload, before any [codec](crate::codec) encodes it. The exception is the job of a stored schedule whose encryption key this worker lacks: its payload is still encoded.
     #[must_use]
     pub fn payload(&self) -> &RawValue {
         &self.payload
@@ -211,6 +210,7 @@ impl Hooks {
                 source,
             })?;
         }
+
         Ok(())
     }
 

@@ -51,11 +51,13 @@ impl Enqueue {
         {
             return Err(queue.unsupported("a `BatchStart` inside a batch or workflow"));
         }
+
         let prepared = self.prepare()?;
-        // Such a backend drops duplicates without saying so, and the batch would wait for them.
+        // A backend without exact unique keys drops duplicates silently, and the batch would wait for them.
         if prepared.job.unique.is_some() && queue.capabilities().unique != UniqueCapability::Exact {
             return Err(queue.unsupported("unique_key in a batch or workflow"));
         }
+
         Ok(prepared)
     }
 
@@ -84,6 +86,7 @@ impl Enqueue {
             value.sort_all_objects();
             value.to_string()
         });
+
         let queue = self.over.queue.as_deref().unwrap_or(self.draft.queue);
         let parts = [
             &self.draft.name,
@@ -102,7 +105,7 @@ impl Queue {
         wrap(self, envelope, delay)
     }
 
-    /// Likewise, and adds the tags of its parent, unless they make it too large.
+    /// Like `prepare_again`, but adds the tags of the job's parent, unless they make the job too large.
     pub(crate) fn prepare_inheriting(
         &self,
         job: Envelope,
@@ -118,11 +121,13 @@ impl Queue {
     /// Stores jobs in order. After an error, any of them may be stored.
     pub(crate) async fn push_all(&self, mut jobs: Vec<Prepared>) -> Result<Vec<Enqueued>> {
         if jobs.len() == 1 {
-            // Allows direct dispatch.
+            // A single push can go directly to a waiting worker.
             return Ok(vec![push(self.clone(), Ok(jobs.remove(0))).await?]);
         }
+
         let limits = self.capabilities().batch;
         let mut results = Vec::with_capacity(jobs.len());
+
         while !jobs.is_empty() {
             let mut fits = limits.fitting();
             let count = jobs
@@ -133,6 +138,7 @@ impl Queue {
                 .drain(..count)
                 .map(|one| ((one.job.id, one.noted), one.job))
                 .unzip();
+
             let pushed = self.within_deadline("enqueue", self.push_past_cancelled(chunk));
             let mut outcomes = match pushed.await {
                 Ok(outcomes) => outcomes.into_iter(),
@@ -144,6 +150,7 @@ impl Queue {
                     return failed.map(|_| results);
                 }
             };
+
             for (id, noted) in sent {
                 let result = answer(
                     id,
@@ -153,6 +160,7 @@ impl Queue {
                 results.push(result?);
             }
         }
+
         Ok(results)
     }
 }

@@ -100,7 +100,7 @@ pub(crate) struct Inner {
 }
 
 impl Queue {
-    /// Returns a handle to the same backend with another configuration. Its keys are added to the [codecs](Self::with_codec) of
+    /// Returns a handle to the same backend with another configuration. Its encryption keys are added to the [codecs](Self::with_codec) of
     /// this handle.
     ///
     /// The handle keeps its connections, so it does not apply `driver`, `state.url`, `finished.url`, `dead_letter.retention` and
@@ -109,6 +109,7 @@ impl Queue {
     pub fn with_config(&self, config: Config) -> Self {
         let keys = ["state.url", "finished.url", "dead_letter.retention"];
         config.warn_of_connection_settings(&self.0.config, self.capabilities().driver, &keys);
+
         self.changed(|inner| {
             inner.codecs = inner.codecs.with(&config.encryption.codecs);
             inner.config = config;
@@ -187,7 +188,7 @@ impl Queue {
         self.0.driver.test_time().unwrap_or_else(system::now)
     }
 
-    /// Returns that time in milliseconds since the Unix epoch. Use it for every comparison with the time of an envelope.
+    /// Returns `now` in milliseconds since the Unix epoch. Use it for every comparison with the time of an envelope.
     pub(crate) fn now_millis(&self) -> u64 {
         system::unix_millis(self.now())
     }
@@ -241,6 +242,7 @@ impl Queue {
         let asked = tokio::time::Instant::now();
         let (ping, room) = tokio::join!(self.ping(), self.check_room(&[]));
         let answer = ping.and(room);
+
         QueueHealth {
             driver: self.capabilities().driver,
             latency: asked.elapsed(),
@@ -254,6 +256,7 @@ impl Queue {
     /// If the connection could not be closed cleanly.
     pub async fn close(&self) -> Result<()> {
         self.0.combiners.changes.close();
+
         let state = match &self.0.state {
             Some(state) => state.close().await,
             None => Ok(()),

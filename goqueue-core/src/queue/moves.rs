@@ -37,9 +37,10 @@ impl Queue {
     pub(crate) async fn note_move(&self, from: &QueueName, to: &QueueName) -> Result<()> {
         let add = |mut entry: Entry<Targets>| async move {
             entry.value.queues.insert(to.clone());
-            // Also if it is unchanged, so that the record outlasts the jobs.
+            // Writes the record even if it is unchanged, so that it outlasts the jobs.
             Ok((Some(entry.write().listed()), ()))
         };
+
         self.store("moves")?.update(key(from), add).await
     }
 
@@ -48,11 +49,14 @@ impl Queue {
         let Some(store) = self.optional_store().filter(|_| self.can_look_up()) else {
             return Ok(Vec::new());
         };
+
+        // A job may have moved several times, so the targets of each target are read too.
         let mut all = sources.to_vec();
         let mut read = 0;
         while read < all.len() {
             let keys = Vec::from_iter(all[read..].iter().map(key));
             read = all.len();
+
             for (key, record) in keys.iter().zip(store.read_all_shared(keys.clone()).await?) {
                 let targets = decode::<Targets>(key, record.as_ref())?.unwrap_or_default();
                 for queue in targets.queues {
@@ -62,6 +66,7 @@ impl Queue {
                 }
             }
         }
+
         Ok(all.split_off(sources.len()))
     }
 
@@ -74,6 +79,7 @@ impl Queue {
                 sources.push(name);
             }
         }
+
         Ok(sources)
     }
 
@@ -84,6 +90,7 @@ impl Queue {
                 return Ok(Some(target));
             }
         }
+
         Ok(None)
     }
 
@@ -96,11 +103,13 @@ impl Queue {
         if let Some(job) = self.look_up(name, id).await? {
             return Ok(Some((name.clone(), job)));
         }
+
         for target in self.move_targets(std::slice::from_ref(name)).await? {
             if let Some(job) = self.look_up(&target, id).await? {
                 return Ok(Some((target, job)));
             }
         }
+
         Ok(None)
     }
 }

@@ -1,3 +1,5 @@
+//! The payload of a job that is enqueued by name, without its type.
+
 use serde_json::{Value, value::RawValue};
 
 /// An untyped payload: JSON as a [`Value`] or as text.

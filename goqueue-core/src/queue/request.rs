@@ -34,6 +34,7 @@ impl Draft {
         let payload = to_json(&job);
         let options = job.options();
         drop(job);
+
         note_instance::<J>();
         if J::DERIVES_UNIQUE_KEY {
             note_shared_key(J::QUEUE, J::NAME);
@@ -93,12 +94,14 @@ pub(crate) struct Prepared {
 /// Runs the hooks, validates the job and encodes it.
 pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Result<Prepared> {
     check_job_name(&draft.name)?;
+
     let default = draft
         .options
         .queue
         .as_ref()
         .map_or(draft.queue, QueueName::as_str);
     let to = QueueName::new(over.queue.as_deref().unwrap_or(default))?;
+
     // Taken first, since a hook may replace the options.
     let batch = draft.options.batch.take();
     let payload = match draft.payload {
@@ -110,6 +113,7 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
             });
         }
     };
+
     let packed = batch.as_ref().filter(|of| of.role == Role::Start);
     let id = over.id.or(packed.map(|of| of.id.start()));
     let from_type = if draft.is_reproducible {
@@ -131,6 +135,7 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
         payload,
         is_deferred: over.is_deferred,
     };
+
     let before_hooks = job.options.of_runs();
     queue.hooks().before(&mut job)?;
     let from_type = from_type.unless_changed(before_hooks, job.options.of_runs());
@@ -141,11 +146,13 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     if let Some(key) = &mut job.options.unique_key {
         shorten_key(key);
     }
+
     super::successors::prepare(queue, &mut job.options, over.replaces)?;
     if job.options.unique_until_started && batch.is_some() {
         return Err(queue.unsupported("unique_until_started in a batch or workflow"));
     }
     check_options(queue, &job.options, job.delay)?;
+
     job.options.batch = batch;
     encode(queue, job, over, from_type)
 }
@@ -164,6 +171,7 @@ fn encode(
         job.queue,
         job.payload,
     );
+
     envelope.priority = options.priority.unwrap_or_default();
     envelope.group = Group::take(&mut options)?;
     envelope.is_debounced = over.replaces;
@@ -171,6 +179,7 @@ fn encode(
     if envelope.group.is_some() {
         envelope.requires.push(GROUP.into());
     }
+
     envelope.headers = job.headers;
     envelope.tags = crate::job::checked_tags(options.tags)?;
     envelope.max_attempts = options.max_attempts;
@@ -179,14 +188,17 @@ fn encode(
     envelope.ordering_key = options.ordering_key;
     envelope.unique_key = options.unique_key;
     envelope.unique_for = options.unique_for;
+
     if options.unique_until_started {
         envelope.requires.push(UNTIL_STARTED.into());
     }
+
     envelope.from_type = from_type;
     envelope.tracked_for = options.tracked_for;
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());
     }
+
     if let Some(of) = &options.batch {
         envelope.requires.push(BATCH.into());
         envelope
@@ -194,6 +206,7 @@ fn encode(
             .extend(of.has_key.then(|| BATCH_KEY.into()));
     }
     envelope.batch = options.batch;
+
     // The jobs inside a `BatchStart` are encoded already, and any worker may unpack them.
     let is_packed = matches!(&envelope.batch, Some(of) if of.role == Role::Start);
     if over.is_encoded {
@@ -201,6 +214,7 @@ fn encode(
     } else if !is_packed {
         queue.codecs().seal(&mut envelope)?;
     }
+
     wrap(queue, envelope, job.delay)
 }
 
@@ -210,6 +224,7 @@ pub(super) fn wrap(queue: &Queue, mut envelope: Envelope, delay: Duration) -> Re
         .ok()
         .filter(|delay| *delay > 0);
     let body = envelope.encode();
+
     let can = queue.capabilities();
     if body.len() > can.max_payload {
         return Err(Error::PayloadTooLarge {
@@ -219,6 +234,7 @@ pub(super) fn wrap(queue: &Queue, mut envelope: Envelope, delay: Duration) -> Re
             limit: can.max_payload,
         });
     }
+
     let noted = queue
         .hooks()
         .note(envelope.id, &envelope.name, &envelope.queue);
@@ -233,20 +249,24 @@ pub(super) fn wrap(queue: &Queue, mut envelope: Envelope, delay: Duration) -> Re
             hold: envelope.unique_for.unwrap_or_default(),
         }),
     };
+
     Ok(Prepared { job, noted })
 }
 
 fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result<()> {
     let can = queue.capabilities();
+
     if let Some(key) = &options.ordering_key {
         check_key("ordering key", key)?;
         if !can.ordering {
             return Err(queue.unsupported("ordering_key"));
         }
     }
+
     if let Some(key) = &options.unique_key {
         check_key("unique key", key)?;
     }
+
     match (can.unique, options.unique_key.is_some(), options.unique_for) {
         (_, false, None) => {}
         (_, false, Some(hold)) => {
@@ -262,6 +282,7 @@ fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result
         }
         (UniqueCapability::Exact | UniqueCapability::Window(_), true, _) => {}
     }
+
     if options.max_attempts == Some(0) {
         return Err(Error::InvalidSetting {
             setting: "max_attempts",
@@ -272,12 +293,15 @@ fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result
     if let Some(policy) = &options.retry {
         policy.check()?;
     }
+
     check_whole_millis("timeout", options.timeout)?;
     check_whole_millis("unique_for", options.unique_for)?;
     check_whole_millis("tracked", options.tracked_for)?;
+
     if options.tracked_for.is_some() {
         queue.store("tracked")?;
     }
+
     match can.delay.max {
         Some(limit) if delay > limit => Err(Error::DelayTooLong {
             driver: can.driver,

@@ -9,9 +9,11 @@ impl Queue {
             Some(_) => Ok(()),
             None => Err(self.unsupported(name)),
         };
+
         if !job.priority.is_normal() {
             need(Feature::Priorities, "priority (use queues with weights)")?;
         }
+
         let Some(group) = &job.group else {
             return Ok(());
         };
@@ -22,6 +24,7 @@ impl Queue {
             need(Feature::GroupLimits, "group_rate")?;
             self.store("group_rate")?;
         }
+
         need(Feature::Groups, "group")
     }
 }

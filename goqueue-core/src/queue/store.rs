@@ -23,6 +23,7 @@ impl Queue {
             .state
             .as_ref()
             .is_some_and(|url| url.expose() == config.driver.expose());
+
         self.0.state.is_some() && !is_same_url
     }
 
@@ -30,12 +31,12 @@ impl Queue {
         self.0.state.as_ref().unwrap_or(&self.0.driver)
     }
 
-    /// Returns the pauses for a caller that polls a record. They end early if it is [announced](Self::announce).
+    /// Returns the pauses for a caller that polls a record. A pause ends early if the record is [announced](Self::announce).
     pub(crate) fn polling(&self, key: &RecordKey) -> Pauses<'_> {
         self.0.combiners.changes.polling(self.store_driver(), key)
     }
 
-    /// Tells the callers in all processes that poll a record that their wait is over.
+    /// Wakes the callers that poll this record, in all processes.
     pub(crate) fn announce(&self, key: &RecordKey) {
         self.0.combiners.changes.announce(self.store_driver(), key);
     }

@@ -1,6 +1,6 @@
 //! The options with which a job may follow a running one that had its unique key: `replace` and `unique_until_started`.
 //!
-//! [`ending`](crate::ending) stores a job with the first, and [`unique`](crate::unique) frees the key for the second.
+//! [`ending`](crate::ending) stores a job with `replace`, and [`unique`](crate::unique) frees the key for `unique_until_started`.
 
 use super::{Enqueue, Queue};
 use crate::{
@@ -43,7 +43,7 @@ impl Enqueue {
     }
 }
 
-/// Validates the options of a job that has one of the two, and adds its ordering key.
+/// Validates the options of a job with `replace` or `unique_until_started`, and adds its ordering key.
 pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -> Result<()> {
     let (setting, [with_hold, with_group]) = match (replaces, options.unique_until_started) {
         (false, false) => return Ok(()),
@@ -62,6 +62,7 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
             ],
         ),
     };
+
     let invalid = |given: &str, allowed| {
         Err(Error::InvalidSetting {
             setting,
@@ -69,12 +70,14 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
             allowed,
         })
     };
+
     if queue.driver().routing_for(Feature::Replace).is_none() {
         return Err(queue.unsupported(setting));
     }
     let Some(key) = &options.unique_key else {
         return invalid("none", "a `unique_key` as well");
     };
+
     if replaces && options.unique_until_started {
         return invalid("both", "either `replace` or `unique_until_started`");
     }
@@ -84,6 +87,7 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
     if options.group.is_some() {
         return invalid("both", with_group);
     }
+
     let own = || ordering_key_of(key);
     options.ordering_key.get_or_insert_with(own);
     Ok(())

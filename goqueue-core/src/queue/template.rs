@@ -19,8 +19,10 @@ impl Enqueue {
     pub(crate) fn into_template(self) -> Result<Envelope> {
         let mut inner = (*self.handle().0).clone();
         inner.hooks = Hooks::default();
+
         let name = self.draft.name.clone();
         let job = prepare(&Queue::of(Arc::new(inner)), self.draft, &self.over)?.job;
+
         let mut template: Envelope =
             serde_json::from_slice(&job.body).map_err(|source| Error::Encode { name, source })?;
         (template.id, template.enqueued_at) = (Uuid::nil().into(), 0);
@@ -33,10 +35,12 @@ impl Queue {
     pub(crate) fn enqueue_like(&self, template: &Envelope) -> Enqueue {
         let (of_type, of_call) = template.options_by_origin();
         let template = template.clone();
-        // With the key, hooks see the payload, and the job gets the current key. Without it, the payload stays as it is.
+
+        // If this handle can decode the payload, hooks see it and it is encoded again with the current encryption key. Otherwise it stays in its encoded form.
         let plain = self.payload_of(&template);
         let is_encoded = plain.is_err();
         let until_started = template.is_unique_until_started();
+
         let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
         job.over.is_encoded = is_encoded;
         job.draft.options = of_type;
@@ -46,6 +50,7 @@ impl Queue {
         job.over.due = Due::In(Duration::from_millis(
             template.delayed_for.unwrap_or_default(),
         ));
+
         let options = &mut job.over.options;
         options.ordering_key = template.ordering_key;
         options.unique_key = template.unique_key;
@@ -59,6 +64,7 @@ impl Queue {
             options.group_concurrency = group.concurrency;
             options.group_rate = group.rate;
         }
+
         job
     }
 }

@@ -1,4 +1,4 @@
-//! Streams of changes. All viewers of one thing in a process share one poll.
+//! Streams of status changes. Within a process, all streams (*viewers*) of the same job, batch or workflow share one polling task.
 //!
 //! The poll keeps only the latest value, so a slow viewer skips values and holds up no other.
 
@@ -62,7 +62,7 @@ pub(crate) trait Watched: Clone + Send + Sync + 'static {
     type Status: Clone + PartialEq + Send + Sync + 'static;
 
     fn handle(&self) -> &Queue;
-    /// Returns a name that is the same for all references to it, and for nothing else.
+    /// Returns a unique name of the watched thing. Viewers with the same name share a poll.
     fn identity(&self) -> String;
     /// Returns the record whose announcement ends a pause.
     fn announced(&self) -> RecordKey;
@@ -75,12 +75,14 @@ pub(crate) trait Watched: Clone + Send + Sync + 'static {
             poll: None,
             seen: None,
         };
+
         let updates = stream::unfold(Some(viewer), |viewer| async move {
             let mut viewer = viewer?;
             let status = viewer.next().await;
             let continues = status.as_ref().is_ok_and(|status| !Self::has_ended(status));
             Some((status, continues.then_some(viewer)))
         });
+
         Updates::new(updates)
     }
 }
@@ -114,6 +116,7 @@ struct SharedPoll<T> {
 async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
     let feed = &publisher.0;
     let mut pauses = watched.handle().polling(&watched.announced());
+
     loop {
         match watched.current().await {
             Ok(status) => {
@@ -123,6 +126,7 @@ async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
                     latest.status = Some(status);
                     feed.changed.notify_waiters();
                 }
+
                 if latest.is_closed {
                     return;
                 }
@@ -130,6 +134,7 @@ async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
             Err(error) if error.is_transient() => {}
             Err(_) => return,
         }
+
         pauses.pause(Duration::MAX).await;
     }
 }
@@ -138,6 +143,7 @@ async fn poll<W: Watched>(watched: W, publisher: Publisher<W::Status>) {
 fn join<W: Watched>(watched: &W) -> Result<Arc<SharedPoll<W::Status>>> {
     let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
     let identity = watched.identity();
+
     let mut all = watched.handle().0.combiners.polls.lock();
     let known: Option<Arc<SharedPoll<W::Status>>> = all
         .get(&identity)
@@ -145,6 +151,7 @@ fn join<W: Watched>(watched: &W) -> Result<Arc<SharedPoll<W::Status>>> {
     if let Some(poll) = known.filter(|poll| !poll.feed.latest.lock().is_closed) {
         return Ok(poll);
     }
+
     let feed = Arc::new(Feed {
         latest: Mutex::new(Latest {
             status: None,
@@ -155,6 +162,7 @@ fn join<W: Watched>(watched: &W) -> Result<Arc<SharedPoll<W::Status>>> {
     let task = runtime.spawn(poll(watched.clone(), Publisher(Arc::clone(&feed))).boxed());
     let _task = AbortOnDropHandle::new(task);
     let new = Arc::new(SharedPoll { feed, _task });
+
     all.retain(|_, poll| poll.strong_count() > 0);
     all.insert(identity, Arc::downgrade(&new) as _);
     Ok(new)
@@ -173,11 +181,13 @@ impl<W: Watched> Viewer<W> {
                 Some(poll) => poll,
                 None => join(&self.watched)?,
             };
+
             if let Some(status) = self.change(&poll.feed).await {
                 (self.poll, self.seen) = (Some(poll), Some(status.clone()));
                 return Ok(status);
             }
-            // The poll has failed. An error cannot be shared, so each viewer gets its own, or else starts over.
+
+            // The poll has failed. An error cannot be shared, so each viewer repeats the read to get its own. Unless that read fails for good, the viewer joins a new poll.
             match Box::pin(self.watched.current()).await {
                 Err(error) if !error.is_transient() => return Err(error),
                 _ => {}
@@ -188,6 +198,7 @@ impl<W: Watched> Viewer<W> {
     /// Waits for a status that this viewer has not seen. Returns `None` if the poll ends without one.
     async fn change(&self, feed: &Feed<W::Status>) -> Option<W::Status> {
         loop {
+            // Created before the check, so that no change is missed in between.
             let changed = feed.changed.notified();
             {
                 let latest = feed.latest.lock();
@@ -198,6 +209,7 @@ impl<W: Watched> Viewer<W> {
                     return None;
                 }
             }
+
             changed.await;
         }
     }

@@ -1,6 +1,6 @@
 //! Tells features when to ask for their timers, so that an idle worker makes no call for them.
 //!
-//! Asking also tells when the next known timer is due. Of new ones, the poll learns through the store's alarm.
+//! Each query also returns when the next known timer is due. The worker's poll learns of new timers from the *alarm*, a record that changes when a timer is set.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio::{
 use super::Shared;
 use crate::error::Result;
 
-/// The time between two queries while timers are being set. A change of the alarm stands for all that are set within as long.
+/// The time between two queries while timers are being set. One change of the alarm covers all timers that are set within this interval.
 const TIMER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What the poll knows of the alarm. Not a `watch` channel, which wakes its receivers in a random order.
@@ -33,7 +33,7 @@ impl Heard {
         }
     }
 
-    /// Waits until the alarm stands for timers that a query at this time may have missed.
+    /// Waits until the alarm reports timers that a query at `asked_at` may have missed.
     async fn missed_by(&self, asked_at: Instant) {
         loop {
             let changed = self.changed.notified();
@@ -53,7 +53,7 @@ pub(crate) struct Alarm<'a> {
 }
 
 impl Shared {
-    /// `longest` is the most time between two queries of a worker that is awake, for the timers of releases that do not set the alarm.
+    /// Creates the pacing for one kind of timers. A worker that is awake queries at least every `longest`, since older releases set timers without changing the alarm.
     pub(crate) fn alarm(&self, longest: Duration) -> Alarm<'_> {
         Alarm {
             shared: self,
@@ -62,7 +62,7 @@ impl Shared {
         }
     }
 
-    /// Calls `fire` whenever one of its timers can be due, until this is dropped. `fire` returns the time until the next one is, and
+    /// Calls `fire` whenever one of its timers can be due, until this is dropped. `fire` returns the time until the next timer is due, and
     /// `next` is that time at the start. `longest` is as for [`alarm`](Self::alarm).
     pub(crate) async fn fire_timers<F: Future<Output = Result<Option<Duration>>>>(
         &self,
@@ -83,7 +83,7 @@ impl Shared {
 }
 
 impl Alarm<'_> {
-    /// Waits until a timer can be due. `next` is the time until the first known one is.
+    /// Waits until a timer can be due. `next` is the time until the earliest known timer is due.
     pub(crate) async fn wait(&mut self, next: Option<Duration>) {
         let asked_at = self.asked_at;
         let heard = &self.shared.poll.alarm;
@@ -91,12 +91,14 @@ impl Alarm<'_> {
             heard.missed_by(asked_at).await;
             sleep_until(asked_at + TIMER_INTERVAL).await;
         };
+
         tokio::select! {
             biased;
             () = sleep(next.unwrap_or_default()), if next.is_some() => {}
             () = is_set => {}
             () = self.shared.rest(self.longest) => {}
         }
+
         self.asked_at = Instant::now();
     }
 }

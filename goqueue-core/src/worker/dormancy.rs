@@ -19,7 +19,7 @@ const AWAKE_FOR: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct Dormancy {
     is_dormant: watch::Sender<bool>,
-    /// Locked while the above changes.
+    /// When the worker was last needed. Locked while `is_dormant` changes.
     needed_at: Mutex<Instant>,
 }
 
@@ -47,10 +47,12 @@ impl Shared {
         let is_needed = has_failed
             || self.running.len() > 0
             || !(self.settings.queues.iter()).all(|(queue, _)| self.serves(queue));
+
         let mut needed_at = self.dormancy.needed_at.lock();
         if is_needed {
             *needed_at = Instant::now();
         }
+
         let is_dormant = needed_at.elapsed() >= AWAKE_FOR;
         self.dormancy.is_dormant.send_replace(is_dormant);
         is_dormant.then_some(pause)
@@ -61,6 +63,7 @@ impl Shared {
         if self.idle_poll().is_none() {
             return false;
         }
+
         let mut needed_at = self.dormancy.needed_at.lock();
         *needed_at = Instant::now();
         self.dormancy.is_dormant.send_replace(false)
@@ -75,6 +78,7 @@ impl Shared {
     pub(crate) async fn rest(&self, pause: Duration) {
         let until = Instant::now() + self.longest_rest();
         sleep(pause).await;
+
         let mut is_dormant = self.dormancy.is_dormant.subscribe();
         let _ = timeout_at(until, is_dormant.wait_for(|is| !is)).await;
     }

@@ -1,3 +1,5 @@
+//! Controls and monitors a running worker.
+
 use std::{sync::Arc, time::Duration};
 
 use super::{
@@ -5,7 +7,7 @@ use super::{
 };
 use crate::{error::Result, registry::endpoint::EndpointInfo};
 
-/// The shortest delay of its own timers from which on a worker counts as stalled.
+/// A worker counts as stalled if its own timers are late by more than a lease plus this time.
 const STALL: Duration = Duration::from_secs(10);
 
 /// A handle to control and monitor a running worker. Cheap to clone.
@@ -70,6 +72,7 @@ impl WorkerHandle {
             HealthStatus::Starting => self.0.has_read_watched(),
             status => status == HealthStatus::Healthy,
         };
+
         has_backend && !self.0.stop.is_cancelled()
     }
 
@@ -88,6 +91,7 @@ impl WorkerHandle {
         let late = self.0.next_beat.lock().map(|due| due.elapsed());
         let hanging = self.0.running.matching(|job| job.thread_overrun() > most);
         let is_stalled = late > most || !hanging.is_empty();
+
         !is_stalled && !self.0.ended.is_cancelled()
     }
 
@@ -104,6 +108,7 @@ impl WorkerHandle {
     /// [`Error::InvalidSetting`](crate::Error::InvalidSetting) unless `jobs` is 1 to 100,000.
     pub fn set_concurrency(&self, jobs: usize) -> Result<()> {
         check_concurrency("concurrency", jobs)?;
+
         if jobs != self.concurrency() {
             self.0.slots.resize(jobs);
             // A waiting reservation has asked for the former number.

@@ -64,7 +64,7 @@ pub(crate) trait BeforeClaim: Send + Sync {
     }
 }
 
-/// What each reserved job of a queue gets attached.
+/// The attachments for the reserved jobs of each queue, such as the permits of a limit.
 pub(crate) type Grants = Vec<(QueueName, Vec<Box<dyn Attachment>>)>;
 
 /// Reserves only as many jobs as may run. The worker then prefetches none, since other workers could use their grants.
@@ -84,7 +84,7 @@ pub(crate) trait Rationing: Send + Sync {
     /// Makes the next reservation claim from all queues, also those that were just empty.
     fn expect_jobs(&self);
 
-    /// After an empty reservation of a drain: if jobs may have been kept from it, waits a while for room and returns true.
+    /// Called when a drain has reserved no job. If rationing may have withheld jobs, waits a while for room and returns true.
     fn withholds_jobs<'a>(
         &'a self,
         shared: &'a Shared,
@@ -96,11 +96,11 @@ pub(crate) trait Rationing: Send + Sync {
 pub(crate) enum Refusal {
     /// The job is released for this long.
     Later(Duration),
-    /// Likewise, but it keeps its place in its group, since the next job would have to wait too.
+    /// Like `Later`, but the job keeps its place in its group, since the next job would have to wait too.
     InTurn(Duration),
     /// The job ends, or waits, as if its handler had decided so.
     Decided(Decision),
-    /// Likewise, but no recorder learns of it: this is a surplus copy of a job that does run.
+    /// Like `Decided`, but no recorder learns of it: this is a surplus copy of a job that does run.
     Surplus(Decision),
     /// Another worker of this process has taken the job over, together with its lease.
     Passed,
@@ -207,11 +207,10 @@ pub(crate) trait Watch: Send + Sync {
     }
 }
 
-/// Work beside the jobs. One that has timers waits for them with [`Shared::alarm`].
+/// Work beside the jobs. A task with timers waits for them with [`Shared::alarm`].
 pub(crate) trait Background: Send + Sync {
     /// Runs as a task from the start of the worker. It returns at the latest when [`Shared::settled`] does, or after the
-    /// last writes that follow. One deadline of the stopping worker ends all that take longer, so what they leave behind has to
-    /// expire.
+    /// last writes that follow. A stopping worker aborts all slower tasks at one deadline, so the records that they leave behind have to expire.
     fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()>;
 
     /// Called before a drain asks for jobs, to enqueue those that are due.
@@ -225,7 +224,7 @@ pub(crate) trait Background: Send + Sync {
     }
 }
 
-/// While one exists, the worker treats no job as plain.
+/// A guard. While any `Attention` exists, the worker treats no job as plain.
 #[derive(Debug)]
 pub(crate) struct Attention(Arc<AtomicUsize>);
 

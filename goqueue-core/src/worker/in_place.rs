@@ -19,24 +19,26 @@ use crate::{
     telemetry::JobOutcome,
 };
 
-/// The most such runs of a worker.
+/// The maximum number of jobs that a worker runs in place at once.
 pub(super) const AT_ONCE: usize = 64;
 
 impl Shared {
-    /// Starts such a run. Returns false if the job is not for an endpoint of this worker.
+    /// Starts a run in place. Returns false if the job is not for an endpoint of this worker.
     pub(crate) async fn run_in_place(&self, queue: &QueueName, job: JobInfo) -> bool {
         let is_remote = |job: Envelope| self.run.registry().is_remote(&job.name, queue);
         if !Envelope::decode(&job.body).is_ok_and(is_remote) {
             return false;
         }
         if self.driver().transfer().is_none() {
-            // Nothing could store its dead letter, so it waits for its turn.
+            // This driver cannot store a dead letter without a lease, so the job waits for an ordinary claim.
             return true;
         }
+
         let Ok(permit) = self.in_place.acquire().await else {
             return false;
         };
         permit.forget();
+
         let reserved = Reserved {
             body: job.body,
             attempt: job.attempts.saturating_add(1),
@@ -47,6 +49,7 @@ impl Shared {
                 token: LeaseToken::in_place(),
             },
         };
+
         self.start(vec![Ready {
             running: self.running.add(reserved, Instant::now()),
             slot: Slot(Arc::clone(&self.in_place)),
@@ -62,7 +65,7 @@ fn has_hold(job: &RunningJob) -> bool {
     (job.envelope()).is_ok_and(|job| job.enqueued_at.saturating_add(hold(&job)) > now_millis())
 }
 
-/// Removes the jobs of such runs, in place of their settlement. One that stays counts as lost, and ends again in its turn.
+/// Removes jobs that ran in place, instead of settling them. A job that is not removed counts as having lost its lease, and runs again when it is claimed.
 pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
     let remove = async |run: &mut Run| {
         let lease = run.running.lease();
@@ -78,9 +81,11 @@ pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
             }
             queue.remove_copy(&lease.queue, lease.id).await
         };
+
         if !outcome.is_final() || !matches!(removal.await, Ok(Removal::Removed(_))) {
             run.decision.outcome = JobOutcome::LeaseLost;
         }
     };
+
     concurrent::join_all(Vec::from_iter(runs.iter_mut().map(remove))).await;
 }

@@ -114,7 +114,7 @@ pub const CANCEL_GRACE: Duration = Duration::from_millis(500);
 /// last settlements.
 const BACKEND_GRACE: Duration = Duration::from_secs(5);
 
-/// The part of that time that is left for the program to exit.
+/// The part of `BACKEND_GRACE` that is left for the program to exit.
 const EXIT: Duration = Duration::from_millis(250);
 
 /// How long an aborted worker waits for its jobs to be released before it returns. The rest happens
@@ -209,6 +209,7 @@ impl Worker {
         let shared = Arc::clone(&self.shared);
         let _abort_on_drop = shared.abort.clone().drop_guard();
         let life = self.spawn(mode);
+
         let stop_on_signal = async {
             signal.await;
             shared.stop.cancel();
@@ -218,6 +219,7 @@ impl Worker {
             shared.aborted().await;
             sleep(ABORT_GRACE).await;
         };
+
         tokio::select! {
             biased;
             ended = life => match ended {
@@ -247,7 +249,8 @@ impl Worker {
             end: _end,
         } = self;
         shared.announce();
-        // Callers end when the worker stops, the settling stage when its channels are closed.
+
+        // The tasks in `callers` end when the worker stops. Those in `settling` end when their channels are closed.
         let [callers, settling, background, others] = [(); 4].map(|()| TaskTracker::new());
         let own = || Arc::clone(&shared);
         let fetcher = part(&shared, &callers, fetch::run(own(), mode, callers.clone()));
@@ -262,6 +265,7 @@ impl Worker {
             part(&shared, &others, lease::run(own())),
             part(&shared, &others, poll::run(own())),
         ];
+
         for hook in &shared.hooks.background {
             let hook = Arc::clone(hook);
             let worker = own();
@@ -272,6 +276,7 @@ impl Worker {
             };
             parts.push(part(&shared, &background, task));
         }
+
         let runner = |_| part(&shared, &others, run::run(own()));
         parts.extend((0..Handle::current().metrics().num_workers()).map(runner));
 
@@ -280,6 +285,7 @@ impl Worker {
         let deadline = wind_down(&shared, &callers, &settling).await;
         shared.settled.cancel();
         background.close();
+
         let end_long_poll = async {
             if let Some(long_poll) = shared.driver().long_poll() {
                 tokio::select! {
@@ -290,6 +296,7 @@ impl Worker {
             }
         };
         let _ = tokio::join!(timeout_at(deadline, background.wait()), end_long_poll);
+
         // A stopped worker is not loaded.
         shared.stats.load.now(false);
         let report = shared.report();
@@ -300,11 +307,13 @@ impl Worker {
             abandoned = report.abandoned,
             "worker stopped"
         );
+
         for part in parts {
             if part.is_finished() {
                 part.await.unwrap_or_else(pass_panic_on);
             }
         }
+
         // Jobs of a hanging reservation are recovered when their leases expire.
         if fetcher.is_finished() {
             match fetcher.await {
@@ -316,6 +325,7 @@ impl Worker {
                 Err(error) => pass_panic_on(error),
             }
         }
+
         Ok(report)
     }
 }
@@ -325,7 +335,7 @@ fn from_now(duration: Duration) -> Instant {
     after(Instant::now(), duration)
 }
 
-/// Resumes the panic of a task. Otherwise it was cancelled because the runtime is shutting down.
+/// Resumes the panic of a task. A task that did not panic was cancelled because the runtime is shutting down.
 fn pass_panic_on(error: JoinError) {
     if let Ok(panic) = error.try_into_panic() {
         std::panic::resume_unwind(panic);
@@ -346,11 +356,12 @@ fn part<T: Send + 'static>(
 }
 
 /// Waits for running jobs, cancels those that do not end in time, and settles all of them. The
-/// grace periods limit the duration, except for the threads of `cx.blocking`. Returns when the last one ends.
+/// grace periods limit the duration, except for the threads of `cx.blocking`. Returns the time at which the last grace period ends.
 async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracker) -> Instant {
     for tracker in [callers, settling, &shared.tasks, &shared.threads] {
         tracker.close();
     }
+
     let grace_ends = from_now(shared.settings.shutdown_grace);
     let jobs_end = async {
         // Jobs of a reservation that completes during the shutdown may still be started.
@@ -362,6 +373,7 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         _ = timeout_at(grace_ends, jobs_end) => {}
         () = shared.abort.cancelled() => {}
     }
+
     shared.running.stop_all();
     let all_end = async {
         // Needed after any grace period, to release the jobs of the last reservation.
@@ -372,6 +384,7 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         // Features may have started work for the last jobs that were settled.
         shared.tasks.wait().await;
     };
+
     // Twice the grace period: a handler may use all of it, and its verdict must still be sent.
     let mut all_end = std::pin::pin!(all_end);
     loop {
@@ -379,6 +392,7 @@ async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracke
         if timeout_at(deadline, &mut all_end).await.is_ok() || shared.threads.is_empty() {
             return deadline;
         }
+
         // The leases are renewed meanwhile. The runtime could not end before these threads either.
         shared.threads.wait().await;
     }

@@ -1,5 +1,5 @@
 //! What a worker does while the state store is away: it puts aside the jobs that need the store, for longer and longer, and
-//! warns once a minute. The poll finds out, so the jobs make no calls that would fail or hang.
+//! warns once a minute. The worker's poll detects the outage, so the jobs make no calls that would fail or hang.
 
 use std::time::Duration;
 
@@ -8,8 +8,9 @@ use tokio::time::Instant;
 
 use super::{POLL_INTERVAL, Shared};
 
-/// For how long a job is released that cannot start without the store: after a single failure, and at most.
+/// The delay of a job that cannot start without the store, after a single failure.
 const SHORTEST: Duration = Duration::from_secs(5);
+/// The maximum of that delay during an outage.
 const LONGEST: Duration = Duration::from_secs(30);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -18,7 +19,7 @@ pub(super) struct Outage(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// When the first of the reads began that have failed in a row, and how long they have been failing.
+    /// When the current series of failed reads began, and how long it has lasted.
     failing: Option<(Instant, Duration)>,
     warned_at: Option<Instant>,
 }
@@ -44,7 +45,8 @@ impl Shared {
         let Some((since, _)) = self.outage.0.lock().failing else {
             return SHORTEST;
         };
-        // Jobs are due again at the same few moments, so that they fill their claims.
+
+        // Each delay ends at a multiple of `step`, so that jobs become due together and share a claim.
         let lasts = since.elapsed();
         let step = if lasts < SHORTEST {
             SHORTEST * 2
@@ -58,6 +60,7 @@ impl Shared {
     pub(crate) fn may_warn_of_store(&self) -> bool {
         let warned_at = &mut self.outage.0.lock().warned_at;
         warned_at.take_if(|at| at.elapsed() >= WARNING_INTERVAL);
+
         let may_warn = warned_at.is_none();
         warned_at.get_or_insert_with(Instant::now);
         may_warn

@@ -46,14 +46,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
         // Ending this task would stop the worker.
         return std::future::pending().await;
     }
+
     let poll = &shared.poll;
     let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // The first tick is immediate, and the fetcher reads before its first reservation.
     ticks.tick().await;
+
+    // This guard keeps the worker unhealthy until a read succeeds.
     let mut _failing = None;
     let lender = shared.queue.state_lender().unwrap_or(shared.driver());
     let mut alarms = lender.dispatcher().alarms();
+
     loop {
         let dormant_for = shared.update_dormancy(poll.has_failed.load(Ordering::Acquire));
         dormant_for.inspect(|pause| ticks.reset_after(*pause));
@@ -67,8 +71,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
             ticks.reset();
         }
         alarms.mark_unchanged();
+
         let _done = mem::take(&mut *poll.next_read.lock()).drop_guard();
         let answer = read_and_follow_up(&shared).await;
+
         _failing = answer
             .as_ref()
             .err()
@@ -101,8 +107,10 @@ impl Shared {
             let keys = Vec::from_iter(watches.iter().map(|watch| watch.keys(self)));
             let asked = Instant::now();
             let all = [keys.concat(), vec![alarm_key()]].concat();
+
             let records = store.read(&all).await;
             self.outage.note(asked, records.is_ok());
+
             let mut records = records?.into_iter();
             for (watch, keys) in watches.iter().zip(keys) {
                 let records = Vec::from_iter(records.by_ref().take(keys.len()));
@@ -112,6 +120,7 @@ impl Shared {
                 self.poll.alarm.note(alarm.version);
             }
         }
+
         self.poll.has_read.store(true, Ordering::Release);
         Ok(())
     }
@@ -127,11 +136,12 @@ impl Shared {
         if self.wake() {
             self.poll.wanted.notify_one();
         }
+
         read.cancelled().await;
         !self.poll.has_failed.load(Ordering::Acquire)
     }
 
-    /// Called with new jobs. A dormant worker first reads what has changed. Returns whether it was dormant.
+    /// Wakes a dormant worker, and waits until it has read the watched records. Called before new jobs start. Returns whether the worker was dormant.
     pub(super) async fn catch_up(&self) -> bool {
         let read = {
             let mut read = self.poll.read_after_waking.lock();
@@ -142,19 +152,21 @@ impl Shared {
             read.take_if(|read| read.is_cancelled());
             read.clone()
         };
+
         if let Some(read) = &read {
             self.stop.run_until_cancelled(read.cancelled()).await;
         }
         read.is_some()
     }
 
-    /// Has the next read begin at once, and waits for it. Jobs that wait at the same time share it. Returns false if the store
+    /// Starts the next read at once, and waits for it. Jobs that wait at the same time share it. Returns false if the store
     /// fails or the job is stopped.
     pub(crate) async fn read_again(&self, job: &RunningJob) -> bool {
         let works = || !self.poll.has_failed.load(Ordering::Acquire);
         if self.queue.state_store().is_none() || !works() {
             return false;
         }
+
         let read = self.poll.next_read.lock().clone();
         self.poll.wanted.notify_one();
         tokio::select! {

@@ -1,3 +1,5 @@
+//! The state that all tasks of a worker share.
+
 use std::{
     fmt, mem,
     sync::{
@@ -38,7 +40,7 @@ use crate::{
 /// What all stages of a worker need, and all that its features see of it. It has no field of any feature.
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
-    /// The same with a longer deadline, for the calls that the worker makes by itself.
+    /// `queue` with a longer deadline, for the calls that the worker makes by itself.
     pub(crate) patient: Queue,
     /// The handle that jobs get, whose successors a full backend still takes.
     pub(super) for_jobs: Queue,
@@ -53,7 +55,7 @@ pub(crate) struct Shared {
     pub(super) slot_wanted: Notify,
     /// The slots for runs whose jobs stay in their queues.
     pub(super) in_place: Arc<Semaphore>,
-    /// Notified when the report of the worker should not wait for its time.
+    /// Notified when the worker should store its report ahead of schedule.
     pub(crate) has_news: Notify,
     /// Work for single jobs, which a stopping worker waits for.
     pub(crate) tasks: TaskTracker,
@@ -93,11 +95,13 @@ impl Shared {
     ) -> Self {
         let abort = CancellationToken::new();
         let stop = abort.child_token();
+
         let attentive = hooks
             .before_any_run
             .iter()
             .filter(|hook| hook.sees_plain_jobs());
         let attention = Arc::new(AtomicUsize::new(attentive.count()));
+
         Self {
             patient: queue.patient(),
             for_jobs: queue.for_jobs(),
@@ -192,6 +196,7 @@ impl Shared {
             self.slot_wanted.notify_one();
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             // If the task had used up tokio's cooperative budget, the first poll would not queue the request.
@@ -215,7 +220,7 @@ impl Shared {
         self.settled.cancelled().await;
     }
 
-    /// Does some work until then.
+    /// Runs `work`, but only until a stopping worker has settled its last job.
     pub(crate) async fn until_settled(&self, work: impl Future) {
         self.settled.run_until_cancelled(work).await;
     }
@@ -235,6 +240,7 @@ impl Shared {
             self.stop.cancelled().await;
             second_signal().await;
         };
+
         tokio::select! {
             biased;
             () = self.abort.cancelled() => {}
@@ -257,6 +263,7 @@ impl Shared {
             concurrency = self.slots.size(),
             "worker started"
         );
+
         if !self.queue.capabilities().durable {
             tracing::info!(
                 "this driver stores jobs in memory: they are lost when the process exits"

@@ -1,3 +1,5 @@
+//! Turns Ctrl-C and SIGTERM into the shutdown of workers.
+
 use std::sync::{LazyLock, Once};
 
 use futures_util::FutureExt;
@@ -28,12 +30,15 @@ pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
     // A server and a worker in one process each wait for the signals, and each signal is logged only once.
     static LOG_FIRST: Once = Once::new();
     static LOG_SECOND: Once = Once::new();
+
     // A signal may arrive before the worker first polls the future.
     let signals = Handle::try_current().is_ok().then(Signals::listen);
+
     async move {
         let mut signals = signals.unwrap_or_else(Signals::listen);
         signals.next().await;
         LOG_FIRST.call_once(|| tracing::info!("shutting down; a second signal aborts"));
+
         let task = async move {
             signals.next().await;
             LOG_SECOND.call_once(|| tracing::warn!("second signal: aborting"));

@@ -3,8 +3,7 @@
 //!
 //! Services with different retentions may share a backend, and the workers of one may be away for
 //! days. Nothing tells which service a queue without a worker belongs to, so the longest retention
-//! applies. One record has it, and expires with the last dead letter that may need it. Only a worker
-//! with that retention sweeps, and the same record makes these workers take turns.
+//! applies. One record stores that retention, and expires with the last dead letter that may need it. A *sweep* maintains all unserved queues. Only a worker with the longest retention sweeps, and the same record makes these workers take turns.
 
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use crate::{
     telemetry::warn_once,
 };
 
-/// A worker that ends sooner takes no turn, since it would probably not finish the sweep.
+/// The delay before a worker's first sweep. A worker that ends sooner would probably not finish one.
 const FIRST_AFTER: Duration = Duration::from_secs(600);
 /// The pauses between a new worker's checks for queues without a worker. Such a mistake mostly comes
 /// with a deploy; later, only the sweeps check. The first pause lets other new workers report themselves.
@@ -80,6 +79,7 @@ impl Background for UnservedQueues {
                     if let Err(error) = swept {
                         tracing::debug!(%error, "failed to maintain the queues without a worker");
                     }
+
                     shared.rest(INTERVAL).await;
                 }
             };
@@ -135,6 +135,7 @@ async fn update(
         let Some(due_at) = due_at(&entry.value).filter(|_| is_longest) else {
             return Ok((None, false));
         };
+
         entry.value = Sweeps { retention, due_at };
         Ok((Some(entry.write().expires_in(keep)), true))
     };
@@ -189,6 +190,7 @@ async fn sweep(shared: &Shared) -> Result<()> {
     if queues.is_empty() {
         return Ok(());
     }
+
     sleep(RESTART).await;
     drop_served(shared, &mut queues).await?;
     check(shared).await;

@@ -1,3 +1,5 @@
+//! Runs the periodic maintenance that a driver asks for.
+
 use std::{sync::Arc, time::Duration};
 
 use super::shared::Shared;
@@ -6,7 +8,7 @@ use crate::{driver::Driver, job::QueueName, retry::TransientBackoff};
 /// The minimum pause between two passes, so that a driver that always requests another one does not
 /// cause a busy loop.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
-/// A driver that asks for shorter pauses may need its passes for due jobs, so a dormant worker keeps to them.
+/// The shortest pause that a dormant worker may extend. A driver that asks for shorter pauses may need its passes to make due jobs ready.
 const MAY_WAIT: Duration = Duration::from_secs(30);
 
 /// Runs the maintenance of the driver, and of the one that lends its state store.
@@ -34,6 +36,7 @@ async fn maintain(shared: &Shared, driver: &dyn Driver, queues: &[QueueName]) {
                 backoff.next_pause()
             }
         };
+
         tokio::select! {
             biased;
             () = shared.stop.cancelled() => return,

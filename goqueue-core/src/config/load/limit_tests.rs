@@ -8,6 +8,7 @@ fn a_limit_is_the_same_in_a_file_and_in_variables() {
     let limit = Limit::new(["cards", "refunds"])
         .concurrency(10)
         .rate("90/10s".parse().unwrap());
+
     let file = Config::from_toml(
         "limits.stripe = { queues = ['cards', 'refunds'], concurrency = 10, rate = '90/10s' }",
     );
@@ -16,6 +17,7 @@ fn a_limit_is_the_same_in_a_file_and_in_variables() {
         ("GOQUEUE_LIMITS__STRIPE__CONCURRENCY", "10"),
         ("GOQUEUE_LIMITS__STRIPE__RATE", "\"90 / 10S\"\r"),
     ]);
+
     for config in [file.unwrap(), from_environment(set).unwrap()] {
         assert_eq!(config.limits["stripe"], limit);
         assert_eq!(config.settings().pop().unwrap().value, "90/10s");

@@ -15,6 +15,7 @@ fn a_variable_is_read_as_what_its_setting_takes() {
         share: f64,
         open: bool,
     }
+
     let set = variables(&[
         ("GOQUEUE_REDIS__PREFIX", "007"),
         ("GOQUEUE_REDIS__NAME", "true"),
@@ -26,6 +27,7 @@ fn a_variable_is_read_as_what_its_setting_takes() {
     let table = from_environment(set)
         .unwrap()
         .driver_table::<Table>("redis");
+
     let expected = Table {
         prefix: "007".into(),
         name: "true".into(),
@@ -47,12 +49,14 @@ fn a_variable_for_a_table_is_refused_whatever_is_beside_it() {
         let expected = "config key `worker.queues` (GOQUEUE_WORKER__QUEUES): expected either";
         assert!(text.starts_with(expected), "{text}");
     }
+
     let deep = format!("GOQUEUE_{}B", "A__".repeat(20_000));
     let text = from_environment(variables(&[(&deep, "1")])).unwrap_err();
     assert!(
         text.to_string()
             .contains("expected at most 16 `__` separators")
     );
+
     let text = from_environment(variables(&[("GOQUEUE_CONFIG", "")])).unwrap_err();
     assert!(
         text.to_string()
@@ -64,6 +68,7 @@ fn a_variable_for_a_table_is_refused_whatever_is_beside_it() {
 #[test]
 fn a_url_keeps_its_login_wherever_it_is_given() {
     const URL: &str = "redis://:hunter2@host/0?password=hunter2";
+
     for variable in [
         "GOQUEUE_REDIS",
         "GOQUEUE_WORKER",
@@ -78,6 +83,7 @@ fn a_url_keeps_its_login_wherever_it_is_given() {
         let text = format!("{error} {error:?}");
         assert!(!text.contains("hunter2"), "{variable}: {text}");
     }
+
     for toml in [
         format!("worker.queues = {{ \"{URL}\" = 1 }}"),
         format!("\"{URL}\" = 1"),
@@ -99,6 +105,7 @@ fn a_url_keeps_its_login_wherever_it_is_given() {
     struct Table {
         _size: u8,
     }
+
     let config = from_environment(variables(&[("GOQUEUE_REDIS___SIZE", URL)])).unwrap();
     let error = config.driver_table::<Table>("redis").unwrap_err();
     let shown = format!("{error} {:?} {config:?}", config.settings());

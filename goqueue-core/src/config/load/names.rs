@@ -32,6 +32,7 @@ impl Respelt {
             };
             settings = table.entry(part).or_insert(Value::Null);
         }
+
         *settings = self.value.as_str().into();
     }
 }
@@ -40,7 +41,7 @@ fn as_in_variable(name: &str) -> String {
     name.to_ascii_lowercase().replace(['-', '.'], "_")
 }
 
-/// Removes and returns the variables for such entries of `file`.
+/// Removes and returns the variables whose entry has another spelling in `file`.
 pub(super) fn take_respelt(
     variables: &mut BTreeMap<String, String>,
     file: &Value,
@@ -56,6 +57,7 @@ pub(super) fn take_respelt(
         {
             names.entry(as_in_variable(name)).or_default().push(name);
         }
+
         for (variable, value) in &*variables {
             let key = key_of(variable);
             let Some(rest) = key
@@ -68,6 +70,7 @@ pub(super) fn take_respelt(
                 Some((name, field)) if !table.starts_with("worker.") => (name, Some(field)),
                 _ => (rest, None),
             };
+
             let name = match names.get(&as_in_variable(given)).map(Vec::as_slice) {
                 Some(all) if all.contains(&given) && !given.contains('.') => continue,
                 Some([name]) => *name,
@@ -82,6 +85,7 @@ pub(super) fn take_respelt(
                 }
                 _ => continue,
             };
+
             let path = table.split('.').chain([name]).chain(field);
             taken.push(Respelt {
                 variable: variable.clone(),
@@ -90,6 +94,7 @@ pub(super) fn take_respelt(
             });
         }
     }
+
     for respelt in &taken {
         variables.remove(&respelt.variable);
     }

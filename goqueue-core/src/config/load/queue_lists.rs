@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{ConfigError, bare, key_of};
 use crate::job::QueueName;
 
-/// The keys of these tables in `[worker]`, each with the number of a queue that is listed without one.
+/// The keys of these tables in `[worker]`, each with the default for a queue that is listed without a number.
 const TABLES: [(&str, Option<&str>); 2] = [("queues", Some("1")), ("queue_concurrency", None)];
 
 /// A variable with a list of queues.
@@ -29,6 +29,7 @@ impl QueueList {
         let worker = settings
             .as_object_mut()
             .map(|all| all.entry("worker").or_insert(json!({})));
+
         // A single value in place of the table is reported later.
         if let Some(Value::Object(worker)) = worker {
             worker.insert(self.table.into(), self.queues.clone().into());
@@ -49,11 +50,13 @@ pub(super) fn take_lists(
         else {
             continue;
         };
+
         let fail = |problem: String| ConfigError {
             key: key.clone(),
             origin: Some(variable.clone()),
             problem,
         };
+
         let inside = format!("{key}.");
         if let Some(other) = variables
             .keys()
@@ -63,6 +66,7 @@ pub(super) fn take_lists(
                 "expected either this list or `{other}`, got both"
             )));
         }
+
         // The text is not quoted, since a URL with a password may have ended up in this variable.
         let expected = "expected a list of different queues, such as `video=2,mail=5`";
         let queues = parse(&text, default).ok_or_else(|| fail(expected.into()))?;
@@ -72,6 +76,7 @@ pub(super) fn take_lists(
             queues,
         });
     }
+
     Ok(lists)
 }
 
@@ -81,6 +86,7 @@ fn parse(text: &str, default: Option<&str>) -> Option<Map<String, Value>> {
     let in_braces = text
         .strip_prefix('{')
         .and_then(|rest| rest.strip_suffix('}'));
+
     let mut queues = Map::new();
     for entry in in_braces.unwrap_or(text).trim().split_terminator(',') {
         // In `mail,3`, which is how Sidekiq writes it, the number is not meant as a queue.
@@ -91,6 +97,7 @@ fn parse(text: &str, default: Option<&str>) -> Option<Map<String, Value>> {
             return None;
         }
     }
+
     (!queues.is_empty()).then_some(queues)
 }
 
@@ -106,6 +113,7 @@ mod tests {
             "worker = { queues = { mail = 2 }, queue_concurrency = { mail = 4 } }",
         )
         .unwrap();
+
         let load = |name: &str, value| {
             let name = format!("GOQUEUE_WORKER__{name}");
             from_environment(variables(&[
@@ -113,6 +121,7 @@ mod tests {
                 (&name, value),
             ]))
         };
+
         for (name, value, expected) in [
             ("QUEUES", "video", "video=1 mail=4"),
             (
@@ -136,17 +145,20 @@ mod tests {
                 .queue_concurrency
                 .iter()
                 .map(|(name, jobs)| format!("{name}={jobs}"));
+
             assert_eq!(Vec::from_iter(weights.chain(slots)).join(" "), expected);
             assert_eq!(
                 config.variable_of("worker.queues").is_some(),
                 name.starts_with("QUEUES")
             );
         }
+
         for value in ["", "a b", "a,a", "a=0", "a=x", "a=1001", "a,,b", "a,3"] {
             let error = load("QUEUES", value).unwrap_err().to_string();
             assert!(error.contains("(GOQUEUE_WORKER__QUEUES)"), "{error}");
         }
         assert!(load("QUEUE_CONCURRENCY", "video").is_err());
+
         std::fs::remove_file(file).unwrap();
     }
 }

@@ -26,6 +26,7 @@ fn a_variable_means_the_same_in_each_spelling() {
                 .unwrap()
                 .settings()
         };
+
         let wrapped = ["_\r", "_\n", " _ ", "\"_\"\r", "'_'"].map(|form| form.replace('_', clean));
         for other in wrapped
             .iter()
@@ -35,6 +36,7 @@ fn a_variable_means_the_same_in_each_spelling() {
             assert_eq!(read(other), read(clean), "{other:?}");
         }
     }
+
     assert!(from_environment(variables(&[("GOQUEUE_WORKER__STRICT", "2")])).is_err());
     let config = from_environment(variables(&[("GOQUEUE_REDIS__PREFIX", "'a' \r")])).unwrap();
     assert_eq!(config.settings().pop().unwrap().value, "'a' ");
@@ -55,6 +57,7 @@ fn the_variables_of_kubernetes_services_are_ignored() {
             assert_eq!(config.unwrap().settings(), Config::default().settings());
         }
     }
+
     assert!(from_environment(variables(&[("GOQUEUE_REDIS_PORT", "6379")])).is_err());
     let queue = variables(&[("GOQUEUE_WORKER__QUEUES__SERVICE_HOST", "2")]);
     assert_eq!(from_environment(queue).unwrap().worker.queues.len(), 1);
@@ -75,6 +78,7 @@ fn units_may_be_capitals_but_m_means_months() {
         assert_eq!(parse_duration(text), Some(Duration::from_secs(seconds)));
         assert_eq!(duration_warning(text), None);
     }
+
     assert_eq!(parse_duration("5M"), parse_duration("5months"));
     assert!(
         duration_warning("5M")
@@ -93,6 +97,7 @@ fn a_file_is_read_or_the_cause_is_named() {
         std::fs::remove_file(&path).unwrap();
         config.map_err(|error| error.to_string())
     };
+
     assert!(
         read("\u{feff}[worker]\r\nstrict = true\r\n".as_bytes())
             .unwrap()
@@ -105,6 +110,7 @@ fn a_file_is_read_or_the_cause_is_named() {
             .unwrap_err()
             .contains("at most 4 MiB")
     );
+
     let error = Config::from_file(Path::new("~/goqueue.toml")).unwrap_err();
     assert!(error.to_string().contains("only a shell expands `~`"));
 }

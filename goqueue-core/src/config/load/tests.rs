@@ -1,3 +1,5 @@
+//! Loading settings from files and variables, and the errors for invalid ones.
+
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -54,6 +56,7 @@ fn the_documented_file_reads_as_documented() {
         "#,
     )
     .unwrap();
+
     assert_eq!(config.driver, DriverUrl::new("redis://127.0.0.1:6379/0"));
     assert_eq!(config.worker.concurrency, 7);
     assert_eq!(config.worker.lease, Duration::from_secs(45));
@@ -93,6 +96,7 @@ fn variables_win_over_nothing_and_are_named_in_errors() {
 fn a_misspelt_variable_is_an_error_too() {
     let error = from_environment(variables(&[("GOQUEUE_WORKER__LEESE", "1s")])).unwrap_err();
     let text = error.to_string();
+
     assert!(
         text.starts_with("config key `worker.leese` (GOQUEUE_WORKER__LEESE): "),
         "{text}"
@@ -111,12 +115,14 @@ fn an_unknown_key_names_itself_and_what_is_allowed() {
         text.contains("expected one of `concurrency`, `queues`, `queue_concurrency`, `strict`"),
         "{text}"
     );
+
     assert!(message("colour = 1").contains("unknown field `colour`"));
     assert_eq!(
         message("[redsi]\nprefix = \"app\""),
         "config key `redsi`: unknown table, expected one of `worker`, `worker.queues`, `worker.queue_concurrency`, `retry`, \
          `dead_letter`, `state`, `finished`, `limits`, `encryption`, `encryption.keys`, `serve`, `forward`, `memory`, `redis`"
     );
+
     // Also when the key looks like a secret.
     let text = message("drivers = \"mysql://u:hunter2@db\"");
     assert!(
@@ -165,11 +171,13 @@ fn an_error_in_the_table_of_a_driver_says_where_it_was_set() {
     struct Table {
         _size: u8,
     }
+
     let set = variables(&[
         ("GOQUEUE_REDIS___SIZE", "large"),
         ("GOQUEUE_DRIVER", "redis://h/zero"),
     ]);
     let config = from_environment(set).unwrap();
+
     let error = config
         .driver_table::<Table>("redis")
         .unwrap_err()
@@ -185,6 +193,7 @@ fn an_error_in_the_table_of_a_driver_says_where_it_was_set() {
         text,
         "config key `driver` (GOQUEUE_DRIVER): got database `zero`"
     );
+
     let text = config
         .with_driver("redis://h/one")
         .located(refused())
@@ -244,6 +253,7 @@ fn values_out_of_range_say_what_is_allowed() {
             "`enqueue_timeout`: expected at least 1ms, got 0ns",
         ),
     ];
+
     for (toml, expected) in cases {
         let text = message(toml);
         assert!(text.contains(expected), "{toml:?} gave {text:?}");
@@ -272,6 +282,7 @@ fn secrets_are_never_quoted() {
         #[serde(default)]
         _password: Option<bool>,
     }
+
     assert!(!message("driver = 31337").contains("31337"));
     for (given, secret) in [("\"hunter2\"", "hunter2"), ("990044", "990044")] {
         let config = from_toml(&format!("[redis]\n_password = {given}")).unwrap();
@@ -280,6 +291,7 @@ fn secrets_are_never_quoted() {
         assert!(error.to_string().contains("`redis._password`"), "{error}");
         assert!(!format!("{error} {error:?} {error:#?}").contains(secret));
     }
+
     let config = from_toml("driver = \"mysql://u:hunter2@db/app?password=hunter2\"").unwrap();
     assert!(!format!("{config:?}").contains("hunter2"), "{config:?}");
 }
@@ -290,6 +302,7 @@ fn an_absent_table_is_the_default() {
     struct Table {
         size: u8,
     }
+
     let config = from_toml("[memory]\nsize = 3").unwrap();
     assert_eq!(
         config.driver_table::<Table>("memory").unwrap(),
@@ -307,6 +320,7 @@ fn settings_say_what_is_in_force_and_who_set_it() {
     let toml = "driver = \"redis://u:hunter2@h\"\n[worker]\nlease = \"45s\"\nqueues = { mail = 3 }\n\
                 [redis]\nprefix = \"app\"\npassword = \"hunter2\"\n";
     std::fs::write(&file, toml).unwrap();
+
     let set = variables(&[
         ("GOQUEUE_WORKER__LEASE", "1m 30s"),
         ("GOQUEUE_CONFIG", "/nowhere"),
@@ -320,6 +334,7 @@ fn settings_say_what_is_in_force_and_who_set_it() {
         let setting = settings.iter().find(|setting| setting.key == key).unwrap();
         (setting.value.as_str(), setting.source.as_deref())
     };
+
     assert_eq!(of("driver"), ("redis://***@h", Some(path.as_str())));
     assert_eq!(
         of("worker.lease"),

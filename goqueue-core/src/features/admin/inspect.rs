@@ -74,11 +74,13 @@ impl Inspect for Inner {
             name: queue,
             can_look_up: handle.can_look_up(),
         };
+
         // A backend without lookups lists only as many letters as fit into memory, so a large number takes several rounds.
         let expected = match which {
             Selection::All if !letters.can_look_up => inspect.stats(queue).await?.dead,
             _ => 0,
         };
+
         let mut seen = BTreeSet::new();
         let mut requeued = 0;
         loop {
@@ -93,11 +95,13 @@ impl Inspect for Inner {
                     tracing::warn!(%queue, %first, "not retrying dead letters that would not run");
                 }
             }
+
             // A job that has died again in the meantime is not retried twice.
             ids.retain(|id| seen.insert(*id));
             if ids.is_empty() {
                 return Ok(requeued);
             }
+
             requeued += requeue(&handle, &letters, Selection::Ids(ids)).await?;
             if requeued >= expected {
                 return Ok(requeued);
@@ -150,7 +154,7 @@ impl Inspect for Inner {
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
         let inspect = self.of_driver()?;
         if let Some(store) = self.to_queue().optional_store() {
-            // Otherwise the run would take it for a wake-up by a signal or a child, and go on waiting for its retry.
+            // Otherwise the run would mistake its early start for a wake-up by a signal or a child, and go on waiting for its retry.
             let make_due = |history: &mut history::History| {
                 history.not_before = None;
                 history.step_retry = None;
@@ -158,6 +162,7 @@ impl Inspect for Inner {
             history::edit(store, ids, make_due).await?;
             end_pauses(store, ids).await?;
         }
+
         inspect.run_now(queue, ids).await
     }
 

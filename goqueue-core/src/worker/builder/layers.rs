@@ -63,6 +63,7 @@ impl WorkerBuilder {
             .iter()
             .filter(|layer| layer.role == LayerRole::Fixed);
         let fixed = Vec::from_iter(fixed.map(|layer| layer.type_name));
+
         let mut stack = Vec::new();
         let mut innermost = Vec::new();
         for layer in self.layers.drain(..) {
@@ -77,10 +78,12 @@ impl WorkerBuilder {
                 LayerRole::Default | LayerRole::Fixed => stack.push(layer),
             }
         }
+
         stack.append(&mut innermost);
         stack.dedup_by(|inner, outer| {
             inner.role == LayerRole::Innermost && inner.type_name == outer.type_name
         });
+
         let handlers = JobService::handlers(Arc::clone(registry));
         stack
             .into_iter()

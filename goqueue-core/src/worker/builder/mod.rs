@@ -1,3 +1,5 @@
+//! The builder of a worker, and its options.
+
 mod layers;
 mod unused;
 mod validate;
@@ -48,7 +50,7 @@ pub struct WorkerBuilder {
     pub(crate) state: StateMap,
     sink: Option<Arc<dyn DeadLetters>>,
     on_complete: Vec<OnComplete>,
-    /// What the setters of features have set, each under a type of its own.
+    /// The options of features. Each feature stores its options under its own type.
     pub(crate) options: StateMap,
 }
 
@@ -80,6 +82,7 @@ impl WorkerBuilder {
             has_test_clock: queue.driver().test_time().is_some(),
             waits_for_groups: true,
         };
+
         Self {
             queue,
             settings,
@@ -340,6 +343,7 @@ impl WorkerBuilder {
     ) -> Worker {
         let mut settings = self.settings.clone();
         settings.reserve_ahead &= super::fetch::pace::is_harmless(&self.queue, &settings);
+
         let (settle, receivers) = settle::Stage::new(
             &settings,
             &hooks,
@@ -352,6 +356,7 @@ impl WorkerBuilder {
             let run = run::Stage::new(service, registry, state);
             Shared::new(self.queue.clone(), settings, hooks, run, settle)
         });
+
         Worker {
             end: shared.ended.clone().drop_guard(),
             shared,

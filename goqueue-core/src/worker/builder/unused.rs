@@ -30,12 +30,14 @@ impl WorkerBuilder {
                 warn(&option, "the `concurrency` of the whole worker is lower");
             }
         }
+
         if settings.strict && settings.queues.len() == 1 {
             warn(
                 "strict",
                 "it orders queues, and the worker serves only one; for priorities, use `strict_priorities`",
             );
         }
+
         if settings.strict_priorities
             && self
                 .queue
@@ -45,6 +47,7 @@ impl WorkerBuilder {
         {
             warn("strict_priorities", "the backend has no priorities");
         }
+
         let mut limited = self
             .queue
             .config()
@@ -58,6 +61,7 @@ impl WorkerBuilder {
         } else if settings.prefetch > 0 && !may_prefetch(settings) {
             warn("prefetch", "`max_lost_workers` is 1");
         }
+
         if self.sink.is_some() && settings.dead_letter == DeadLetterMode::Discard {
             warn(
                 "dead_letters",
@@ -77,6 +81,7 @@ impl WorkerBuilder {
     fn warn_of_unserved_types(&self, registry: &Registry, has_named_queues: bool) {
         let served = Vec::from_iter(self.settings.queues.iter().map(|(queue, _)| queue.as_str()));
         let of_types = registry.queues();
+
         if registry.has_patterns() {
             if !has_named_queues {
                 tracing::warn!(
@@ -119,7 +124,7 @@ impl WorkerBuilder {
         }
     }
 
-    /// Without this, a change of the backend would only show when such a job is enqueued.
+    /// Warns of job types with attributes that the backend does not support. Otherwise the problem would only show when such a job is enqueued.
     fn warn_of_unsupported_attributes(&self, registry: &Registry) {
         for name in registry.type_names() {
             let options = registry.declared_options(name).unwrap_or_default();
@@ -141,11 +146,12 @@ impl WorkerBuilder {
         }
     }
 
-    /// An operator who sets a variable cannot see that the code overrides it.
+    /// Warns of environment variables that the program overrides, since the operator who sets them cannot see that.
     fn warn_of_overridden_variables(&self) {
         let config = self.queue.config();
         let given = &config.worker;
         let used = &self.settings;
+
         let has_concurrency = |(queue, jobs)| used.queue_concurrency.get(queue) == Some(jobs);
         let applies = [
             ("worker.concurrency", used.concurrency == given.concurrency),
@@ -187,6 +193,8 @@ impl WorkerBuilder {
                 used.dead_letter == config.dead_letter.mode,
             ),
         ];
+
+        // With equal attempts, the policies can only differ in their delays.
         let has_same_delays = used.retry.max_attempts(1) == config.retry.max_attempts(1);
         let delays = [
             "retry.initial_delay",
@@ -194,6 +202,7 @@ impl WorkerBuilder {
             "retry.max_delay",
             "retry.jitter",
         ];
+
         for (key, applies) in applies
             .into_iter()
             .chain(delays.map(|key| (key, has_same_delays)))

@@ -17,6 +17,7 @@ impl WorkerBuilder {
         } else {
             Registry::default()
         };
+
         for registration in &self.explicit {
             registry.add(registration)?;
         }
@@ -26,6 +27,7 @@ impl WorkerBuilder {
         if registry.is_empty() {
             return Err(Error::EmptyRegistry);
         }
+
         let settings = &mut self.settings;
         let are_named = !(self.named_queues.is_empty() && settings.queues.is_empty());
         settings.queues = queues(&self.named_queues, &settings.queues, &registry)?;
@@ -34,6 +36,7 @@ impl WorkerBuilder {
                 .queue_concurrency
                 .insert(QueueName::new(name)?, *jobs);
         }
+
         check(settings)?;
         let idle_poll = self.queue.config().worker.idle_poll;
         if let Some(given) = idle_poll.filter(|time| !IDLE_POLLS.contains(time)) {
@@ -43,9 +46,11 @@ impl WorkerBuilder {
                 allowed: "1s to 1h",
             });
         }
+
         if settings.prefetch > 0 && !self.queue.capabilities().release_without_attempt {
             return Err(self.queue.unsupported("worker.prefetch"));
         }
+
         self.warn_of_unused(&registry, are_named);
         Ok(registry)
     }
@@ -65,6 +70,7 @@ fn queues(
                 allowed: "1 to 1000",
             });
         }
+
         let name = QueueName::new(name)?;
         if queues.iter().any(|(known, _)| *known == name) {
             return Err(Error::InvalidSetting {
@@ -73,14 +79,17 @@ fn queues(
                 allowed: "each queue once",
             });
         }
+
         queues.push((name, *weight));
     }
+
     if !queues.is_empty() {
         return Ok(queues);
     }
     if !configured.is_empty() {
         return Ok(configured.to_vec());
     }
+
     let mut names = registry.queues();
     if !names.contains(&DEFAULT_QUEUE) {
         names.push(DEFAULT_QUEUE);
@@ -107,6 +116,7 @@ fn check(settings: &Settings) -> Result<()> {
     for jobs in settings.queue_concurrency.values() {
         check_concurrency("queue_concurrency", *jobs)?;
     }
+
     if !(MIN_LEASE..=MAX_LEASE).contains(&settings.lease) {
         return Err(Error::InvalidSetting {
             setting: "lease",
@@ -114,6 +124,7 @@ fn check(settings: &Settings) -> Result<()> {
             allowed: "100ms to 12h (the lease is extended while the job runs)",
         });
     }
+
     if settings.max_lost_workers == 0 {
         return Err(Error::InvalidSetting {
             setting: "max_lost_workers",
@@ -121,6 +132,7 @@ fn check(settings: &Settings) -> Result<()> {
             allowed: "at least 1",
         });
     }
+
     settings.retry.check()?;
     check_whole_millis("timeout", settings.timeout)
 }

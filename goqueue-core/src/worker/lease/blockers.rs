@@ -22,7 +22,7 @@ const HOLD: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Blockers {
-    /// Whether `held_until` is set. Saves each poll the lock.
+    /// Whether `held_until` is set, so that most polls need not lock it.
     is_holding: AtomicBool,
     held_until: Mutex<Option<Instant>>,
     /// The slowest poll since the task that renews leases last woke. That task takes it.

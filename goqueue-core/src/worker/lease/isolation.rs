@@ -1,5 +1,7 @@
 //! Which [suspect](crate::worker::run::suspects) has the turn in a worker, and whether the worker
 //! is closed to other jobs for it.
+//!
+//! A suspect is a job that may have killed its workers. A worker runs one suspect at a time, which has the *turn*. A *closed* worker starts no other job.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
@@ -30,7 +32,7 @@ struct State {
     suspect: Option<u64>,
     /// Set while the worker starts no other job. The fetcher waits until it is cleared.
     closed_at: Option<Instant>,
-    /// When the last turn began, or else the worker.
+    /// When the last turn began. Before the first turn, when the worker was built.
     began: Instant,
     /// The end of the break in which other jobs catch up.
     next_turn: Instant,
@@ -54,6 +56,7 @@ impl Isolation {
             began: Instant::now(),
             next_turn: Instant::now(),
         };
+
         Self {
             state: watch::Sender::new(state),
             waiting: Mutex::default(),
@@ -107,6 +110,7 @@ impl Isolation {
     pub(crate) fn begin_turn(&self, job: &RunningJob) {
         job.has_turn.store(true, Ordering::Release);
         self.waiting.lock().remove(&job.lease().id);
+
         self.state.send_modify(|state| {
             state.suspect = Some(job.key);
             state.began = Instant::now();

@@ -1,4 +1,4 @@
-//! Keeps the leases of jobs through all three stages.
+//! Keeps the leases of jobs while they are fetched, run and settled.
 //!
 //! Leases are extended on the runtime of the handlers, because the connections of the drivers usually live there. A job that succeeds
 //! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
@@ -46,13 +46,16 @@ async fn keep(shared: &Arc<Shared>) {
     let lease = shared.settings.lease;
     let mut pause = lease / 4;
     let mut passes = JoinSet::new();
+
     loop {
         let due = Instant::now() + pause;
         sleep_until(due).await;
         warn_if_blocked(shared, due.elapsed());
+
         while let Some(ended) = passes.try_join_next() {
             ended.unwrap_or_else(pass_panic_on);
         }
+
         // A pass that is late may hang or be slow. So it continues beside the next one.
         let shared = Arc::clone(shared);
         let (done, answer) = oneshot::channel();
@@ -60,6 +63,7 @@ async fn keep(shared: &Arc<Shared>) {
             let _ = done.send(timeout(lease, extend_due(&shared, lease)).await == Ok(true));
         };
         passes.spawn(task.boxed());
+
         let answer = timeout(lease / 4, answer).await;
         if answer.is_err() {
             tracing::warn!("timed out extending leases");
@@ -80,6 +84,7 @@ async fn watch(shared: &Shared) {
             .map_or(later, |end| end.min(later));
         *shared.next_beat.lock() = Some(ends);
         sleep_until(ends).await;
+
         let now = Instant::now();
         for job in shared.running.matching(|job| job.expires_at() <= now) {
             lose(&job);
@@ -116,6 +121,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
             && !job.is_in_place()
     });
     due.order_by_key(|job| job.expires_at());
+
     // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs their leases.
     let refused = Vec::from_iter(due.extract_if(.., |job| job.is_refused.load(Relaxed)));
     tokio::join!(extend_now(shared, &due), extend_now(shared, &refused)) == (true, true)
@@ -133,6 +139,7 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
     let now = Instant::now();
     let leases: Vec<Lease> = jobs.iter().map(|job| job.lease().clone()).collect();
     let count = leases.len();
+
     let answer = shared.driver().extend(leases, lease);
     match answer.await {
         Ok(outcomes) => {

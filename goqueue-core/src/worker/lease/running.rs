@@ -1,3 +1,5 @@
+//! Tracks the jobs of a worker from their claim until they are settled.
+
 use std::{
     collections::{HashMap, HashSet},
     sync::{
@@ -55,10 +57,12 @@ impl RunningSet {
         let key = self.next_key.fetch_add(1, Ordering::Relaxed);
         let expires_at = after(asked, self.lease);
         let job = Arc::new(RunningJob::new(key, reserved, expires_at));
+
         self.lock().insert(key, Arc::clone(&job));
         if self.stopped_at.get().is_some() {
             job.stop(Interruption::Shutdown);
         }
+
         job
     }
 
@@ -102,7 +106,7 @@ impl RunningSet {
     /// Returns whether a redelivered job has already succeeded here, and forgets it.
     pub(crate) fn has_succeeded(&self, id: JobId) -> bool {
         let mut succeeded = self.succeeded.lock();
-        // Almost always empty, and hashing the id takes longer than looking.
+        // The set is almost always empty, and checking that is faster than hashing the id.
         !succeeded.is_empty() && succeeded.remove(&id)
     }
 
@@ -133,7 +137,7 @@ impl RunningSet {
         self.lock().values().all(is_refused) && self.follow_ups.load(Ordering::Acquire) == 0
     }
 
-    /// Counts as a job until [`end_follow_up`](Self::end_follow_up), for work that may make a settled job due again.
+    /// Keeps the worker from counting as idle until [`end_follow_up`](Self::end_follow_up), during work that may make a settled job due again.
     pub(crate) fn begin_follow_up(&self) {
         self.follow_ups.fetch_add(1, Ordering::AcqRel);
     }

@@ -1,3 +1,5 @@
+//! Tracks whether a worker can reach its backend.
+
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -103,12 +105,13 @@ impl HealthCell {
         Failing(self)
     }
 
-    /// Notes the result of a call, and returns that of the previous one.
+    /// Records the result of a call, and returns the result of the previous call.
     fn change(&self, to: HealthStatus, error: Option<&crate::error::Error>) -> HealthStatus {
         let mut state = self.lock();
         if let Some(error) = error {
             state.last_error = Some(error.to_string());
         }
+
         let before = std::mem::replace(&mut state.last_call, to);
         state.update();
         before

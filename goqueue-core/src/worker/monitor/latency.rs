@@ -1,3 +1,5 @@
+//! Measures the latency of a worker's calls to the backend.
+
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
@@ -30,6 +32,7 @@ impl LatencyCell {
             0 => took,
             before => before - before / 8 + took / 8,
         };
+
         self.last.store(took, Relaxed);
         self.average.store(average.max(1), Relaxed);
     }
@@ -52,16 +55,20 @@ mod tests {
     fn the_average_follows_and_the_last_is_the_last() {
         let cell = LatencyCell::default();
         assert_eq!(cell.read(), None);
+
         let millis = Duration::from_millis;
         cell.note(millis(80));
         assert_eq!(cell.read().unwrap().average, millis(80));
+
         cell.note(millis(160));
         let read = cell.read().unwrap();
         assert_eq!((read.last, read.average), (millis(160), millis(90)));
+
         for _ in 0..100 {
             cell.note(millis(8));
         }
         assert!(cell.read().unwrap().average < millis(9));
+
         cell.note(Duration::ZERO);
         assert_eq!(cell.read().unwrap().last, Duration::from_nanos(1));
     }

@@ -1,3 +1,5 @@
+//! Measures how much of the time all slots of a worker are taken.
+
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -82,12 +84,15 @@ mod tests {
         let load = LoadCell::new();
         pass(60).await;
         assert_eq!(load.share(), 0.0);
+
         load.now(true);
         pass(10).await;
         // Read in the middle of a loaded period.
         assert!((load.share() - 0.632).abs() < 0.001, "{}", load.share());
+
         pass(30).await;
         assert!(load.share() > 0.98);
+
         load.now(false);
         pass(10).await;
         assert!((load.share() - 0.361).abs() < 0.001, "{}", load.share());
@@ -102,6 +107,7 @@ mod tests {
             load.now(false);
             advance(Duration::from_millis(500)).await;
         }
+
         assert!((load.share() - 0.5).abs() < 0.03, "{}", load.share());
     }
 

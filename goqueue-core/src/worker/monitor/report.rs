@@ -1,3 +1,5 @@
+//! The counts that a worker returns when it stops.
+
 /// The final report of a worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

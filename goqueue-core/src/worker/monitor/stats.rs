@@ -1,3 +1,5 @@
+//! Counts the runs of a worker by outcome, and reports its load.
+
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::{
@@ -114,6 +116,7 @@ impl StatsCell {
             JobOutcome::Released => &self.released,
             JobOutcome::LeaseLost => &self.lease_lost,
         };
+
         counter.fetch_add(1, Relaxed);
     }
 

@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// The deliveries of a job are only taken for a wait of at least this length, since a few may have been failed runs.
+/// A waiting time that is estimated from a job's deliveries only counts from this length on, since a few deliveries may have been failed runs.
 const LEAST_COUNTED_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// How often to try to read the state of a job before its slot is left to jobs that need no store.
@@ -35,12 +35,14 @@ const MAX_FAILURES: u32 = 3;
 pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     let running = context.running();
     let job = context.envelope();
+
     if let Some(word) = job.not_understood() {
         return Err(leave_to_newer(shared, running, word));
     }
     if let Err(DecodeError::Missing(label)) = &context.plan().decoded {
         return Err(without_key(shared, running, label));
     }
+
     let is_plain = job.is_plain() && !shared.is_attended(running);
     if !is_plain {
         ask(&shared.hooks.before_any_run, |hook| {
@@ -48,6 +50,7 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
         })
         .await?;
     }
+
     if context.plan().handler.is_none() {
         return Err(Box::pin(without_handler(shared, running, context)).await);
     }
@@ -57,7 +60,8 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
         })
         .await?;
     }
-    // Only now, so that its batch, its parent and its outcome learn of the dead letter.
+
+    // Checked after the hooks, so that the job's batch, its parent and its outcome learn of the dead letter.
     if let Err(error) = &context.plan().decoded {
         let error = format!("failed to decode payload: {error}");
         return Err(Refusal::Decided(Decision::dead(
@@ -65,6 +69,7 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
             error,
         )));
     }
+
     Ok(())
 }
 
@@ -99,6 +104,7 @@ pub(crate) fn check_in_turn<'a>(
         if shared.is_store_away() {
             return Err(Refusal::InTurn(shared.without_store()));
         }
+
         let answer = shared.queue.within_deadline("check a job", check).await;
         answer.unwrap_or_else(|error| {
             if shared.may_warn_of_store() {
@@ -118,6 +124,7 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
     let id = running.lease().id;
     let mut backoff = TransientBackoff::new();
     let mut failures = 0;
+
     loop {
         if (failures >= MAX_FAILURES || shared.is_store_away()) && !spends_attempt(shared) {
             return Err(Refusal::Later(shared.without_store()));
@@ -129,6 +136,7 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
                 () = running.token().cancelled() => return Err(Refusal::Later(Duration::ZERO)),
             }
         }
+
         let error = match decide().await {
             Ok(admission) => return admission,
             Err(error) => error,
@@ -136,6 +144,7 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
         if !error.is_transient() {
             return Err(without_store(shared, running, &error));
         }
+
         if shared.may_warn_of_store() {
             tracing::warn!(%error, job = %id, "failed to read the state of a job; retrying");
         }
@@ -157,12 +166,13 @@ fn without_store(shared: &Shared, running: &RunningJob, error: &Error) -> Refusa
             "this worker cannot store outcomes, leaving tracked jobs and batches to others"
         );
     }
+
     Refusal::Later(pause_of(shared, running, seen.waited))
 }
 
 /// Leaves a job to workers of a newer version, however long that takes.
 fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Refusal {
-    // No job name contains a space.
+    // The space keeps this entry apart from job names, which cannot contain one.
     let seen = shared.run.unknown.see(
         &format!("requires {requires}"),
         running.lease().id,
@@ -175,6 +185,7 @@ fn leave_to_newer(shared: &Shared, running: &RunningJob, requires: &str) -> Refu
             "job was enqueued by a newer version of goqueue, leaving it for a worker that understands it"
         );
     }
+
     Refusal::Later(pause_of(shared, running, seen.waited))
 }
 
@@ -191,6 +202,7 @@ fn without_key(shared: &Shared, running: &RunningJob, label: &str) -> Refusal {
             "missing key or codec for job, leaving it for another worker"
         );
     }
+
     Refusal::Later(pause_of(shared, running, seen.waited))
 }
 
@@ -199,6 +211,7 @@ fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration
     if !spends_attempt(shared) {
         return pause(waited, shared.settings.skips_time);
     }
+
     // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
     let waited = waited.max(doubled(running.attempt()).min(running.lease().id.age()));
     let longest = shared.queue.capabilities().delay.max;
@@ -217,9 +230,9 @@ fn spends_attempt(shared: &Shared) -> bool {
 /// How long a job has waited for a worker that can run it.
 pub(super) struct Wait {
     pub(super) seen: Seen,
-    /// The part in which no such worker was known.
+    /// The part of the wait in which no such worker was known.
     unhandled: Duration,
-    /// Whether that has reached `worker.unknown_job_timeout`.
+    /// Whether `unhandled` has reached `worker.unknown_job_timeout`.
     pub(super) is_over: bool,
 }
 
@@ -238,6 +251,7 @@ impl Wait {
         } else {
             Duration::ZERO
         };
+
         let mut seen = names.see(context.name(), context.id(), age, away);
         let mut unhandled = seen.waited.min(names.unhandled_for(context.name()));
         if shared.settings.skips_time {

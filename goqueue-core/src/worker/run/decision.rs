@@ -123,6 +123,7 @@ pub(crate) fn decide(
     let Err(error) = answer else {
         return Decision::succeeded();
     };
+
     let is_last = run >= max_attempts;
     match error.kind() {
         JobErrorKind::Retry | JobErrorKind::RetryIn(_) if is_last => {
@@ -149,10 +150,12 @@ pub fn shortened_to(error: String, most: usize) -> String {
     if error.len() <= most {
         return error;
     }
+
     let text = error.trim_end();
     let last_line = text.rfind('\n').map(|at| &text[at..]);
     let last_line = last_line.filter(|line| line.len() <= most / 4);
     let last_line = last_line.unwrap_or_default();
+
     let rest = &text[..text.len() - last_line.len()];
     let start = &rest[..rest.floor_char_boundary(most - last_line.len())];
     format!("{start}…{last_line}")
@@ -182,6 +185,7 @@ mod tests {
             outcome("e".into(), 3),
             JobOutcome::Dead(DeadReason::Exhausted)
         );
+
         let later = || JobError::retry_in(Duration::from_secs(9), "busy");
         assert_eq!(
             outcome(later(), 1),

@@ -33,11 +33,13 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     } = job;
     debug_assert!(shared.running.has(&running), "worker rule 1");
     debug_assert!(!running.is_settling.load(Relaxed), "worker rule 2");
+
     running.occupy(slot);
     let _cleanup = Cleanup {
         shared: &shared,
         running: Arc::clone(&running),
     };
+
     let started = Instant::now();
     let mut context = None;
     let ended = execute(&shared, &running, &mut context).await;
@@ -46,6 +48,7 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     {
         Box::pin(shared.abort.run_until_cancelled(refunds)).await;
     }
+
     match conclude(&shared, running, ended) {
         Next::Submit(mut run) => {
             measure(&shared, &mut run, context.as_ref(), started);
@@ -75,6 +78,7 @@ fn conclude(shared: &Shared, job: Arc<RunningJob>, ended: Result<Decision, Refus
         shared.running.remove(&job);
         return Next::Nothing;
     }
+
     match ended {
         Ok(decision) | Err(Refusal::Decided(decision)) => Next::Submit(Run::new(job, decision)),
         Err(Refusal::Surplus(decision)) => Next::Submit(Run::new(job, decision).unrecorded()),
@@ -97,15 +101,18 @@ async fn execute(
     if shared.stop.is_cancelled() {
         return Err(Refusal::Later(Duration::ZERO));
     }
+
     let envelope = running
         .envelope()
         .map_err(|error| undecodable(shared, running, &error))?;
     let is_suspect = is_suspect(shared, running);
     let context = decoded.insert(plan(shared, running, envelope, !is_suspect));
+
     if context.plan().handler.is_none() && !is_suspect {
         Box::pin(siblings::pass_on(shared, context)).await?;
     }
     admit(shared, context).await?;
+
     if is_suspect {
         // Boxed, so that it does not enlarge the future of every job.
         return Box::pin(run_in_turn(
@@ -116,16 +123,17 @@ async fn execute(
         ))
         .await;
     }
+
     Ok(handler::run(shared, context).await)
 }
 
-/// Asks the type for its options only now: that may deserialize the payload, which may be what crashes workers.
+/// Runs a suspect: a job that may have killed its workers. Its type is asked for its options only now, because that may deserialize the payload, which may be the cause of the crashes.
 async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, context: &JobContext) -> Decision {
     let envelope = Arc::clone(context.envelope());
     handler::run(shared, &plan(shared, running, envelope, true)).await
 }
 
-/// Creates the context of a run.
+/// Creates the context of a run. The options of the job's type only apply if `asks_type` is set.
 fn plan(
     shared: &Shared,
     running: &Arc<RunningJob>,
@@ -134,6 +142,7 @@ fn plan(
 ) -> JobContext {
     let stage = &shared.run;
     let settings = &shared.settings;
+
     let decoded = shared.queue.codecs().open(&job);
     let json = decoded.as_ref().ok().and_then(Option::as_deref);
     let of_type = asks_type
@@ -141,6 +150,7 @@ fn plan(
         .flatten();
     let options = job.options_of_runs(of_type);
     let (retry, max_attempts) = settings.retry_of(options.retry, options.max_attempts);
+
     let plan = Plan {
         handler: stage.handler_of(&job.name, &running.lease().queue),
         max_attempts,

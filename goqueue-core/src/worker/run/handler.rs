@@ -45,6 +45,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
             running.attachments.iter().for_each(|value| value.end());
             return Decision::released_for(delay);
         }
+
         // The job's time is up. A second call gives the layers its error instead of a snooze.
         answer = Box::pin(call(shared, context)).await;
     }
@@ -52,6 +53,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     if running.is_run_stopped() && answer.as_ref().is_none_or(is_failure) {
         answer = Some(Err(JobError::from(STOPPED)));
     }
+
     let left = if has_timed_out(running) || running.is_run_stopped() {
         Duration::ZERO
     } else {
@@ -61,14 +63,17 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         let job = context.id();
         let name = context.name();
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
-        // Also when the worker stops: if the job were released, its next run could begin beside the thread.
+
+        // The job waits even when the worker stops: if the job were released, its next run could begin beside the thread.
         let threads = shared.threads.track_future(threads);
         Box::pin(wait_for_threads(shared, running, threads)).await;
     }
+
     running.attachments.iter().for_each(|value| value.end());
     let Some(answer) = answer else {
         return stopped(running, None);
     };
+
     if answer.is_err() {
         for hook in &shared.hooks.at_end {
             hook.failed(shared, running).await;
@@ -77,6 +82,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     if is_void(shared, running, &answer) {
         return stopped(running, answer.err());
     }
+
     let plan = context.plan();
     let mut decision = decide(
         &answer,
@@ -90,6 +96,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
             hook.revise(shared, context, &mut decision).await;
         }
     }
+
     if let Err(error) = &answer {
         log_error(context, error, decision.outcome);
     }
@@ -99,6 +106,7 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
             hook.stays(shared, running, decision.outcome).await;
         }
     }
+
     decision
 }
 
@@ -109,6 +117,7 @@ async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Futur
         excuses::excuse_shutdown(shared, job).await;
         pending::<()>().await;
     };
+
     tokio::select! {
         biased;
         () = threads => {}
@@ -123,7 +132,7 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
         Some(Interruption::Cancelled | Interruption::Uncalled) => answer.is_err(),
         Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(answer),
         Some(Interruption::LeaseLost) => {
-            // A job whose end has to be recorded runs again, since that has not happened.
+            // A late success is only remembered if no recorder needs it. Otherwise the job has to run again, so that its end is recorded.
             let mut recorders = shared.hooks.recorders.iter();
             if answer.is_ok() && !recorders.any(|hook| hook.wants(running, &Decision::succeeded()))
             {
@@ -141,9 +150,11 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let limit = context.timeout();
     let mut service = shared.run.service.clone();
     let request = JobRequest::new(context.clone());
+
     // Inside the block, to catch handlers that panic before their first await as well.
     let handler = async move { service.call(request).await };
     let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
+
     let mut polls = TimedPolls::default();
     let mut scope = JobScope::default();
     let mut guarded = poll_fn(move |task| {
@@ -159,6 +170,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
         let Some(limit) = limit else {
             return answer_of(guarded.await);
         };
+
         let mut left = Some(limit);
         while let Some(time) = left {
             match timeout(time, &mut guarded).await {
@@ -167,13 +179,16 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
                 Err(_) => left = running.more_time(limit),
             }
         }
+
         context.time_out(&mut guarded).await;
         Err(JobError::from(format!("timed out after {limit:?}")))
     };
+
     let overdue = async {
         running.handler_token().cancelled().await;
         sleep(CANCEL_GRACE).await;
     };
+
     tokio::select! {
         biased;
         answer = limited => Some(answer),
@@ -220,6 +235,7 @@ fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
         },
         _ => Decision::released(),
     };
+
     decision.error = error.map(|error| error.message().into());
     if running.interruption() == Some(Interruption::LeaseLost) {
         decision.outcome = JobOutcome::LeaseLost;
@@ -232,6 +248,7 @@ fn log_error(context: &JobContext, error: &JobError, outcome: JobOutcome) {
     let job = context.id();
     let name = context.name();
     let attempt = context.attempt();
+
     match error.kind() {
         JobErrorKind::Discard => {
             tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");

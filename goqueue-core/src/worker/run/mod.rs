@@ -41,7 +41,7 @@ use crate::{
 /// The maximum number of jobs that a runner starts before other tasks have a turn.
 const MAX_STARTED: usize = 64;
 
-/// What only this stage uses.
+/// The state that belongs to this stage of the worker.
 pub(super) struct Stage {
     service: JobService,
     registry: Arc<Registry>,
@@ -115,6 +115,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     // and free kilobytes for each job mostly wait for each other.
     let mut place = Box::pin(None);
     let mut started: usize = 0;
+
     loop {
         // Created before the check, so that no job is missed.
         let added = shared.run.added.notified();
@@ -122,11 +123,13 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             added.await;
             continue;
         };
+
         place.set(Some(executor::run(Arc::clone(&shared), job)));
         let is_done = poll_once(place.as_mut());
         if !is_done {
             tokio::spawn(finish(mem::replace(&mut place, Box::pin(None))));
         }
+
         started += 1;
         // A new task has its turn before the next job, which may block this thread: other threads
         // cannot take over the task that was spawned last.
@@ -140,11 +143,13 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 fn poll_once(mut job: Pin<&mut Option<impl Future<Output = ()>>>) -> bool {
     // A task polls the job again at once, so the waker is not needed.
     let mut context = Context::from_waker(Waker::noop());
+
     // Panics of handlers are caught inside; this one comes from dropping a handler.
     let polled = catch_unwind(AssertUnwindSafe(|| {
         let job = job.as_mut().as_pin_mut();
         job.is_none_or(|job| job.poll(&mut context).is_ready())
     }));
+
     let is_done = polled.unwrap_or(true);
     if is_done {
         job.set(None);

@@ -1,4 +1,4 @@
-//! Passes a job to a *sibling*, which is another worker on the same driver, if only that one has its handler.
+//! Passes a job to a *sibling*, which is another worker on the same driver, if only the sibling has its handler.
 //!
 //! Backends claim by queue and not by name, so workers that share a queue get each other's jobs. If such a job were released,
 //! the wrong worker could claim it again and again.
@@ -22,7 +22,7 @@ use crate::{
 pub(super) const MOST_WAITING: usize = 256;
 /// How long a job waits for that slot. It is then released, so that other processes can claim it.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// The same in a drain, which cannot end while a job waits.
+/// How long a job waits for that slot in a drain, which cannot end while a job waits.
 const PATIENCE_OF_DRAIN: Duration = Duration::from_millis(100);
 
 /// The running workers of this process.
@@ -39,6 +39,7 @@ pub(in crate::worker) fn join(worker: &Arc<Shared>) {
 pub(super) fn with_handler(shared: &Shared, job: &JobContext) -> Option<Arc<Shared>> {
     let queue = &job.running().lease().queue;
     let workers = Vec::from_iter(WORKERS.lock().iter().filter_map(Weak::upgrade));
+
     let fits = |other: &Arc<Shared>| {
         ptr::addr_eq(other.driver(), shared.driver())
             && !other.stop.is_cancelled()
@@ -46,6 +47,7 @@ pub(super) fn with_handler(shared: &Shared, job: &JobContext) -> Option<Arc<Shar
             && other.run.handler_of(job.name(), queue).is_some()
     };
     let load = |other: &Arc<Shared>| other.running.len() * 100 / other.slots.size();
+
     workers.into_iter().filter(fits).min_by_key(load)
 }
 
@@ -59,10 +61,12 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     ) else {
         return Ok(());
     };
+
     // A permit of a limit belongs to the worker that has taken it.
     if !job.attachments.is_empty() {
         return Ok(());
     }
+
     shared.running.free_slot(job);
     // Keeps the sibling from ending before it has started or released the job.
     let task = sibling.tasks.token();
@@ -71,15 +75,17 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     } else {
         PATIENCE
     };
+
     let take = async {
         // A dormant sibling does not know of recent pauses, limits and cancellations.
         sibling.catch_up().await;
-        // Nor does one that has only just started. After an error, the job stays with this worker.
+        // Nor does a sibling that has only just started. After an error, the job stays with this worker.
         if !sibling.has_read_watched() {
             let _ = sibling.read_watched().await;
         }
         sibling.take_slots_for(queue).await
     };
+
     let slots = tokio::select! {
         biased;
         () = shared.stop.cancelled() => None,
@@ -89,18 +95,21 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     let Some((slot, of_queue)) = slots.filter(|_| may_move(shared, &sibling, job)) else {
         return Ok(());
     };
+
     let running = sibling.running.add(job.reserved().clone(), Instant::now());
     running.extended_to(running.expires_at().min(job.expires_at()));
     if let Some(slot) = of_queue {
         running.occupy_in_queue(slot);
     }
     shared.running.remove(job);
+
     if sibling.settings.lease > shared.settings.lease {
         // The sibling would renew this shorter lease too late. After a failure, it stops the job when the lease expires.
         let _ = running
             .extend(sibling.driver(), sibling.settings.lease)
             .await;
     }
+
     sibling.start(vec![Ready {
         running,
         slot,
@@ -113,9 +122,11 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
 fn may_move(shared: &Shared, sibling: &Shared, job: &RunningJob) -> bool {
     let queue = &job.lease().queue;
     let lease = shared.settings.lease;
+
     // An extension by this worker may be on its way, and would shorten the longer lease of the sibling.
     let may_be_shortened =
         lease < sibling.settings.lease && job.expires_at() <= Instant::now() + lease * 3 / 4;
+
     job.interruption().is_none()
         && !may_be_shortened
         && sibling.has_read_watched()

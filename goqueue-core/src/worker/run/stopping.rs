@@ -65,10 +65,12 @@ impl JobContext {
         let shutdown = Shared::of(self)
             .map(|worker| worker.stop.clone())
             .unwrap_or_default();
+
         loop {
             if let Some(reason) = self.stop_reason() {
                 return reason;
             }
+
             tokio::select! {
                 biased;
                 () = self.cancelled() => {}
@@ -100,7 +102,7 @@ impl JobContext {
         }
     }
 
-    /// Ends a handler that has reached its timeout. One that has asked for stop reasons first gets time to react. Public for
+    /// Ends a handler that has reached its timeout. A handler that has called `stopping` or `stop_reason` first gets time to react. Public for
     /// `TimeoutLayer`; not part of the API.
     #[doc(hidden)]
     pub async fn time_out(&self, handler: impl Future) {

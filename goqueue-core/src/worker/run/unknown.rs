@@ -1,3 +1,5 @@
+//! Remembers the job names that this worker cannot run, to pace the release of their jobs and the warnings about them.
+
 use std::{
     collections::{HashMap, VecDeque},
     time::Duration,
@@ -20,7 +22,7 @@ const REMIND: Duration = Duration::from_secs(60);
 /// Names that were not seen for this long are forgotten, unless a job was released for longer. Usually their jobs are
 /// redelivered once a minute, to any worker.
 const FORGET: Duration = Duration::from_secs(3600);
-/// The same for a job that this worker has seen before. Among hundreds of workers, a single job takes hours to come back.
+/// Replaces `FORGET` for a job that this worker has seen before. Among hundreds of workers, a single job takes hours to come back.
 const FORGET_JOB: Duration = Duration::from_secs(12 * 3600);
 /// The number of jobs to remember for each name. With more of them, a worker sees the name often enough.
 const JOBS: usize = 8;
@@ -46,7 +48,7 @@ struct Name {
     stranded: Option<Instant>,
     /// When the last of the paced jobs is due again.
     last_return: Instant,
-    /// The oldest first.
+    /// The last jobs with this name that the worker has seen, oldest first.
     jobs: VecDeque<JobId>,
 }
 
@@ -68,6 +70,7 @@ impl Unknown {
         let Some(known) = names.get_mut(name) else {
             return longest;
         };
+
         let delay = (known.last_return - now + PACE).min(longest);
         known.handled = now;
         known.last_return = known.last_return.max(now + delay);
@@ -98,11 +101,12 @@ impl Unknown {
         let names = names
             .iter()
             .filter(|(_, known)| known.stranded.is_some_and(is_recent));
+
         let sorted = set_of(names.map(|(name, _)| name.to_string()));
         sorted.into_iter().take(REPORTED).collect()
     }
 
-    /// Returns the names that it has met in the last hour.
+    /// Returns the names that this worker has seen in the last hour.
     pub(crate) fn recent(&self) -> Vec<String> {
         let names = self.0.lock();
         let recent = names
@@ -123,6 +127,7 @@ impl Unknown {
         if names.len() >= MOST {
             names.retain(|_, name| now - name.seen < FORGET);
         }
+
         let Some(known) = names.get_mut(name) else {
             let is_news = names.len() < MOST;
             if is_news {
@@ -142,11 +147,13 @@ impl Unknown {
                 is_news,
             };
         };
+
         let is_back = known.jobs.contains(&job);
         let remembered = if is_back { FORGET_JOB } else { FORGET };
         if now - known.seen >= remembered.saturating_add(away) {
             known.since = now;
         }
+
         if !is_back {
             if known.jobs.len() == JOBS {
                 known.jobs.pop_front();
@@ -154,10 +161,12 @@ impl Unknown {
             known.jobs.push_back(job);
         }
         known.seen = now;
+
         let is_news = now - known.logged >= REMIND;
         if is_news {
             known.logged = now;
         }
+
         Seen {
             waited: age.min(now - known.since),
             is_news,
@@ -181,11 +190,13 @@ mod tests {
     async fn the_waiting_time_continues_through_pauses_of_hours() {
         let unknown = Unknown::default();
         let began = Instant::now();
+
         while began.elapsed() < FORGET * 24 {
             let age = began.elapsed();
             assert_eq!(unknown.see("job", JobId::new(), age, age).waited, age);
             tokio::time::sleep(pause(age, true)).await;
         }
+
         let first_delivery = unknown.see("job", JobId::new(), began.elapsed(), Duration::ZERO);
         assert_eq!(first_delivery.waited, Duration::ZERO);
     }
@@ -199,11 +210,13 @@ mod tests {
                 .see("job", job, Duration::MAX, Duration::ZERO)
                 .waited
         };
+
         assert_eq!(jobs.map(waited), [Duration::ZERO; 2]);
         for turn in 1..=20 {
             tokio::time::sleep(LONGEST * 100).await;
             assert_eq!(waited(jobs[turn as usize % 2]), LONGEST * 100 * turn);
         }
+
         tokio::time::sleep(FORGET_JOB).await;
         assert_eq!(waited(jobs[0]), Duration::ZERO);
     }

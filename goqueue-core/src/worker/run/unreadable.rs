@@ -31,7 +31,7 @@ pub(crate) struct Unreadable {
 }
 
 impl Unreadable {
-    /// Returns the names of which it has failed to read a payload in the last hour.
+    /// Returns the names of the jobs whose payload this worker has failed to read in the last hour.
     pub(crate) fn recent(&self) -> Vec<String> {
         self.names.recent()
     }
@@ -68,7 +68,7 @@ impl JobContext {
     }
 }
 
-/// Returns whether this worker leaves unreadable jobs to others. A drain and a test expect none.
+/// Returns whether this worker leaves unreadable jobs to others. A drain and a test expect no other workers.
 pub(super) fn may_leave(shared: &Shared) -> bool {
     let settings = &shared.settings;
     !shared.is_draining() && !settings.skips_time && !settings.unknown_job_timeout.is_zero()
@@ -83,7 +83,8 @@ pub(super) async fn pause(shared: &Shared, context: &JobContext) -> Option<Durat
     let Mismatch(error) = context.running().attachments.get()?;
     let unreadable = &shared.run.unreadable;
     let wait = Wait::of(shared, &unreadable.names, context);
-    // Unlike for a name, the time also runs while another worker seems able to read the job.
+
+    // Unlike for a missing handler, the time also runs while another worker seems able to read the job.
     if wait.is_over || wait.seen.waited >= shared.settings.unknown_job_timeout {
         return None;
     }
@@ -113,5 +114,6 @@ pub(super) async fn pause(shared: &Shared, context: &JobContext) -> Option<Durat
         let mut stranded = unreadable.stranded.lock();
         stranded.insert(context.name().into(), noted);
     }
+
     Some(wait.next_pause(shared, context.running()))
 }

@@ -1,3 +1,5 @@
+//! Passes a dead letter to the worker's sink, leaves it to the driver, or discards it.
+
 use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt;
@@ -35,6 +37,7 @@ pub(crate) async fn dead_letter(
         Ok(job) => Some(job.name.clone()),
         Err(_) => Remains::of(running.body()).name,
     };
+
     if shared.settings.dead_letter == DeadLetterMode::Discard {
         tracing::error!(
             job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error,
@@ -45,12 +48,14 @@ pub(crate) async fn dead_letter(
     tracing::error!(
         job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
     );
-    // Without a lease, no settlement stores it.
+
+    // A job that ran in place has no lease to settle, so its dead letter goes through the driver's sink.
     let transfer = shared.driver().transfer().filter(|_| running.is_in_place());
     let own = transfer.map(|transfer| transfer.sink());
     let Some(sink) = shared.settle.sink.as_deref().or(own.as_deref()) else {
         return DeadLettered::ByDriver;
     };
+
     let letter = DeadLetter {
         id: lease.id,
         name,
@@ -61,6 +66,7 @@ pub(crate) async fn dead_letter(
         died_at: unix_millis(shared.queue.now()),
         body: running.body().clone(),
     };
+
     tokio::select! {
         biased;
         () = store(sink, letter) => DeadLettered::Done,
@@ -82,6 +88,7 @@ async fn store(sink: &dyn DeadLetters, letter: DeadLetter) {
                 tracing::error!(job = %letter.id, "the dead-letter sink panicked; retrying");
             }
         }
+
         sleep(backoff.next_pause()).await;
     }
 }

@@ -63,7 +63,7 @@ const MAX_UNRECORDED: usize = 256;
 /// A callback for the metrics of settled runs.
 pub(super) type OnComplete = Arc<dyn Fn(&JobMetrics) + Send + Sync>;
 
-/// What only this stage uses.
+/// The state that belongs to this stage of the worker.
 pub(super) struct Stage {
     sink: Option<Arc<dyn DeadLetters>>,
     on_complete: Vec<OnComplete>,
@@ -95,9 +95,11 @@ impl Stage {
             }
             jobs => Channel::new(room_for(jobs.into()), 0),
         };
+
         let channels = hooks.recorders.iter();
         let channels = channels.map(|_| Channel::new(MAX_UNRECORDED, 0));
         let (recorders, recorded) = channels.unzip();
+
         let stage = Self {
             sink,
             on_complete,
@@ -141,14 +143,17 @@ impl Settler {
         // Dropped with this task, which aborts the retries.
         let mut refused = JoinSet::new();
         let full_call = shared.queue.capabilities().batch.full_call;
+
         while self.0.recv_many(&mut group, MAX_GROUP).await > 0 {
             add_simultaneous(&mut self.0, &mut group, MAX_GROUP).await;
             if full_call > 1 {
                 self.gather(&shared, &mut group, full_call).await;
             }
+
             let next = Vec::with_capacity(group.len());
             settle(&shared, std::mem::replace(&mut group, next), &mut refused).await;
         }
+
         while let Some(ended) = refused.join_next().await {
             ended.unwrap_or_else(pass_panic_on);
         }
@@ -180,23 +185,27 @@ async fn settle(shared: &Arc<Shared>, mut group: Vec<Run>, refused: &mut JoinSet
         Box::pin(in_place::remove(shared, &mut unleased)).await;
         finish(shared, &mut unleased);
     }
+
     let mut groups = Vec::from_iter((!group.is_empty()).then_some(group));
     while let Some(mut group) = groups.pop() {
         let Err(error) = settle_group(shared, &mut group).await else {
             continue;
         };
+
         if group.len() > 1 {
             tracing::debug!(%error, runs = group.len(), "failed to settle batch; splitting it");
             let second = group.split_off(group.len() / 2);
             groups.extend([second, group]);
             continue;
         }
+
         while let Some(ended) = refused.try_join_next() {
             ended.unwrap_or_else(pass_panic_on);
         }
         if refused.len() >= MAX_REFUSED {
             refused.join_next().await;
         }
+
         if let Some(run) = group.pop() {
             refused.spawn(retry_settlement(Arc::clone(shared), run, error).boxed());
         }
@@ -214,9 +223,11 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
         %error, job = %lease.id, queue = %lease.queue, outcome = ?run.decision.outcome,
         "failed to settle job; retrying while its lease is held"
     );
+
     shared.running.set_aside(&running);
     let mut group = vec![run];
     let mut pauses = Pauses::new(&shared);
+
     loop {
         tokio::select! {
             biased;
@@ -228,6 +239,7 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
             return;
         }
     }
+
     for run in &mut group {
         run.decision.release_instead();
     }
@@ -240,7 +252,9 @@ async fn retry_settlement(shared: Arc<Shared>, run: Run, error: Error) {
 /// the backend is reachable but refuses the batch, which is then unchanged.
 async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
     let mut pauses = Pauses::new(shared);
+    // After a failure, this guard keeps the worker unhealthy until the function returns.
     let mut _failing = None;
+
     loop {
         let Err(error) = try_settle(shared, group).await else {
             return Ok(());
@@ -248,14 +262,17 @@ async fn settle_group(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
         if !error.is_transient() {
             return Err(error);
         }
+
         shared.health.bad(&error);
         _failing = Some(shared.health.failing(&error));
+
         // A backend that closes the connection because a call is too large looks like a lost
         // connection.
         let may_be_refused = group.iter().all(|run| run.failures >= MAX_FAILURES);
         if may_be_refused && shared.driver().ping().await.is_ok() {
             return Err(error);
         }
+
         pauses.next().await;
     }
 }
@@ -266,15 +283,18 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
         debug_assert!(!run.running.is_in_place(), "worker rule 4");
         run.running.is_settling.store(true, Relaxed);
     }
+
     let settlements = group.iter().map(Run::settlement).collect();
     let asked = Instant::now();
     let outcomes = shared.driver().settle(settlements).await;
-    // Some may have been settled, even if the error is permanent.
+    // Some jobs may have been settled, even if the error is permanent.
     let outcomes = outcomes.inspect_err(|_| group.iter_mut().for_each(|run| run.failures += 1))?;
     shared.stats.settle.note(asked.elapsed());
+
     for (run, outcome) in group.iter_mut().zip(&outcomes) {
         confirm(shared, run, *outcome);
     }
+
     group.truncate(outcomes.len());
     finish(shared, group);
     group.clear();
@@ -320,6 +340,7 @@ fn confirm(shared: &Shared, run: &mut Run, outcome: LeaseOutcome) {
             job = %lease.id, queue = %lease.queue,
             "lease expired before the job could be acknowledged"
         );
+
         if run.decision.outcome == JobOutcome::Succeeded {
             shared.running.succeeded_late(lease.id);
         }
@@ -335,6 +356,7 @@ fn give_up(shared: &Shared, group: Vec<Run>, error: &Error) {
             %error, job = %lease.id, queue = %lease.queue,
             "failed to settle job; it runs again when its lease expires"
         );
+
         run.decision.outcome = JobOutcome::LeaseLost;
         finish(shared, slice::from_mut(&mut run));
     }
@@ -354,6 +376,7 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
         if run.decision.verdict == Verdict::Ack && run.decision.outcome != JobOutcome::LeaseLost {
             overdraft.repay(run.running.body().len());
         }
+
         if let Some(metrics) = &mut run.metrics {
             metrics.outcome = run.decision.outcome;
             for on_complete in &shared.settle.on_complete {
@@ -362,6 +385,7 @@ fn finish(shared: &Shared, runs: &mut [Run]) {
                 }
             }
         }
+
         // Last, so that a drained worker has reported everything.
         debug_assert!(shared.running.has(&run.running), "worker rule 1");
         shared.running.remove(&run.running);

@@ -97,6 +97,7 @@ pub(in crate::worker) fn measure(
     let handler = job.and_then(|job| job.plan().handler);
     let attachments = &run.running.attachments;
     let has_waited = attachments.iter().any(|value| value.has_waited());
+
     if !shared.settle.on_complete.is_empty() {
         let lease = run.running.lease();
         let duration = started.elapsed();
@@ -116,6 +117,7 @@ pub(in crate::worker) fn measure(
             error: run.decision.error.clone(),
         }));
     }
+
     if shared.settings.times_runs {
         let duration = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
         let wait = job

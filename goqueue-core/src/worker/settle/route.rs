@@ -22,16 +22,16 @@ use crate::{
     worker::{Decision, Shared, fetch::pace::MOST_BYTES},
 };
 
-/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Together shorter than it
-/// waits for its last settlements.
+/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Their sum is shorter than the worker's wait for its last settlements.
 const LAST_TRIES: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Sends the result of a run on its way.
+/// Passes the result of a run to the first recorder that wants it, or else to the settler. A dead letter goes to its sink first.
 pub(in crate::worker) async fn submit(shared: &Shared, mut run: Run) {
     if run.decision.outcome == JobOutcome::LeaseLost {
         return finish(shared, slice::from_mut(&mut run));
     }
+
     if let Verdict::Dead { reason, error } = &run.decision.verdict {
         // A sink may be slow, and other jobs wait for this one.
         shared.running.mark_ended(&run.running);
@@ -41,6 +41,7 @@ pub(in crate::worker) async fn submit(shared: &Shared, mut run: Run) {
             DeadLettered::Interrupted => run.decision = Decision::released(),
         }
     }
+
     let is_plain = run.decision.outcome == JobOutcome::Succeeded
         && run.running.attempt() == 1
         && !shared.is_attended(&run.running);
@@ -49,6 +50,7 @@ pub(in crate::worker) async fn submit(shared: &Shared, mut run: Run) {
         shared.hooks.at_end.iter().for_each(|hook| hook.ended(&run));
         channel = Onward { shared, next: 0 }.channel(&run);
     }
+
     if run.decision.outcome.is_final() {
         run.running.drop_envelope();
     }
@@ -63,6 +65,7 @@ pub(in crate::worker) async fn record(shared: Arc<Shared>, receivers: Vec<mpsc::
         recorder.record(shared, runs, Onward { shared, next }).await;
         shared.settle.channel(next).close();
     });
+
     concurrent::join_all(Vec::from_iter(tasks)).await;
 }
 
@@ -86,6 +89,7 @@ impl<'a> Onward<'a> {
             running,
             ..
         } = self.shared;
+
         for (recorder, channel) in hooks
             .recorders
             .iter()
@@ -98,6 +102,7 @@ impl<'a> Onward<'a> {
                 return channel;
             }
         }
+
         &settle.settler
     }
 }
@@ -147,9 +152,10 @@ impl Channel {
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
     pub(super) async fn send(&self, run: Run) {
-        // A large result waits until most of the part for jobs ahead is free, and then takes one place.
+        // A large result must not use the capacity in `ahead`. So it waits until most of that capacity is free, and then takes one place.
         let fitting = MOST_BYTES / run.running.body().len().max(1);
         let needed = 1 + self.ahead.saturating_sub(fitting);
+
         let (sender, run) = match &*self.sender.lock() {
             Some(sender) if needed > 1 && sender.capacity() < needed => (sender.clone(), run),
             Some(sender) => match sender.try_send(run) {
@@ -159,6 +165,7 @@ impl Channel {
             },
             None => return,
         };
+
         if let Ok(mut places) = sender.reserve_many(needed).await
             && let Some(place) = places.next()
         {

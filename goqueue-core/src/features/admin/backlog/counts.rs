@@ -76,10 +76,11 @@ impl Waiting {
     }
 }
 
-/// Gives the ready jobs that the driver has not read to the counts that stopped early.
+/// Extrapolates the counts that stopped at the limit, by adding the ready jobs that the driver has not read.
 fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
     let blocked = counts.by_key + counts.by_group;
     let unread = ready.saturating_sub(counts.free + blocked);
+
     if !counts.is_exact && blocked == QuickStats::LIMIT {
         let by_key = unread * counts.by_key / blocked;
         counts.by_key += by_key;
@@ -87,14 +88,16 @@ fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
     } else if !counts.is_exact && counts.free == QuickStats::LIMIT {
         counts.free += unread;
     }
+
     counts
 }
 
-/// Returns how many more jobs a limit lets start. A rate that is always used up still needs workers, so it counts for some time.
+/// Returns how many more jobs a limit lets start. A rate that is always used up still needs workers, so the starts that it will soon allow count too.
 fn room(info: &LimitInfo) -> u64 {
     if info.held_until.is_some() {
         return 0;
     }
+
     let permits = (info.limit.concurrency).map(|most| most.saturating_sub(info.permits));
     let room = permits.map(u64::from).into_iter().chain(info.starts_soon);
     room.min().unwrap_or(u64::MAX)
@@ -137,6 +140,7 @@ impl Queue {
     async fn backlog_among(&self, all: &[QueueName], at: usize, known: &Known) -> Result<Backlog> {
         let queue = &all[at];
         let mut one = self.ready_backlog(all, at, known).await?;
+
         if one.startable > 0 {
             let limits = known.limits.get_or_try_init(|| super::limits(self)).await?;
             let own = limits.iter().filter(|info| info.limit.covers(queue));
@@ -144,18 +148,21 @@ impl Queue {
             one.waiting.limit = one.startable.saturating_sub(room);
             one.startable -= one.waiting.limit;
         }
+
         let scheduled = one.counts.stats.scheduled;
         if let Some(store) = self.optional_store().filter(|_| scheduled > 0) {
             let waits = known
                 .waits
                 .get_or_try_init(|| WaitCounts::read(store))
                 .await?;
+
             // A job that was woken stays a waiter until it runs.
             let (signal, child) = waits.of(queue);
             one.waiting.signal = signal.min(scheduled);
             one.waiting.child = child.min(scheduled - one.waiting.signal);
             one.waiting.has_more_waits = waits.has_more;
         }
+
         Ok(one)
     }
 
@@ -165,6 +172,7 @@ impl Queue {
         let queue = &all[at];
         let counts = inspect.quick_stats(queue).await?;
         let ready = counts.stats.ready;
+
         let parts = match inspect.blocking() {
             Some(_) if ready == 0 => ReadyCounts::new([0; 4], true),
             Some(driver) => {
@@ -174,10 +182,12 @@ impl Queue {
             }
             None => ReadyCounts::new([ready, 0, 0, 0], false),
         };
+
         let free = parts.free.saturating_sub(parts.held);
         let pauses = known.pauses.get_or_try_init(|| self.pauses(all));
         let is_paused = free > 0 && pauses.await?[at].is_some();
         let pause = if is_paused { free } else { 0 };
+
         Ok(Backlog {
             queue: queue.clone(),
             startable: free - pause,
@@ -204,6 +214,7 @@ mod tests {
             let all = complete(ReadyCounts::limited(read), 1_000_000);
             ([all.free, all.by_key, all.by_group], all.is_exact)
         };
+
         assert_eq!(completed([5, 0, 1, 2]), ([5, 1, 2], true));
         assert_eq!(completed([2, 0, 0, 10_000]), ([2, 0, 999_998], false));
         assert_eq!(completed([10_000, 0, 3, 0]), ([999_997, 3, 0], false));

@@ -1,7 +1,6 @@
 //! Lists the largest groups of a queue.
 //!
-//! No backend keeps a count for each group, which would cost every job a write. So many groups are counted up to a small bound,
-//! and those of the largest that reach it once more, up to a larger one.
+//! No backend keeps a count for each group, which would cost every job a write. So the listing first counts the jobs of many groups, each up to a small bound. The largest groups that reach this bound are counted again, with a larger bound.
 
 use std::{cmp::Reverse, collections::BTreeMap, iter};
 
@@ -76,7 +75,7 @@ impl GroupInfo {
     }
 }
 
-/// Counts the jobs of groups, which share the bound.
+/// Counts the jobs of each group, up to an equal share of `COUNTED`.
 async fn count(
     driver: &dyn Blocking,
     queue: &QueueName,
@@ -85,6 +84,7 @@ async fn count(
     if ids.is_empty() {
         return Ok(BTreeMap::new());
     }
+
     let most = COUNTED / ids.len() as u64;
     let counts = driver.group_counts(queue, &ids, most).await?;
     Ok(iter::zip(ids, counts).collect())
@@ -104,6 +104,7 @@ async fn describe(
             groups.extend(job.and_then(|job| Some((*id, *job.group?))));
         }
     }
+
     Ok(groups)
 }
 
@@ -136,6 +137,7 @@ impl Queue {
         let driver = self.with_groups(LISTING)?;
         let holds = holds.into_iter();
         let mut holds = map_of(holds.map(|one| (GroupId::of(&one.0), one)));
+
         let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
         let ids = set_of(ids.into_iter().chain(holds.keys().copied()));
         let mut all = Vec::from_iter(count(driver, queue, Vec::from_iter(ids)).await?);
@@ -150,9 +152,11 @@ impl Queue {
                 is_complete &= counts.is_exact;
             }
         }
+
         let stopped = listed.iter().filter(|(_, counts)| !counts.is_exact);
         let stopped = Vec::from_iter(stopped.map(|(id, _)| *id));
         listed.extend(count(driver, queue, stopped).await?);
+
         let with_jobs = listed
             .iter()
             .filter(|(_, one)| one.places + one.blocked > 0);
@@ -168,6 +172,7 @@ impl Queue {
                 None => is_complete = false,
             }
         }
+
         groups.order_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
         Ok(Groups {
             groups,
@@ -183,6 +188,7 @@ impl Queue {
         check_key("group", key)?;
         let queue = &QueueName::new(queue)?;
         let driver = self.with_groups(LISTING)?;
+
         let id = GroupId::of(key);
         let counts = count(driver, queue, vec![id]).await?.remove(&id);
         let group = describe(driver, queue, &[id]).await?.remove(&id);

@@ -178,6 +178,7 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end =
             |until: &Option<u64>| until.map_or("it is resumed".into(), |at| time(at).to_string());
+
         match self {
             Self::Dependencies => write!(f, "It waits for other jobs of its workflow or batch."),
             Self::Scheduled { due_in_ms } => {

@@ -27,7 +27,7 @@ use crate::{
 
 const AT_ONCE: usize = 16;
 
-/// What holds for all jobs of a queue.
+/// The facts that apply to all jobs of a queue. Each is read on first use.
 #[derive(Default)]
 struct Surroundings {
     pause: OnceCell<Option<PauseInfo>>,
@@ -62,6 +62,7 @@ fn of_limit(info: LimitInfo) -> Option<Reason> {
     if let Some(until) = info.next_start_at {
         return Some(Reason::LimitRate { limit, until });
     }
+
     let concurrency = (info.limit.concurrency).filter(|most| info.permits >= *most)?;
     Some(Reason::LimitFull { limit, concurrency })
 }
@@ -94,6 +95,7 @@ fn of_endpoint(workers: &[WorkerInfo], job: (&str, &QueueName)) -> Option<Reason
             EndpointState::Up => None,
         }
     };
+
     Option::<Vec<_>>::from_iter(workers.iter().map(reason))?.pop()
 }
 
@@ -132,6 +134,7 @@ impl Queue {
         let queue = name.as_str();
         let reference = self.job(name.as_str(), id);
         let found = reference.locate(name).await?;
+
         // `around` describes this queue, and says nothing about a job that has moved.
         let Some((_, info)) = found.filter(|(found_in, _)| found_in == name) else {
             // Any other job that is waiting by now has only just arrived.
@@ -142,6 +145,7 @@ impl Queue {
         if info.state == JobState::Running || self.is_at_endpoint(id).await? {
             return Ok(Some(Vec::new()));
         }
+
         let job = Envelope::decode(&info.body).ok();
         let (job_name, key, group) = job.map_or_else(Default::default, |job| {
             (job.name, job.ordering_key, job.group)
@@ -158,6 +162,7 @@ impl Queue {
         if is_scheduled && !is_put_off {
             reasons.extend(self.why_scheduled(&info).await?);
         }
+
         if let (Some(key), Some(Standing::BehindKey(job))) = (key, standing) {
             reasons.push(Reason::OrderingKey { key, job });
         }
@@ -167,6 +172,7 @@ impl Queue {
                     .await?,
             );
         }
+
         let pause = around.pause.get_or_try_init(|| super::pause(self, queue));
         if let Some(pause) = pause.await? {
             reasons.push(Reason::Paused { until: pause.until });
@@ -187,12 +193,14 @@ impl Queue {
         if let Some(workers) = workers.filter(|_| !is_in_wait) {
             reasons.extend(of_endpoint(workers, (&job_name, name)));
         }
+
         if !is_scheduled {
             let limits = around.limits.get_or_try_init(|| super::limits(self));
             let own = limits.await?.iter().filter(|info| info.limit.covers(name));
             reasons.extend(own.cloned().filter_map(of_limit));
             reasons.extend(of_workers(workers, reasons.is_empty()));
         }
+
         Ok(Some(reasons))
     }
 
@@ -200,6 +208,7 @@ impl Queue {
         let steps = self.steps(info.id).await?.into_iter();
         let waits = Vec::from_iter(steps.filter_map(of_step));
         let due_in_ms = millis(info.due_in);
+
         Ok(match info.last_error {
             _ if !waits.is_empty() => waits,
             Some(_) => vec![Reason::Retry { due_in_ms }],
@@ -216,6 +225,7 @@ impl Queue {
     ) -> Result<Option<Reason>> {
         let hold = self.group_holds(queue).await?.remove(&of.key);
         let group = of.key;
+
         Ok(match (hold, of.rate) {
             (Some(hold), _) => Some(Reason::GroupHeld {
                 group,
@@ -243,6 +253,7 @@ impl Queue {
         if self.optional_store().is_none() {
             return Ok(None);
         }
+
         let mut fleet = self.fleet().await?;
         fleet.workers.retain(|worker| worker.queues.contains(queue));
         Ok(Some(fleet))

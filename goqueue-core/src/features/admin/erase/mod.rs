@@ -1,6 +1,6 @@
 //! Erases what is stored of the jobs, batches and workflows with a tag.
 //!
-//! Each part is deleted after the records that only it leads to, so a call that was interrupted can be repeated. Only finished
+//! Records are deleted before the job or batch through which they are found, so an interrupted call can be repeated. Only finished
 //! jobs have an index of tags. Queues, dead letters and the state store are read in full.
 
 mod records;
@@ -43,7 +43,7 @@ pub struct Erased {
     pub live_jobs: Vec<(QueueName, JobId)>,
     /// The batches with the tag that have not ended, or whose jobs are still in a queue.
     pub live_batches: Vec<BatchId>,
-    /// Likewise the workflows.
+    /// The workflows with the tag that have not ended, or whose jobs are still in a queue.
     pub live_workflows: Vec<BatchId>,
     /// Whether the queues were searched for live jobs. SQS cannot list them.
     pub has_searched_queues: bool,
@@ -59,7 +59,7 @@ impl Erased {
     }
 }
 
-/// Returns whether a job has a tag, or has packed one that has it.
+/// Returns whether a job has a tag, or is a `BatchStart` that contains a job with the tag.
 fn has_tag(body: &[u8], tag: &str) -> bool {
     let has = |job: &Envelope| job.tags.iter().any(|own| own == tag);
     let has_packed = |job: &Envelope| {
@@ -67,6 +67,7 @@ fn has_tag(body: &[u8], tag: &str) -> bool {
             && serde_json::from_str::<BatchStart>(job.payload.get())
                 .is_ok_and(|start| start.jobs().any(|packed| has(&packed.envelope)))
     };
+
     Envelope::decode(body).is_ok_and(|job| has(&job) || has_packed(&job))
 }
 
@@ -93,18 +94,21 @@ impl Queue {
         let tag = tag.as_ref();
         let inspect = self.inspect()?;
         check_tag(tag)?;
+
         let mut erased = Erased {
             has_searched_queues: self.capabilities().inspect == InspectCapability::Full,
             ..Erased::default()
         };
-        // First, since that removes the jobs of those that are cancelled.
+
+        // Batches and workflows come before the queues, since erasing a cancelled one removes its jobs.
         if self.optional_store().is_some() {
             // Workflows first, since the batches into which they fan out stay as long as they do.
             (erased.workflows, erased.live_workflows) =
                 self.erase_batches(Kind::Workflow, tag).await?;
             (erased.batches, erased.live_batches) = self.erase_batches(Kind::Batch, tag).await?;
         }
-        // In the order in which jobs move, so that one which ends meanwhile is either reported or erased.
+
+        // Live jobs are read before dead letters and finished jobs, so that a job which ends meanwhile is either reported or erased.
         for name in inspect.queues().await? {
             if erased.has_searched_queues {
                 let live = live_jobs(inspect, &name, tag).await?;
@@ -114,6 +118,7 @@ impl Queue {
             }
             erased.dead_letters += self.erase_dead_letters(inspect, &name, tag).await?;
         }
+
         // The children of dead letters may have been cancelled since they were listed.
         let mut live = Vec::new();
         for (name, id) in std::mem::take(&mut erased.live_jobs) {
@@ -122,6 +127,7 @@ impl Queue {
             }
         }
         erased.live_jobs = live;
+
         if self.has_finished_store() {
             let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
             erased.finished_jobs = self.erase_finished(tag, &live).await?;
@@ -146,6 +152,7 @@ impl Queue {
                     .map(|one| one.id),
             );
         }
+
         let mut erased = 0;
         for ids in found.chunks(CHUNK) {
             if let Some(store) = self.optional_store() {
@@ -160,20 +167,24 @@ impl Queue {
                 )
                 .await?;
             }
+
             self.erase_records(ids).await?;
             erased += inspect
                 .delete_dead(name, Selection::Ids(ids.to_vec()))
                 .await?;
         }
+
         Ok(erased)
     }
 
-    /// Also deletes the earlier attempts of live jobs.
+    /// Deletes the runs with the tag, including the earlier attempts of live jobs. Returns the number of finished jobs.
     async fn erase_finished(&self, tag: &str, live: &BTreeSet<JobId>) -> Result<u64> {
         const ERASE: &str = "erase finished jobs";
+
         let store = self.finished_store().await?;
         let mut ended = BTreeSet::new();
         let mut before = RunPosition::new(RunPosition::MAX, 0);
+
         loop {
             let list = store.list_runs(Some((RunField::Tag, tag)), before, CHUNK);
             let runs = self.within_deadline(ERASE, list).await?;
@@ -181,12 +192,14 @@ impl Queue {
                 return Ok(ended.len() as u64);
             };
             before = last.position;
+
             let ends = runs
                 .iter()
                 .filter(|run| FinishedOutcome::of(&run.outcome).is_some());
             // Runs are listed newest first, so this is the last end of each job.
             let mut last_ends = Vec::from_iter(ends.filter(|run| ended.insert(run.id)));
             last_ends.retain(|run| !live.contains(&run.id));
+
             if let Some(records) = self.optional_store() {
                 let dead = last_ends
                     .iter()
@@ -195,8 +208,10 @@ impl Queue {
                 let kept = may_be_retried(records, &dead).await?;
                 last_ends.retain(|run| !kept.contains(&run.id));
             }
+
             let ids = Vec::from_iter(last_ends.iter().map(|run| run.id));
             self.erase_records(&ids).await?;
+
             let positions = Vec::from_iter(runs.iter().map(|run| run.position));
             self.within_deadline(ERASE, store.delete_runs(&positions))
                 .await?;
@@ -208,10 +223,12 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(());
         };
+
         let jobs = Vec::from_iter(set_of(jobs.iter().copied()));
         for job in step::index::indexed(store, &jobs).await? {
             family::delete_records(self, job).await?;
         }
+
         let keys = jobs
             .iter()
             .flat_map(|id| [outcome_key(*id), attempts::key(*id)]);
@@ -222,6 +239,7 @@ impl Queue {
 
 async fn live_jobs(inspect: &dyn Inspect, name: &QueueName, tag: &str) -> Result<BTreeSet<JobId>> {
     use JobState::{Ready, Running, Scheduled};
+
     let mut found = BTreeSet::new();
     // A job that fails meanwhile goes from running to scheduled.
     for state in [Running, Scheduled, Ready, Running] {
@@ -234,5 +252,6 @@ async fn live_jobs(inspect: &dyn Inspect, name: &QueueName, tag: &str) -> Result
             );
         }
     }
+
     Ok(found)
 }

@@ -22,7 +22,7 @@ struct Tagged {
     batches: BTreeMap<BatchId, Vec<RecordKey>>,
 }
 
-/// Only the release that knows a kind can tell whether its records are still needed.
+/// Returns the owner of a record. An unknown kind has none, since only a release that knows the kind can tell whether its records are still needed.
 fn owner_of(key: &RecordKey) -> Owner {
     RecordKind::named(key.kind).map_or(Owner::None, |kind| kind.owner)
 }
@@ -30,12 +30,14 @@ fn owner_of(key: &RecordKey) -> Owner {
 async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
     let mut pages = Pages::of(CHUNK);
     let mut tagged = Tagged::default();
+
     while let Some(records) = pages.next(|page| store.scan(page)).await? {
         let is_tagged = |one: &RecordWrite| {
             one.record
                 .as_ref()
                 .is_some_and(|record| has_tag(record, tag))
         };
+
         for key in records.into_iter().filter(is_tagged).map(|one| one.key) {
             let owner = key.id.split('/').next().unwrap_or_default();
             match owner_of(&key) {
@@ -53,6 +55,7 @@ async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
             }
         }
     }
+
     Ok(tagged)
 }
 
@@ -68,8 +71,10 @@ impl Queue {
             }
             found => found?,
         };
+
         let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
         jobs.retain(|job, _| !live.contains(job));
+
         let queues = self.inspect()?.queues().await?;
         let mut ended = Vec::new();
         for (job, keys) in jobs {
@@ -86,12 +91,14 @@ impl Queue {
                 ended.push((job, keys));
             }
         }
+
         for ended in ended.chunks(CHUNK) {
             self.erase_records(&Vec::from_iter(ended.iter().map(|(job, _)| *job)))
                 .await?;
             let keys = ended.iter().flat_map(|(_, keys)| keys).cloned();
             store.write(Vec::from_iter(keys.map(Write::delete))).await?;
         }
+
         for (id, keys) in batches {
             let live = match self.erase_from_batch(id, keys).await? {
                 Some(Kind::Workflow) => &mut erased.live_workflows,
@@ -100,6 +107,7 @@ impl Queue {
             };
             live.extend((!live.contains(&id)).then_some(id));
         }
+
         Ok(())
     }
 
@@ -123,6 +131,7 @@ impl Queue {
                 return Ok(queue.clone());
             }
         }
+
         match store.get::<Index>(&index_key(job)).await? {
             Some(index) => Ok(index.queue),
             None => QueueName::new(DEFAULT_QUEUE),
@@ -130,15 +139,17 @@ impl Queue {
     }
 }
 
-/// Returns those of these dead jobs whose steps a retry may still need: their dead letters have not expired, and may be in
+/// Returns the jobs among `dead` whose steps a retry may still need: their dead letters have not expired, and may be in
 /// another backend.
 pub(super) async fn may_be_retried(store: Store<'_>, dead: &[JobId]) -> Result<BTreeSet<JobId>> {
     if dead.is_empty() {
         return Ok(BTreeSet::new());
     }
+
     let keys = Vec::from_iter(dead.iter().copied().map(index_key));
     let indexes = store.get_all::<Index>(&keys).await?;
     let now = store.now().await?;
+
     let is_kept = |index: Option<Index>| index.is_some_and(|index| now < index.due_at);
     let jobs = dead.iter().zip(indexes);
     Ok(jobs

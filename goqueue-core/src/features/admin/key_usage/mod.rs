@@ -37,7 +37,7 @@ const READ: &str = "count the uses of keys";
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct KeyUsage {
-    /// What is stored with each label. That of a key is `key.NAME.CHECK`, where the check tells keys with the same name apart.
+    /// What is stored with each label. The label of an encryption key is `key.NAME.CHECK`, where the check tells keys with the same name apart.
     pub labels: BTreeMap<String, Uses>,
     /// The number of jobs and dead letters without a label.
     pub plain: u64,
@@ -70,6 +70,7 @@ impl KeyUsage {
         let Ok(job) = Envelope::decode(body) else {
             return;
         };
+
         for labels in labels_of_packed(&job).unwrap_or_else(|| vec![job.labels().into()]) {
             self.plain += u64::from(labels.is_empty());
             self.count(&labels, field);
@@ -107,6 +108,7 @@ impl Queue {
             has_time: &|| began.elapsed() < time,
             usage: KeyUsage::default(),
         };
+
         census.usage.is_complete = self.can_look_up();
         if self.can_look_up() {
             let queues = self.inspect()?.queues();
@@ -114,6 +116,7 @@ impl Queue {
                 census.jobs(&name).await?;
             }
         }
+
         match census.records().await {
             Err(Error::Unsupported { .. }) => census.usage.is_complete = false,
             done => done?,
@@ -121,6 +124,7 @@ impl Queue {
         if self.has_finished_store() {
             census.finished().await?;
         }
+
         let mut usage = census.usage;
         for (label, uses) in &mut usage.labels {
             uses.is_known = self.codecs().find(label).is_ok();
@@ -146,7 +150,8 @@ impl Census<'_> {
     async fn jobs(&mut self, name: &QueueName) -> Result<()> {
         let queue = self.queue;
         let inspect = self.queue.inspect()?;
-        // In the order in which jobs pass through them.
+
+        // The states are read in the order in which jobs pass through them.
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
             let mut pages = Pages::of(PAGE);
             while self.goes_on(&pages) {
@@ -157,6 +162,7 @@ impl Census<'_> {
                 }
             }
         }
+
         let mut pages = Pages::of(PAGE);
         while self.goes_on(&pages) {
             let read = |page| queue.within_deadline(READ, inspect.dead_letters(name, page));
@@ -165,6 +171,7 @@ impl Census<'_> {
                     .count_job(&letter.body, |uses| &mut uses.dead_letters);
             }
         }
+
         Ok(())
     }
 
@@ -176,10 +183,12 @@ impl Census<'_> {
             for labels in labels {
                 self.usage.count(&labels, |uses| &mut uses.values);
             }
+
             if next.is_none() {
                 return Ok(());
             }
         }
+
         self.usage.is_complete = false;
         Ok(())
     }
@@ -188,12 +197,14 @@ impl Census<'_> {
         let Some(store) = self.queue.optional_store() else {
             return Ok(());
         };
+
         let mut pages = Pages::of(PAGE);
         while self.goes_on(&pages) {
             let records = pages
                 .next(|page| store.scan(page))
                 .await?
                 .unwrap_or_default();
+
             let mut waiting = Vec::new();
             for record in records {
                 self.usage.count_record(record, &mut waiting);
@@ -202,6 +213,7 @@ impl Census<'_> {
                 self.usage.count(&labels, |uses| &mut uses.jobs);
             }
         }
+
         Ok(())
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Batches {
     /// Decided at the first record.
     can_move: Option<bool>,
     versions: BTreeMap<RecordKey, u64>,
-    /// Those that a store may also have in a list.
+    /// The records that never expire. A store may also keep their keys in a list.
     lasting: BTreeSet<RecordKey>,
     /// These are copied last, so that no worker of the target checks half a batch.
     timers: BTreeMap<RecordKey, RecordWrite>,
@@ -52,28 +52,33 @@ impl Batches {
         if self.can_move != Some(true) {
             return Ok(());
         }
+
         let mut others = Vec::new();
         for mut write in writes {
             // An interrupted move may have left a copy that is outdated by now.
             write.condition = WriteCondition::Always;
+
             let version = write.record.as_ref().map(|record| record.version);
             self.versions
                 .extend(version.map(|version| (write.key.clone(), version)));
             if write.expires_in.is_none() {
                 self.lasting.insert(write.key.clone());
             }
+
             if write.wakes_in.is_some() {
                 self.timers.insert(write.key.clone(), write);
             } else {
                 others.push(write);
             }
         }
+
         mover.copy(others).await.map(drop)
     }
 
     /// Copies the timers, and deletes the records from the source.
     pub(super) async fn hand_over(mut self, mover: &Mover, source: Store<'_>) -> Result<()> {
         mover.copy(self.timers.into_values().collect()).await?;
+
         let versions = Vec::from_iter(self.versions);
         for chunk in versions.chunks(PAGE) {
             let deletions = Vec::from_iter(
@@ -82,15 +87,18 @@ impl Batches {
                     .map(|(key, version)| Write::delete_if(key.clone(), *version)),
             );
             let done = source.write(deletions).await?;
+
             let deleted = chunk.iter().zip(&done).filter(|(_, is_done)| **is_done);
             let listed = Vec::from_iter(deleted.filter_map(|((key, _), _)| self.lasting.take(key)));
             source.forget(&listed).await?;
+
             if done.contains(&false) {
                 mover.not_carried(format!(
                     "changes of {BATCHES} during the move: stop the workers and producers of the source, and repeat it"
                 ));
             }
         }
+
         Ok(())
     }
 }
@@ -104,6 +112,7 @@ impl Mover {
         let Some(reason) = self.obstacle(scope).await? else {
             return Ok(true);
         };
+
         self.not_carried(format!("{BATCHES}: {reason}"));
         Ok(false)
     }
@@ -112,13 +121,15 @@ impl Mover {
         if !scope.is_whole {
             return Ok(Some("they only move together with all queues".into()));
         }
+
         for queue in &scope.queues {
             if self.source.inspect()?.stats(queue).await?.running > 0 {
                 return Ok(Some(format!(
                     "queue `{queue}` has a running job; repeat the move when it has ended"
                 )));
             }
-            // Elsewhere, reading a job costs it an attempt.
+
+            // On a backend without lookups, reading a job costs it an attempt.
             if self.source.can_look_up()
                 && let Some(mut export) = self.transfer()?.export(queue).await?
             {
@@ -131,6 +142,7 @@ impl Mover {
                 }
             }
         }
+
         Ok(None)
     }
 
@@ -141,6 +153,7 @@ impl Mover {
             if page.is_empty() {
                 return Ok(None);
             }
+
             for exported in page {
                 let key = exported.job.ordering_key.clone();
                 let reason = match self.prepare(&exported, Mode::Backlog) {
@@ -151,6 +164,7 @@ impl Mover {
                     }
                     Ok(_) => continue,
                 };
+
                 if Needs::of(&exported.job.body).batch().is_some() {
                     return Ok(Some(reason));
                 }
@@ -165,6 +179,7 @@ impl Mover {
         let Some(store) = store.filter(|_| !self.shares_state.load(Relaxed)) else {
             return Ok(BTreeSet::new());
         };
+
         let mut members = BTreeMap::<_, Vec<_>>::new();
         for (at, body) in bodies.into_iter().enumerate() {
             if let Some(id) = Needs::of(body).batch() {

@@ -14,19 +14,22 @@ use crate::{
 const CONCURRENCY: usize = 8;
 
 impl Mover {
-    /// Returns the dead letters that stay.
+    /// Moves the dead letters of a queue, and returns those that stay.
     pub(super) async fn move_dead_letters(&self, queue: &QueueName) -> Result<Reasons> {
         // Not through `Queue::inspect`, which would delete the steps of the moved letters.
         let inspect = self.source.driver_inspect()?;
-        // Otherwise each listing reads as many as it can, from the start.
+
+        // Without paging, each listing starts over and reads as many dead letters as it can.
         let can_page = self.source.can_look_up();
         let limit = if can_page { 100 } else { 10_000 };
+
         let mut left = Reasons::default();
         let mut after = None;
         while !self.stop.is_cancelled() {
             let page = inspect
                 .dead_letters(queue, PageRequest { limit, after })
                 .await?;
+
             let bodies = page.items.iter().map(|letter| &letter.body).collect();
             let bound = self.bound_to_source(bodies).await?;
             let mut letters = Vec::new();
@@ -37,6 +40,7 @@ impl Mover {
                     letters.push(letter);
                 }
             }
+
             let mut results = stream::iter(letters)
                 .map(|letter| async { (letter.id, self.store(letter).await) })
                 .buffered(CONCURRENCY);
@@ -49,11 +53,13 @@ impl Mover {
                     Err(Err(error)) => left.add(id, error.to_string()),
                 }
             }
+
             let mut removed = 0;
             if !stored.is_empty() {
                 removed = inspect.delete_dead(queue, Selection::Ids(stored)).await?;
                 self.count(|report| report.dead_letters += removed);
             }
+
             after = page.next;
             if !can_page && removed > 0 {
                 (left, after) = (Reasons::default(), None);
@@ -61,6 +67,7 @@ impl Mover {
                 break;
             }
         }
+
         Ok(left)
     }
 
@@ -68,6 +75,7 @@ impl Mover {
         let transfer = self.target.driver().transfer();
         let transfer = transfer.ok_or_else(|| self.target.unsupported("storing dead letters"))?;
         self.check_body(&info.body)?;
+
         let letter = DeadLetter {
             attempts: info.attempts,
             died_at: info.died_at,

@@ -53,6 +53,7 @@ impl Mover {
             removed: 0,
             left: Reasons::default(),
         };
+
         if !pass.is_over()
             && let Some(mut export) = self.transfer()?.export(queue).await?
         {
@@ -60,6 +61,7 @@ impl Mover {
             export.end().await;
             done?;
         }
+
         Ok(pass)
     }
 }
@@ -75,25 +77,30 @@ impl Pass<'_> {
             if page.is_empty() {
                 break;
             }
+
             let read_at = Instant::now();
             let bodies = page.iter().map(|exported| &exported.job.body).collect();
             let bound = self.mover.bound_to_source(bodies).await?;
             let cancelled = self.drop_cancelled(export, &page, &bound).await?;
             let mut pending = self.movable(&page, &cancelled, &bound);
             self.leave_pinned(&page, &mut pending).await?;
+
             while !pending.is_empty() && !self.is_over() {
                 let mut chunk = self.next_chunk(&mut pending);
                 let elapsed = read_at.elapsed();
                 for (_, job) in &mut chunk {
                     job.delay = job.delay.saturating_sub(elapsed);
                 }
+
                 let refused = self.push(export, &page, chunk).await?;
                 pending.retain(|(_, job)| !has_key(job, &refused));
                 self.blocked.extend(refused);
             }
+
             // A backend in memory never waits, and would starve the lock and the other queues.
             tokio::task::yield_now().await;
         }
+
         Ok(())
     }
 
@@ -109,8 +116,10 @@ impl Pass<'_> {
         let Some(store) = source.optional_store() else {
             return Ok(cancelled);
         };
+
         let list: Option<Cancellations> = store.get(&cancellations_key(self.queue)).await?;
         let list = list.unwrap_or_default();
+
         let mut plain = Vec::new();
         for (at, ExportedJob { job, must_stay, .. }) in page.iter().enumerate() {
             let by_name = match list.by_name_in(&job.body) {
@@ -120,6 +129,7 @@ impl Pass<'_> {
             if *must_stay || !(by_name || list.has_job(job.id)) {
                 continue;
             }
+
             let needs = Needs::of(&job.body);
             let target = &self.mover.target;
             let has_moved = !self.mover.shares_state.load(Relaxed)
@@ -129,6 +139,7 @@ impl Pass<'_> {
                 // A worker drops it, so that the callbacks of its batch go where workers are.
                 continue;
             }
+
             removal::dropped(target, &job.body).await?;
             cancelled.push(at);
             if source.can_look_up() && !needs.requires.is_empty() {
@@ -140,8 +151,10 @@ impl Pass<'_> {
                 plain.push(at);
             }
         }
+
         if !cancelled.is_empty() {
             self.remove(export, &plain).await?;
+
             let ties = |at: &usize| {
                 let one = &page[*at];
                 let job = &page[*at].job;
@@ -151,9 +164,11 @@ impl Pass<'_> {
             if source.can_look_up() {
                 ends.tell(source).await?;
             }
+
             self.mover
                 .count(|report| report.cancelled += cancelled.len() as u64);
         }
+
         Ok(cancelled)
     }
 
@@ -169,6 +184,7 @@ impl Pass<'_> {
             if cancelled.binary_search(&at).is_ok() || has_key(job, &self.blocked) {
                 continue;
             }
+
             if !exported.must_stay {
                 match self.mover.prepare(exported, self.mode) {
                     Ok(_) if bound.contains(&at) => self.left.add(job.id, BATCH_STAYS.into()),
@@ -179,15 +195,17 @@ impl Pass<'_> {
                     Err(reason) => self.left.add(job.id, reason),
                 }
             }
-            // Otherwise all jobs with an ordering key stay anyway.
+
+            // This job stays, so the later jobs of its ordering key stay too. If the target has no ordering keys, they stay anyway.
             if self.mover.target.capabilities().ordering {
                 self.blocked.extend(job.ordering_key.clone());
             }
         }
+
         pending
     }
 
-    /// Leaves the jobs to a later pass that an open transaction relies on. In the target they could start before its commit.
+    /// Leaves a job to a later pass if an open transaction relies on it. In the target, the job could start before the commit.
     async fn leave_pinned(
         &mut self,
         page: &[ExportedJob],
@@ -197,17 +215,19 @@ impl Pass<'_> {
         let Some(routing) = source.routing_for(Feature::Replace) else {
             return Ok(());
         };
+
         let holders = pending.iter().filter_map(|(at, _)| holder(&page[*at].job));
         let holders = Vec::from_iter(holders);
         if holders.is_empty() {
             return Ok(());
         }
+
         let mut pinned = HashSet::new();
         for (job, mut may_go) in holders
             .iter()
             .zip(routing.start_holders(&holders, false).await?)
         {
-            // Overlapping transactions would keep a busy key forever from a call that does not wait.
+            // Overlapping transactions may pin a busy key all the time, so only a call that waits can get it.
             let waits = !may_go && job.frees_key && pinned.is_empty();
             if waits {
                 may_go = routing.start_holders(slice::from_ref(job), true).await? == [true];
@@ -216,6 +236,7 @@ impl Pass<'_> {
                 pinned.insert(job.id);
             }
         }
+
         let mut blocked = HashSet::new();
         pending.retain(|(_, job)| {
             let stays = pinned.contains(&job.id) || has_key(job, &blocked);
@@ -223,6 +244,7 @@ impl Pass<'_> {
             !stays
         });
         self.blocked.extend(blocked);
+
         if self.mode == Mode::Backlog {
             (pinned.into_iter()).for_each(|id| self.left.add(id, PINNED.into()));
         }
@@ -235,17 +257,20 @@ impl Pass<'_> {
         let mut fits = self.mover.target.capabilities().batch.fitting();
         let mut chunk = Vec::new();
         let mut ended = HashSet::new();
+
         for (at, job) in mem::take(pending) {
             if has_key(&job, &ended) || !fits(job.body.len()) {
                 pending.push((at, job));
                 continue;
             }
+
             // A busy key has many extra jobs, and a further run of one is harmless.
             if !is_remembered(&job) && !is_extra(&job.body) {
                 ended.extend(job.ordering_key.clone());
             }
             chunk.push((at, job));
         }
+
         chunk
     }
 
@@ -266,6 +291,7 @@ impl Pass<'_> {
             .map(|one| (one.job.id, one.attempts.clone()))
             .collect();
         let (outcomes, has_attempts) = self.mover.store_jobs(&jobs, &attempts).await?;
+
         let mut done = Vec::new();
         let mut refused = HashSet::new();
         let mut failed = None;
@@ -291,12 +317,14 @@ impl Pass<'_> {
                 }
             }
         }
+
         let removed = self.remove(export, &done).await?;
         self.mover.count(|report| {
             report.jobs += removed.saturating_sub(duplicates);
             report.duplicates += duplicates;
             report.restarted += restarted;
         });
+
         failed.map_or(Ok(refused), Err)
     }
 
@@ -312,10 +340,12 @@ impl Pass<'_> {
         else {
             return Ok(());
         };
+
         // An interrupted move may have stored the job, which has since started or died and so freed its key.
         if target.can_look_up() && target.has_job(self.queue, job.id).await? {
             return Ok(());
         }
+
         Ends::new(self.queue, Cause::Duplicate, vec![ties])
             .tell(target)
             .await
@@ -325,6 +355,7 @@ impl Pass<'_> {
         if positions.is_empty() {
             return Ok(0);
         }
+
         let removed = export.remove(positions).await?;
         if removed < positions.len() {
             tracing::warn!(
@@ -333,6 +364,7 @@ impl Pass<'_> {
             );
             self.is_outdated = true;
         }
+
         self.removed += removed as u64;
         Ok(removed as u64)
     }

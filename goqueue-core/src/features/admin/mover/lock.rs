@@ -1,4 +1,4 @@
-//! One mover per queue, and none in a circle.
+//! The locks that allow only one mover per queue, and keep movers from passing jobs around in a circle.
 //!
 //! The records are in the backends themselves and not in that of `state.url`, which both may share.
 //! SQS has no records, and needs no lock: it hides the messages that one mover has read.
@@ -47,6 +47,7 @@ impl<'a> Lock<'a> {
     fn new(store: Store<'a>, key: RecordKey, lease: Duration) -> Self {
         let condition = WriteCondition::Absent;
         let until = Instant::now();
+
         Self {
             store,
             key,
@@ -65,6 +66,7 @@ impl<'a> Lock<'a> {
         let version = record.version;
         let write = Write::raw(self.key.clone(), self.condition, Some(record));
         let is_ours = self.store.write_one(write.expires_in(self.lease)).await?;
+
         self.unanswered = None;
         if is_ours {
             (self.condition, self.until) = (WriteCondition::Version(version), until);
@@ -92,9 +94,10 @@ impl<'a> Lock<'a> {
         let renewed = self
             .unanswered
             .map(|(record, _)| WriteCondition::Version(record.version));
+
         for condition in once(self.condition).chain(renewed) {
             let delete = Write::raw(self.key.clone(), condition, None);
-            // Otherwise it expires.
+            // If the deletion fails, the lock expires.
             let _ = timeout_at(self.until, self.store.write_one(delete)).await;
         }
     }
@@ -110,6 +113,7 @@ async fn is_same(store: Store<'_>, other: Store<'_>) -> Result<bool> {
     let key = PROBE.key(JobId::new().to_string());
     let mut probe = Lock::new(store, key, Duration::from_secs(86_400));
     probe.take().await?;
+
     let is_same = has(Some(other), &probe.key).await;
     probe.release().await;
     is_same
@@ -122,6 +126,7 @@ fn invalid_target(problem: &str) -> Error {
 impl Mover {
     pub(super) async fn compare_backends(&self) -> Result<()> {
         self.check_distinct().await?;
+
         if let (Some(store), Some(other)) =
             (self.source.optional_store(), self.target.optional_store())
         {
@@ -145,6 +150,7 @@ impl Mover {
             }
             return Ok(());
         };
+
         if is_same(store, other).await? {
             return Err(invalid_target("source and target are the same backend"));
         }
@@ -159,6 +165,7 @@ impl Mover {
         work: impl Fn() -> F,
     ) -> Result<()> {
         let key = LOCK.key(queue);
+
         // Two movers in opposite directions could each delete the job that the other has found.
         let unless_opposed = || async {
             if has(self.target.backend_store(), &key).await? {
@@ -166,6 +173,7 @@ impl Mover {
             }
             work().await.map(|()| None)
         };
+
         let mut logged = None;
         while !self.stop.is_cancelled() {
             let reason = match self.source.backend_store() {
@@ -175,12 +183,14 @@ impl Mover {
                 None => unless_opposed().await?,
             };
             let Some(reason) = reason else { break };
+
             if logged.replace(reason) != Some(reason) {
                 tracing::info!(%queue, reason, "waiting for the queue");
             }
             self.sleep((self.lease / 10).min(Duration::from_secs(1)))
                 .await;
         }
+
         Ok(())
     }
 }
@@ -193,8 +203,9 @@ async fn with(
     if !lock.take().await? {
         return Ok(Some("another mover has it, or was killed a moment ago"));
     }
+
     let done = tokio::select! {
-        // First, so that a process that was suspended takes no further step.
+        // The lock is checked first, so that a process that was suspended takes no further step.
         biased;
         () = lock.keep() => {
             tracing::warn!(queue = lock.key.id, "lease of the mover expired; starting over");
@@ -202,6 +213,7 @@ async fn with(
         }
         done = work => done,
     };
+
     lock.release().await;
     done
 }

@@ -251,6 +251,7 @@ impl Mover {
         work: impl Future<Output = Result<()>>,
     ) -> Result<MoveReport> {
         self.check()?;
+
         let mut work = pin!(work);
         tokio::select! {
             biased;
@@ -260,6 +261,7 @@ impl Mover {
             }
             done = &mut work => done?,
         }
+
         Ok(self.report.lock().clone())
     }
 
@@ -280,6 +282,7 @@ impl Mover {
                 });
             }
         }
+
         for name in self.queues.iter().flatten() {
             QueueName::new(name)?;
         }
@@ -319,21 +322,25 @@ impl Mover {
 
     async fn move_all(&self) -> Result<()> {
         self.compare_backends().await?;
+
         let queues = self.selected().await?;
         let is_whole = self.queues.is_none() || self.are_all(&queues).await?;
         let scope = Scope { queues, is_whole };
+
         self.locked(ALL_STATE, || Box::pin(self.carry_state(&scope)))
             .await?;
         for queue in &scope.queues {
             self.locked(queue.as_str(), || Box::pin(self.move_queue(queue)))
                 .await?;
         }
+
         self.start_timers().await
     }
 
     async fn move_queue(&self, queue: &QueueName) -> Result<()> {
         let inspect = self.source.inspect()?;
         let before = inspect.stats(queue).await?;
+
         let mut removed = 0;
         let mut jobs = loop {
             let pass = self.pass(queue, Mode::Backlog).await?;
@@ -343,6 +350,7 @@ impl Mover {
                 break pass.left;
             }
         };
+
         let mut dead = self.move_dead_letters(queue).await?;
         if !self.stop.is_cancelled() {
             let after = inspect.stats(queue).await?;
@@ -352,6 +360,7 @@ impl Mover {
             );
             dead.add_rest(after.dead, "hidden, or just dead-lettered");
         }
+
         self.set_left(queue, jobs, dead);
         Ok(())
     }

@@ -18,6 +18,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 impl Mover {
     pub(super) async fn forward_all(&self) -> Result<()> {
         self.retried(|| self.compare_backends()).await?;
+
         let new_queues = stream::try_unfold(HashSet::new(), |known| self.next_queue(known));
         let forward = |queue: QueueName| async move {
             self.retried(|| self.locked(queue.as_str(), || Box::pin(self.forward(&queue))))
@@ -50,6 +51,7 @@ impl Mover {
             if self.stop.is_cancelled() {
                 return Ok(());
             }
+
             let mut pause = self.poll_interval;
             if !pass.left.is_empty() {
                 // Each pass reads these jobs again, which must not keep the source busy.
@@ -59,6 +61,7 @@ impl Mover {
                     next_warning = began + WARN_INTERVAL;
                 }
             }
+
             self.set_left(queue, pass.left, Reasons::default());
             if pass.removed == 0 {
                 self.sleep(pause).await;
@@ -80,11 +83,13 @@ impl Mover {
                 }
                 done => return done,
             }
+
             if began.elapsed() > MAX_PAUSE {
                 backoff.reset();
             }
             self.sleep(backoff.next_pause()).await;
         }
+
         Ok(T::default())
     }
 }

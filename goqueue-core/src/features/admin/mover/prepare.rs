@@ -47,8 +47,9 @@ pub(super) struct Needs {
 impl Needs {
     pub(super) fn of(body: &[u8]) -> Self {
         let mut needs: Self = serde_json::from_slice(body).unwrap_or_default();
-        // These need no existing record.
         needs.is_until_started = needs.requires.iter().any(|word| word == UNTIL_STARTED);
+
+        // These requirements depend on no record in the state store.
         (needs.requires).retain(|word| ![GROUP, CODEC, UNTIL_STARTED].contains(&word.as_str()));
         needs
     }
@@ -72,7 +73,7 @@ fn hold_left(job: &NewJob) -> Option<Duration> {
     envelope.unique_for?.checked_sub(age)
 }
 
-/// Returns the key of a job with `unique_until_started`, also if it has lost that.
+/// Returns the key of a job with `unique_until_started`, even if the job no longer holds the key.
 fn key_until_started(job: &NewJob) -> Option<String> {
     job.ordering_key.as_ref()?;
     let envelope = Envelope::decode(&job.body).ok();
@@ -96,16 +97,19 @@ impl Mover {
     /// Returns the job to push, or the reason why the target cannot hold it.
     pub(super) fn prepare(&self, exported: &ExportedJob, mode: Mode) -> Result<NewJob, String> {
         let mut job = exported.job.clone();
-        // The receipt of an earlier move.
+
+        // Drops the receipt of an earlier move.
         let own = job.unique.take().filter(|unique| !is_receipt(unique));
         job.unique = own.map(|UniqueKey { key, .. }| {
             let hold = hold_left(&job).unwrap_or_default();
             UniqueKey { key, hold }
         });
-        // No job starts in an outbox. One without its key has lost that to an earlier pass.
+
+        // No job starts in an outbox. So if a job with `unique_until_started` lacks its key, an earlier pass has freed it.
         if mode == Mode::Outbox && job.unique.is_none() {
             job.unique = key_until_started(&job).map(UniqueKey::new);
         }
+
         let follows = |needs: Needs| needs.is_debounced || needs.is_until_started;
         if self.target.driver().routing_for(Feature::Replace).is_none()
             && follows(Needs::of(&job.body))
@@ -113,7 +117,9 @@ impl Mover {
             // The target would drop it for an earlier job with its key. Their ordering key lets it run last instead.
             job.unique = None;
         }
+
         self.check_fits(&job)?;
+
         let hold = match (self.target.capabilities().unique, &job.unique) {
             (UniqueCapability::Exact, None) if job.ordering_key.is_some() => self.remember_for,
             (UniqueCapability::Exact | UniqueCapability::Window(_), None) => Duration::ZERO,
@@ -121,6 +127,7 @@ impl Mover {
             (UniqueCapability::Window(_), Some(_)) if mode == Mode::Backlog => Duration::ZERO,
             _ => return Ok(job),
         };
+
         let key = format!(
             "{RECEIPT}{}:{:x}",
             job.id.as_uuid().simple(),
@@ -133,6 +140,7 @@ impl Mover {
     fn check_fits(&self, job: &NewJob) -> Result<(), String> {
         let can = self.target.capabilities();
         let unsupported = |what| Err(self.target.unsupported(what).to_string());
+
         self.check_body(&job.body)?;
         if self.calls.lock().parents.contains(&job.id) {
             return Err(CALL_STAYS.into());
@@ -140,6 +148,7 @@ impl Mover {
         if let Some(limit) = can.delay.max.filter(|limit| job.delay > *limit) {
             return Err(format!("delayed beyond the target's limit of {limit:?}"));
         }
+
         // Other programs can store any key.
         let unique_key = job.unique.as_ref().map(|unique| &unique.key);
         for key in job.ordering_key.iter().chain(unique_key) {
@@ -148,6 +157,7 @@ impl Mover {
         if job.ordering_key.is_some() && !can.ordering {
             return unsupported("ordering_key");
         }
+
         match (can.unique, &job.unique) {
             (UniqueCapability::None, Some(_)) => unsupported("unique_key"),
             (UniqueCapability::Window(window), Some(unique)) if unique.hold > window => {
@@ -174,13 +184,16 @@ impl Mover {
                 .check_routing(&job)
                 .map_err(|error| error.to_string())?;
         }
+
         if self.shares_state.load(Relaxed) {
             return Ok(());
         }
+
         let mut needs = Needs::of(body);
         if needs.requires.iter().any(|word| word == CHILD) && !self.calls.lock().do_move {
             return Err(CALL_STAYS.into());
         }
+
         needs.requires.retain(|word| word != CHILD);
         if let Some(word) = needs.unknown() {
             return Err(format!(

@@ -1,6 +1,6 @@
 //! Copies what the state store has beside the jobs, before they move.
 //!
-//! Records are copied as they are, with the times that they have left. One that the target has already stays, so a repeated
+//! Records are copied as they are, with the times that they have left. A record that the target already has is not overwritten, so a repeated
 //! move changes nothing. Batches and settings have their own rules.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
@@ -43,7 +43,7 @@ impl Scope {
 pub(super) struct Calls {
     /// Whether all queues move, and the records of calls with them.
     pub(super) do_move: bool,
-    /// Otherwise, the parents that stay with their children.
+    /// The parents that stay with their children, if `do_move` is false.
     pub(super) parents: BTreeSet<JobId>,
 }
 
@@ -71,16 +71,19 @@ impl Mover {
         if self.shares_state.load(Relaxed) {
             return Ok(());
         }
+
         let limits = self.carry_limits(scope).await?;
         let former = self.source.move_sources(&scope.queues).await?;
         let has_jobs_of = |queue: &str| scope.has(queue) || former.iter().any(|one| one == queue);
         self.calls.lock().do_move = scope.is_whole;
+
         let mut pages = Pages::of(PAGE);
         let mut batches = Batches::default();
         while !pages.is_done() {
             if self.stop.is_cancelled() {
                 return Ok(());
             }
+
             let records = match pages.next(|page| source.scan(page)).await {
                 Err(error @ Error::Unsupported { .. }) => {
                     self.calls.lock().do_move = false;
@@ -91,6 +94,7 @@ impl Mover {
                 }
                 records => records?.unwrap_or_default(),
             };
+
             let mut copied = Vec::new();
             let mut of_batches = Vec::new();
             let mut seen = BTreeSet::new();
@@ -127,15 +131,18 @@ impl Mover {
                     }
                 }
             }
+
             let timers = copied.iter().filter(|write| TIMER.has(&write.key));
             self.timers.lock().extend(timers.cloned());
             for write in &mut copied {
                 write.wakes_in = write.wakes_in.map(|time| time.max(JOBS_ARRIVE));
             }
+
             self.copy(copied).await?;
             self.move_schedules(schedules, scope).await?;
             batches.copy(self, scope, of_batches).await?;
         }
+
         batches.hand_over(self, source).await?;
         if !self.report.lock().carried.is_empty() {
             self.sleep(TAKES_EFFECT).await;
@@ -150,11 +157,13 @@ impl Mover {
         let Some(target) = self.target.optional_store().filter(|_| is_complete) else {
             return Ok(());
         };
+
         for timer in &mut timers {
             timer.condition = WriteCondition::Always;
             // A store ignores a write of the version that it has.
             timer.record = timer.record.take().map(|copy| Record::new(copy.value));
         }
+
         target.write(timers).await.map(drop)
     }
 
@@ -178,6 +187,7 @@ impl Mover {
         else {
             return Ok(false);
         };
+
         let done = target.write(writes).await?;
         self.report.lock().records += done.iter().filter(|is_done| **is_done).count() as u64;
         Ok(!done.contains(&false))

@@ -65,7 +65,7 @@ impl Reasons {
         self.0.entry(reason).or_insert((0, Some(id))).0 += 1;
     }
 
-    /// Gives a reason to those of `all` that have none yet.
+    /// Counts the jobs that have no reason yet under `reason`. `all` is the total number of jobs that stay.
     pub(super) fn add_rest(&mut self, all: u64, reason: &str) {
         let known: u64 = self.0.values().map(|(count, _)| count).sum();
         if all > known {

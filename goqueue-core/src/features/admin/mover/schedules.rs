@@ -24,6 +24,7 @@ impl Mover {
         if schedules.is_empty() || self.target_store(what).is_none() {
             return Ok(());
         }
+
         let moves = Vec::from_iter(schedules.iter().map(|one| self.move_schedule(one)));
         join_all(moves).await.into_iter().collect()
     }
@@ -32,6 +33,7 @@ impl Mover {
         let (name, Some(record)) = (&schedule.key.id, &schedule.record) else {
             return Ok(());
         };
+
         let reason = match self.target.take_schedule(&self.source, name, record).await {
             Ok(true) => {
                 self.report.lock().records += 1;
@@ -41,6 +43,7 @@ impl Mover {
             Err(error @ (Error::Record { .. } | Error::InvalidSetting { .. })) => error.to_string(),
             Err(error) => return Err(error),
         };
+
         self.not_carried(format!("schedule `{name}`: {reason}"));
         Ok(())
     }

@@ -64,10 +64,12 @@ impl Mover {
         let Some(target) = self.target_store(&what) else {
             return Ok(());
         };
+
         let key = MOVED.key(format!("{:032x}", hash_key(&format!("{what} {version}"))));
         if target.read_one(&key).await?.is_some() {
             return Ok(());
         }
+
         match carry.await? {
             Carried::Yes => self.report.lock().carried.push(what),
             Carried::Silently => {}
@@ -76,6 +78,7 @@ impl Mover {
                 return Ok(());
             }
         }
+
         let note = Write::raw(key, WriteCondition::Always, Some(Record::new("{}")));
         target.write_one(note.expires_in(NOTED_FOR)).await.map(drop)
     }
@@ -90,12 +93,14 @@ impl Mover {
             }
             limits => limits?,
         };
+
         for info in limits {
             let name = &info.name;
             let queues = &info.limit.queues;
             if !queues.iter().any(|queue| scope.has(queue)) {
                 continue;
             }
+
             if !queues.iter().all(|queue| scope.has(queue)) {
                 self.not_carried(format!(
                     "the shared count of limit `{name}`: some of its queues stay, and each backend counts by itself"
@@ -108,6 +113,7 @@ impl Mover {
             }
             names.insert(info.name);
         }
+
         Ok(names)
     }
 
@@ -120,10 +126,11 @@ impl Mover {
                 "the target has another limit with this name".into(),
             ));
         }
+
         or_reason(self.target.set_limit(&info.name, info.limit.clone()).await)
     }
 
-    /// `limits` has the names of the limits of the queues that move.
+    /// Carries one setting, if it belongs to a queue that moves. `limits` has the names of the limits of the queues that move.
     pub(super) async fn carry_setting(
         &self,
         setting: Setting,
@@ -138,6 +145,7 @@ impl Mover {
             .as_ref()
             .map_or(0, |record| record.version)
             .to_string();
+
         match setting {
             Setting::Pause if scope.has(&name) => {
                 let pause = async {
@@ -212,16 +220,18 @@ impl Mover {
         }
     }
 
-    /// The list is needed for the jobs of workflows that are in no queue yet.
+    /// Carries the cancelled job names. The target needs them for the jobs of workflows that are in no queue yet.
     async fn carry_cancellations(&self, write: RecordWrite) -> Result<Carried> {
         let own = self
             .target
             .inspect()?
             .stats(&QueueName::new(&write.key.id)?)
             .await?;
+
         if own.ready + own.scheduled + own.running == 0 && self.copy(vec![write]).await? {
             return Ok(Carried::Yes);
         }
+
         Ok(Carried::No(
             "the target has its own jobs or cancellations there; cancelled jobs in the queue are dropped all the same".into(),
         ))
@@ -231,12 +241,14 @@ impl Mover {
     async fn carry_usage(&self, write: RecordWrite, usage: &Value) -> Result<()> {
         let name = write.key.id.clone();
         let now = self.source.store("limits")?.now().await?;
+
         let Some(until) = usage["held_until"].as_u64().filter(|until| *until > now) else {
             if self.target.optional_store().is_some() {
                 self.copy(vec![write]).await?;
             }
             return Ok(());
         };
+
         let hold = async {
             if self.copy(vec![write]).await? {
                 return Ok(Carried::Yes);
@@ -247,6 +259,7 @@ impl Mover {
                     .await,
             )
         };
+
         self.once(
             format!("the hold of limit `{name}`"),
             &until.to_string(),
@@ -255,10 +268,11 @@ impl Mover {
         .await
     }
 
-    /// Workers of the target may have declared the schedule already. Once it has run there, only its pause matters.
+    /// Carries the state of a declared schedule. Workers of the target may have declared the schedule already. Once it has run there, only its pause matters.
     async fn carry_schedule(&self, mut write: RecordWrite, state: &Value) -> Result<Carried> {
         let name = write.key.id.clone();
         let is_paused = state["is_paused"] == true;
+
         let store = self.target.store("schedules")?;
         if let Some(own) = store.read_one(&write.key).await?
             && let Ok(declared) = serde_json::from_slice::<Value>(&own.value)
@@ -269,6 +283,7 @@ impl Mover {
         {
             write.condition = WriteCondition::Version(own.version);
         }
+
         match (self.copy(vec![write]).await?, is_paused) {
             (true, true) => Ok(Carried::Yes),
             (false, true) => or_reason(self.target.pause_schedule(&name).await),

@@ -22,6 +22,7 @@ impl Mover {
                 outcomes => return Ok((outcomes?, true)),
             }
         }
+
         Ok((target.push(jobs.to_vec()).await?, false))
     }
 
@@ -43,15 +44,18 @@ impl Mover {
         {
             routing.free_key(&job.queue, &unique.key, holder).await?;
             replaced.push(holder);
+
             let (mut outcomes, _) = self.store_jobs(std::slice::from_ref(job), attempts).await?;
             outcome = outcomes.remove(0);
         }
-        // Also if a later job has taken the key in between.
+
+        // The former holders end even if a later job has taken the key in between.
         if !matches!(outcome, PushOutcome::Refused(_)) {
             for id in replaced {
                 self.target.end_job(&job.queue, id, Cause::Replaced).await?;
             }
         }
+
         Ok(outcome)
     }
 }

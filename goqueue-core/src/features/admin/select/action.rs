@@ -75,7 +75,9 @@ impl Action {
             };
             return Err(state::invalid(&given.join(", "), allowed));
         }
+
         Ok(match self {
+            // The calls without jobs only check that the driver supports the action.
             Self::RunNow => backend.run_now("default", &[]).await.map(|_| narrowed)?,
             Self::MoveToQueue(queue) => {
                 let queue = QueueName::new(queue)?;
@@ -93,12 +95,13 @@ impl Action {
         })
     }
 
-    /// Returns the stage in which it changes a job, and the job's entry.
+    /// Returns the stage (see `ending/order.rs`) in which this action changes a job, and the job's entry.
     pub(super) fn place(&self, job: &SelectedJob) -> (u8, Entry) {
         let is_due = job.live().is_none_or(|job| job.state == JobState::Ready);
         let is_running = job.live().is_some_and(|job| job.state == JobState::Running);
         let stage = stage_of(job.envelope(), is_due);
         let key = job.envelope().and_then(|job| job.ordering_key.as_ref());
+
         let (stage, key) = match (self, key) {
             // The jobs that wait for room in its group move between the lists, so one pass may miss some.
             (Self::Cancel, _) if stage == Stage::Blocking && is_running => {
@@ -109,6 +112,7 @@ impl Action {
             (Self::MoveToQueue(_), None) => (stage.blocks_others().into(), 0),
             _ => (0, 0),
         };
+
         (stage, (key, job.id()))
     }
 

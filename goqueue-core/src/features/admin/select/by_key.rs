@@ -1,8 +1,7 @@
 //! Finds the live jobs that were enqueued with some unique keys.
 //!
 //! The backend has an index of the job that holds a key. With `unique_until_started` or `replace`, further jobs may have been enqueued
-//! with that key. They all have one ordering key, by which they are found: that of the holder, or else the one that goes with the
-//! unique key.
+//! with that key. These jobs share an ordering key, by which they are found. It is the holder's ordering key, or else it is derived from the unique key.
 
 use std::collections::BTreeMap;
 
@@ -38,12 +37,15 @@ pub(super) async fn page(
         routing: routing.ok_or_else(|| backend.unsupported("finding a job by its unique key"))?,
         queue,
     };
+
     let cursor = page.after.as_deref().unwrap_or("0");
     let parsed = parse(cursor).filter(|(start, _)| *start <= keys.len());
     let (start, last_id) = parsed.ok_or_else(|| not_a_position(cursor))?;
     let end = keys.len().min(start + page.limit);
+
     let mut jobs = lookup.jobs(&keys[start..end]).await?;
     jobs.retain(|(at, id), _| *at > 0 || Some(*id) > last_id);
+
     let next = match jobs.keys().nth(page.limit.saturating_sub(1)) {
         Some((at, id)) if jobs.len() > page.limit => Some(format!("{}.{id}", start + at)),
         _ => (end < keys.len()).then(|| end.to_string()),
@@ -63,6 +65,7 @@ impl Lookup<'_> {
     async fn jobs(&self, keys: &[String]) -> Result<BTreeMap<Place, JobInfo>> {
         let lookups = Vec::from_iter(keys.iter().map(|key| self.by_index(key)));
         let found = try_buffered(AT_ONCE, lookups).await?;
+
         let mut jobs = BTreeMap::new();
         for (at, of_key) in found.into_iter().enumerate() {
             jobs.extend(of_key.into_iter().map(|job| ((at, job.id), job)));
@@ -77,12 +80,14 @@ impl Lookup<'_> {
             Some(id) => self.inspect.job(self.queue, id).await?,
             None => None,
         };
+
         let shared = holder.as_ref().and_then(envelope);
         let shared = shared.filter(|job| job.is_debounced || job.is_unique_until_started());
         let (ordering_key, known) = match shared.and_then(|job| job.ordering_key) {
             Some(shared) => (shared, holder.as_ref().map(|job| job.id)),
             None => (ordering_key_of(key), None),
         };
+
         let search = KeySearch {
             queue: self.queue,
             ordering_key: &ordering_key,
@@ -91,6 +96,7 @@ impl Lookup<'_> {
         };
         let mut ids = self.routing.search_keys(&search).await?;
         ids.retain(|id| Some(*id) != known);
+
         let lookups = Vec::from_iter(ids.iter().map(|id| self.inspect.job(self.queue, *id)));
         let found = try_buffered(AT_ONCE, lookups).await?;
         Ok(Vec::from_iter(found.into_iter().chain([holder]).flatten()))

@@ -7,7 +7,7 @@ use std::{
 
 use crate::job::{JobId, QueueName};
 
-/// A job, after the hash of its ordering key if it has to move together with the other jobs of that key, or else 0.
+/// The hash of a job's ordering key, and the job's id. The hash is 0 unless the job has to move together with the other jobs of that key.
 pub(super) type Entry = (u64, JobId);
 
 /// The jobs by their stage and their queue. All jobs of one stage are changed before any of the next.
@@ -21,6 +21,7 @@ impl Chosen {
         for other in 0..crate::ending::STAGES {
             is_new &= !self.take_out(&(other, queue.clone()), &[entry]);
         }
+
         self.0
             .entry((stage, queue.clone()))
             .or_default()
@@ -33,6 +34,7 @@ impl Chosen {
         let Some(jobs) = self.0.get_mut(part) else {
             return false;
         };
+
         let removed = entries.iter().filter(|entry| jobs.remove(entry)).count();
         if jobs.is_empty() {
             self.0.remove(part);
@@ -66,18 +68,20 @@ impl Chosen {
         all
     }
 
-    /// Reads the jobs as they are displayed.
+    /// Parses the text that `Display` writes.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut all = Self::default();
         for part in text.split(',').skip(1) {
             let mut words = part.split(' ');
             let stage = words.next()?.parse().ok()?;
             let queue = QueueName::new(words.next()?).ok()?;
+
             for word in words {
                 let (key, id) = word.split_once(':').unwrap_or(("0", word));
                 all.insert(stage, &queue, (key.parse().ok()?, id.parse().ok()?));
             }
         }
+
         Some(all)
     }
 }

@@ -47,6 +47,7 @@ impl JobSelection {
     #[must_use]
     pub fn matches(&self, job: &SelectedJob, now: u64) -> Option<bool> {
         let mut is_match = self.states.has(job.state());
+
         // Payloads come last, since they may have to be decrypted.
         for of_payload in [false, true] {
             for condition in &self.conditions {
@@ -55,12 +56,14 @@ impl JobSelection {
                 }
             }
         }
+
         Some(is_match)
     }
 
     fn meets(&self, job: &SelectedJob, condition: &Condition, now: u64) -> Option<bool> {
         let age = || job.since().map(|since| now.saturating_sub(since));
         let stored = job.envelope();
+
         Some(match condition {
             Condition::Ids(ids) => ids.binary_search(&job.id()).is_ok(),
             Condition::UniqueKeys(keys) => stored
@@ -127,7 +130,7 @@ impl PayloadValue {
         Self { path, value }
     }
 
-    /// A string is compared without its quotes, and any other value as it is written, so that long numbers stay apart.
+    /// Returns whether the payload has this value at the path. A string is compared without its quotes, and any other value as it is written, so that long numbers stay apart.
     #[must_use]
     pub fn is_in(&self, payload: &str) -> bool {
         fn inside<'a>(json: &'a str, step: &str) -> Option<&'a str> {
@@ -142,6 +145,7 @@ impl PayloadValue {
             };
             Some(found.get())
         }
+
         let mut steps = self.path.split('.').filter(|step| !step.is_empty());
         steps.try_fold(payload, inside).is_some_and(|found| {
             found == self.value
@@ -163,6 +167,7 @@ impl FromStr for PayloadValue {
             given: text.into(),
             allowed: expected,
         })?;
+
         Ok(Self {
             path: path.trim().into(),
             value: value.trim().into(),
@@ -197,6 +202,7 @@ mod tests {
             let value: PayloadValue = condition.parse().unwrap();
             assert_eq!(value.is_in(payload), expected, "{condition}");
         }
+
         assert!(".=7".parse::<PayloadValue>().unwrap().is_in("7"));
         assert!("7".parse::<PayloadValue>().is_err());
     }

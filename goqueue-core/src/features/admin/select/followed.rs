@@ -13,12 +13,12 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnFollowed {
-    /// It does not look for them.
+    /// The retry does not look for such dead letters.
     #[default]
     Ignore,
-    /// It lists and retries them.
+    /// The retry lists and retries them.
     List,
-    /// It lists them, and they stay dead.
+    /// The retry lists them, and they stay dead.
     SetAside,
 }
 
@@ -33,7 +33,7 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// Looks for them among `ids`, and removes those that it sets aside.
+    /// Finds the dead letters among `ids` that have run further steps. With `SetAside`, removes them from `ids`.
     pub(super) async fn examine(
         &mut self,
         backend: &Queue,
@@ -43,9 +43,11 @@ impl Followed {
         if self.handling == OnFollowed::Ignore {
             return Ok(());
         }
+
         for failure in backend.followed_failures(ids).await? {
             self.found.insert((queue.clone(), failure.job), failure);
         }
+
         if self.handling == OnFollowed::SetAside {
             ids.retain(|id| !self.found.contains_key(&(queue.clone(), *id)));
         }

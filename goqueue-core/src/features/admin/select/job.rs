@@ -120,6 +120,7 @@ impl SelectedJob {
         else {
             return Ok(None);
         };
+
         let json = self.backend.payload_of(job).map_err(|error| Error::Codec {
             action: format!("decode the payload of job {}", job.id),
             source: error.into(),

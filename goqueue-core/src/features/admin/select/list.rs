@@ -72,6 +72,7 @@ impl Listing {
             if self.pass != Pass::First || self.seen.len() >= MOST_IDS {
                 return Ok(None);
             }
+
             let lists = self.selection.states.lists_by_life_cycle();
             let mut second = self.selection.reader_of(lists, None).await?;
             second.now = self.reader.now;
@@ -79,6 +80,7 @@ impl Listing {
             self.reader = second;
             self.pass = Pass::Second;
         }
+
         let seen = &mut self.seen;
         let mut is_new = |job: &SelectedJob| {
             if seen.len() < MOST_IDS {
@@ -87,6 +89,7 @@ impl Listing {
                 !seen.contains(&job.id())
             }
         };
+
         self.reader.next(most, &mut is_new).await.map(Some)
     }
 
@@ -120,6 +123,7 @@ impl JobSelection {
                 Result::<_>::Ok(jobs.map(|jobs| (jobs, listing)))
             })
         });
+
         JobList(pages.try_flatten().try_flatten().boxed())
     }
 
@@ -138,6 +142,7 @@ impl JobSelection {
                 allowed: "at least 1",
             });
         }
+
         let mut listing = self.listing(page.after.as_deref()).await?;
         let mut items = Vec::new();
         while items.len() < page.limit
@@ -145,6 +150,7 @@ impl JobSelection {
         {
             items.extend(jobs);
         }
+
         let next = listing.position();
         Ok(Page { items, next })
     }
@@ -165,6 +171,7 @@ impl JobSelection {
     pub async fn listing(&self, after: Option<&str>) -> Result<Listing> {
         let lists = self.states.lists_by_life_cycle();
         let reads_twice = after.is_none() && lists.len() > 1 && !self.has_index();
+
         Ok(Listing {
             selection: self.clone(),
             reader: self.reader_of(lists, after).await?,

@@ -90,7 +90,7 @@ use crate::{
 /// Jobs that meet conditions, from [`Queue::jobs`].
 ///
 /// Each method narrows the selection, also if you call it twice. So `.tag("a").tag("b")` selects the jobs that have both tags.
-/// An invalid condition makes the call fail that reads the jobs.
+/// An invalid condition is reported by the call that reads the jobs.
 #[derive(Clone, Debug)]
 #[must_use = "a selection does nothing until its jobs are listed, counted or changed"]
 pub struct JobSelection {
@@ -155,6 +155,7 @@ impl JobSelection {
             shorten_key(&mut key);
             key
         };
+
         let keys = set_of(keys.into_iter().map(Into::into).map(stored_form));
         self.with(Condition::UniqueKeys(Arc::from(Vec::from_iter(keys))))
     }
@@ -246,9 +247,11 @@ impl JobSelection {
         while let Some(job) = running.next().await.transpose()? {
             found.entry(job.queue().clone()).or_default().push(job.id());
         }
+
         for (queue, jobs) in &found {
             self.backend.stop_runs(queue, jobs).await?;
         }
+
         Ok(found.values().map(|jobs| jobs.len() as u64).sum())
     }
 

@@ -1,6 +1,6 @@
 //! Moves waiting jobs to another queue of the same backend.
 //!
-//! The driver moves all jobs of a call or none. So a call that it refuses is split, until the jobs are found that have to stay.
+//! The driver moves all jobs of a call or none. So a call that it refuses is split, until only the jobs that have to stay are left. A *unit* is never split: it is all jobs of one ordering key, or a single job without one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -51,10 +51,12 @@ pub(super) async fn move_jobs(
             .flatten()
             .copied(),
     );
+
     let candidates = candidates(backend, from, to, &jobs).await?;
     if candidates.is_empty() {
         return Ok(0);
     }
+
     if let Some(store) = backend.optional_store() {
         backend.note_move(from, to).await?;
         let cancelled = candidates
@@ -62,13 +64,16 @@ pub(super) async fn move_jobs(
             .filter_map(|one| Some((one.job.id, one.cancelled_at?)));
         exempt_from_names(store, to, &Vec::from_iter(cancelled)).await?;
     }
+
     let units = candidates.chunk_by(|one, other| together(one.key, other.key));
     let units = Vec::from_iter(units.filter(|unit| size(&[unit]) <= MOST_BYTES || unit.len() == 1));
+
     let mut refused = move_units(backend, from, to, &units).await?;
     if !refused.is_empty() {
         sleep(PAUSE).await;
         refused = move_units(backend, from, to, &refused).await?;
     }
+
     let count = |units: &[&[Candidate]]| units.iter().map(|unit| unit.len() as u64).sum::<u64>();
     Ok(count(&units) - count(&refused))
 }
@@ -87,17 +92,20 @@ async fn move_units<'a>(
     let driver = transfer(backend, "moving jobs to another queue")?;
     let mut refused = Vec::new();
     let mut parts = vec![units];
+
     while let Some(part) = parts.pop() {
         let jobs = Vec::from_iter(part.iter().copied().flatten().map(|one| one.job.clone()));
         let fits = part.len() == 1 || size(part) <= CALL_BYTES;
         if fits && driver.move_jobs(from, to, &jobs).await? {
             continue;
         }
+
         match part.split_at(part.len() / 2) {
             ([], single) => refused.extend(single),
             (first, second) => parts.extend([second, first]),
         }
     }
+
     Ok(refused)
 }
 
@@ -119,6 +127,7 @@ async fn candidates(
         }
     }
     let [in_source, in_target] = &lists;
+
     let candidate = async |(key, id): Entry| {
         let found = backend.look_up(from, id).await?;
         let Some(info) = found.filter(|info| info.state != JobState::Running) else {
@@ -128,6 +137,7 @@ async fn candidates(
         let Some(envelope) = envelope.filter(|job| job.not_understood().is_none()) else {
             return Ok(None);
         };
+
         let is_cancelled = match store.zip(in_source.by_name(&envelope)) {
             Some((store, time)) => !is_requeued(store, id, time).await?,
             None => in_source.has_job(id),
@@ -140,6 +150,7 @@ async fn candidates(
             cancelled_at: in_target.by_name(&envelope),
         }))
     };
+
     let lookups = Vec::from_iter(jobs.iter().copied().map(candidate));
     let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
     Ok(Vec::from_iter(found.into_iter().flatten()))
@@ -162,6 +173,7 @@ mod tests {
         let [mail, bulk] = ["mail", "bulk-mail"].map(|name| QueueName::new(name).unwrap());
         let body = br#"{"payload": {"queue":"mail"}, "queue" : "mail", "later":"mail"}"#;
         let job = moved_job(JobId::new(), body).unwrap();
+
         assert_eq!(
             job.renamed(body, &mail, &bulk).unwrap(),
             br#"{"payload": {"queue":"mail"}, "queue" : "bulk-mail", "later":"mail"}"#

@@ -36,8 +36,10 @@ impl Queue {
         if counts.scheduled == 0 {
             return Ok(Some(Retries::default()));
         }
+
         let scheduled = self.jobs().queue(queue.as_str()).state(State::Scheduled);
         let mut reader = scheduled.reader(None).await?;
+
         let mut found = Retries::default();
         while !reader.is_done() && reader.checked < most {
             let left = usize::try_from(most - reader.checked).unwrap_or(usize::MAX);
@@ -48,6 +50,7 @@ impl Queue {
                 found.oldest_ms = found.oldest_ms.max(age);
             }
         }
+
         found.is_partial = !reader.is_done();
         Ok(Some(found))
     }

@@ -34,10 +34,12 @@ impl Summary {
         fn count(counts: &mut BTreeMap<String, u64>, text: &str) {
             *counts.entry(text.into()).or_default() += 1;
         }
+
         self.matched += 1;
         count(&mut self.queues, job.queue().as_str());
         count(&mut self.names, job.name().unwrap_or("(unreadable)"));
         job.tags().iter().for_each(|tag| count(&mut self.tags, tag));
+
         if self.names.len().max(self.tags.len()) > MAX_COUNTED {
             self.keep(MAX_COUNTED / 2);
         }

@@ -7,7 +7,7 @@ fn is_in_word(c: char) -> bool {
 
 /// Returns the rest of the word that goes on with these characters. Punctuation at its end is no part of it.
 fn rest_of_word(beyond: impl Iterator<Item = char>) -> String {
-    // Tags and keys are shorter.
+    // No tag or key is longer than 256 characters.
     let rest: String = beyond.take(256).take_while(|c| is_in_word(*c)).collect();
     rest.trim_end_matches(|c: char| !c.is_alphanumeric()).into()
 }
@@ -18,12 +18,12 @@ fn continues_number(mut beyond: impl Iterator<Item = char>) -> bool {
     beyond.next().is_some_and(is_separator) && beyond.next().is_some_and(|c| c.is_ascii_digit())
 }
 
-/// Returns for each place where a text has `words` what it cuts off before, in reverse, and after. Leaves out the places that are
-/// inside a number with separators.
+/// For each occurrence of `words` in `text`, returns the parts of a longer word around it: the part before it, reversed, and the part after it. Skips occurrences inside a number with separators.
 fn cuts<'a>(text: &'a str, words: &'a str) -> impl Iterator<Item = [String; 2]> + 'a {
     text.match_indices(words).filter_map(move |(at, _)| {
         let before = text[..at].chars().rev();
         let after = text[at + words.len()..].chars();
+
         let is_digit = |c: char| c.is_ascii_digit();
         if (words.starts_with(is_digit) && continues_number(before.clone()))
             || (words.ends_with(is_digit) && continues_number(after.clone()))
@@ -32,6 +32,7 @@ fn cuts<'a>(text: &'a str, words: &'a str) -> impl Iterator<Item = [String; 2]> 
         {
             return None;
         }
+
         Some([
             rest_of_word(before.take_while(|_| words.starts_with(is_in_word))),
             rest_of_word(after.take_while(|_| words.ends_with(is_in_word))),
@@ -45,28 +46,31 @@ pub fn has_words(text: &str, words: &str) -> bool {
     cuts(&text.to_lowercase(), &words.to_lowercase()).any(|cut| cut.iter().all(String::is_empty))
 }
 
-/// Returns whether an error contains a text, ignoring case. `timeout` is in `ReadTimeout`. But no number is cut, and none of
-/// the job's `labels`, its tags and keys, that the error has.
+/// Returns whether an error contains a text, ignoring case. `timeout` is in `ReadTimeout`. But a match does not count if it is only a part of a number, or of one of the job's `labels` (its tags and keys).
 pub(super) fn mentions(error: &str, words: &str, labels: &[&str]) -> bool {
     let error = error.to_lowercase();
     let words = words.to_lowercase();
     let mut parts = words.split(|c| !is_in_word(c));
     let first = parts.next().unwrap_or_default();
     let last = parts.next_back();
+
     let labels = labels.iter().map(|label| label.to_lowercase());
     let labels = Vec::from_iter(labels.filter(|label| error.contains(label)));
     let is_in_label = |word: &str| labels.iter().any(|label| label.contains(word));
+
     let has_digit_first = |text: &str| text.starts_with(|c: char| c.is_ascii_digit());
     let cuts_number = |word: &str, rest: &str| {
         word.contains(|c: char| c.is_ascii_digit())
             && rest.starts_with(|c: char| c.is_alphanumeric() || "-_".contains(c))
     };
+
     cuts(&error, &words).any(|[before, after]| {
         let start = before.chars().rev().collect::<String>() + first;
         let (start, end) = match last {
             Some(last) => (start, format!("{last}{after}")),
             None => (start.clone() + &after, start + &after),
         };
+
         (before.is_empty()
             || !((has_digit_first(first) && has_digit_first(&before)) || is_in_label(&start)))
             && (after.is_empty()

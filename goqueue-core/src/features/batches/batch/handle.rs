@@ -1,3 +1,5 @@
+//! A reference to a batch, to read its status, wait for it or cancel it.
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
@@ -62,6 +64,7 @@ impl Batch {
         let key = Ledger::new(&self.queue, self.id).head_key();
         let began = Instant::now();
         let mut polling = self.queue.polling(&key);
+
         while began.elapsed() < timeout {
             match self.status_at_end().await {
                 Ok(Some(status)) => return Ok(status),
@@ -72,6 +75,7 @@ impl Batch {
             }
             polling.pause(timeout.saturating_sub(began.elapsed())).await;
         }
+
         match self.status().await? {
             status if status.has_ended() => Ok(status),
             status => Err(Error::BatchNotEnded(Box::new(status))),
@@ -83,6 +87,7 @@ impl Batch {
         if head.state != BatchState::Running {
             return ledger.status(&head).await.map(Some);
         }
+
         if head.cancelled_at.is_some() {
             // There may be no worker to end it.
             ledger.advance(false, |_| {}).await?;
@@ -115,6 +120,7 @@ impl Batch {
     pub async fn undone_jobs(&self, most: usize) -> Result<Vec<(QueueName, JobId)>> {
         let (ledger, head) = self.read().await?;
         let mut found = ledger.dead_letters(&head, most).await?;
+
         let mut search = Search::from(0, SHORT_SEARCH);
         let most = found.len() + most;
         while found.len() < most
@@ -123,6 +129,7 @@ impl Batch {
             found.extend(jobs.into_iter().map(|job| (job.queue, job.info.id)));
         }
         found.truncate(most);
+
         // A dead letter that was requeued keeps its mark until it has ended again.
         let mut seen = std::collections::BTreeSet::new();
         found.retain(|(_, id)| seen.insert(*id));

@@ -65,7 +65,7 @@ impl Queue {
         Ok(self.find_batches(false, &all, page, 0).await?.0)
     }
 
-    /// Lists the matching batches or workflows. The page ends when about `most` are read. Also returns how many those were.
+    /// Lists the matching batches or workflows. The page ends when about `most` are read. Also returns how many were read.
     #[doc(hidden)]
     pub async fn find_batches(
         &self,
@@ -88,6 +88,7 @@ impl Queue {
             Some(id) => Pages::after(id, chunk),
             None => Pages::of(chunk),
         };
+
         let mut found = Vec::new();
         let mut read = 0;
         let next = loop {
@@ -98,6 +99,7 @@ impl Queue {
                 read += 1;
                 found.extend(filter.matches(&head).then_some((ledger, head)));
             }
+
             if heads.next().is_some() {
                 break found.last().map(|(last, _)| last.index_key(kind).id);
             }
@@ -105,6 +107,7 @@ impl Queue {
                 break pages.position().map(String::from);
             }
         };
+
         let items = statuses(&found).await?;
         Ok((Page { items, next }, read))
     }
@@ -121,8 +124,10 @@ impl Queue {
         };
         let ids = listed.iter().flatten().filter_map(id);
         let ledgers = Vec::from_iter(ids.map(|id: BatchId| Ledger::new(self, id)));
+
         let keys = Vec::from_iter(ledgers.iter().map(Ledger::head_key));
         let records = store.read(&keys).await?;
+
         let with_head = |(ledger, record): (Ledger, Option<Record>)| {
             let head = Versioned::<Head>::decode_or_warn(&ledger.head_key(), &record?)?;
             Some((ledger, head.value))
@@ -132,10 +137,11 @@ impl Queue {
     }
 }
 
-/// Leaves out those that were deleted meanwhile, or cannot be read.
+/// Returns the status of each batch. Leaves out the batches that were deleted meanwhile, or cannot be read.
 pub(super) async fn statuses(found: &[(Ledger, Head)]) -> Result<Vec<BatchStatus>> {
     let reads = Vec::from_iter(found.iter().map(|(ledger, head)| ledger.status(head)));
     let mut reads = stream::iter(reads).buffered(AT_ONCE);
+
     let mut all = Vec::new();
     while let Some(status) = reads.next().await {
         match status {
@@ -146,5 +152,6 @@ pub(super) async fn statuses(found: &[(Ledger, Head)]) -> Result<Vec<BatchStatus
             status => all.push(status?),
         }
     }
+
     Ok(all)
 }

@@ -9,7 +9,7 @@ use crate::{context::RunningJob, worker::Shared};
 /// attempts. A day without a handler takes 17 of them, since each pause is as long as all previous
 /// ones together.
 const GIVEN_BACK: u32 = 20;
-/// How many of those are for runs alone. A suspect also spends one when it is released for another suspect.
+/// How many of the `GIVEN_BACK` deliveries are kept for running the job alone. A suspect also spends a delivery when it is released for another suspect.
 const ALONE: u32 = 6;
 
 /// Returns how many deliveries a suspect may have. `None` for any other job.
@@ -17,9 +17,11 @@ pub(super) fn limit_of_suspect(shared: &Shared, job: &RunningJob) -> Option<u32>
     if job.attempt() <= 1 {
         return None;
     }
+
     *job.delivery_limit.get_or_init(|| {
         let most = max_attempts(shared, job)?;
         let workers = shared.settings.max_lost_workers;
+
         let (ordinary, limit) = if !shared.queue.capabilities().release_without_attempt {
             // One delivery for each time that the wait has doubled.
             let spare = GIVEN_BACK.max(job.lease().id.age().as_secs().max(1).ilog2() + 3);
@@ -30,6 +32,7 @@ pub(super) fn limit_of_suspect(shared: &Shared, job: &RunningJob) -> Option<u32>
         } else {
             (most, most)
         };
+
         (job.attempt() > ordinary).then_some(limit)
     })
 }
@@ -41,6 +44,7 @@ fn max_attempts(shared: &Shared, job: &RunningJob) -> Option<u32> {
     let job = job.filter(|job| job.not_understood().is_none())?;
     shared.run.handler_of(&job.name, queue)?;
     let json = shared.queue.codecs().open(&job).ok()?;
+
     let of_type = match job.max_attempts {
         Some(_) if job.from_type.is_none() => None,
         _ => shared.run.registry.options(&job, json.as_deref()),

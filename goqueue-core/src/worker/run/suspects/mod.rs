@@ -125,6 +125,7 @@ fn dead_letter(shared: &Shared, job: &RunningJob) -> Decision {
             can.driver
         )
     };
+
     Decision::dead(DeadReason::WorkerLost, error)
 }
 
@@ -150,11 +151,12 @@ pub(super) async fn run_in_turn(
             return Ok(dead_letter(shared, job));
         }
     }
+
     if !job.has_turn() {
         return Err(put_off(shared, job));
     }
 
-    // Only once, or a job that takes longer than a minute to crash would never be found.
+    // A job is cleared only once. Otherwise a job that takes longer than a minute to crash would never be found.
     let may_be_cleared = lost > 0 && lost == job.lost();
     let trial = Trial::of(beyond_limit, can_put_off(shared), may_be_cleared);
     let turn = begin(shared, job, context, trial).await?;
@@ -232,8 +234,7 @@ async fn unless_stopped<T>(
     }
 }
 
-/// Checks what may have changed while the job waited. It waits here for a start that is near: if it
-/// were released, it would have to wait for the other jobs again, and miss that start.
+/// Checks what may have changed while the job waited. If a rate will allow its start soon, the job waits here. If it were released, it would have to wait for the other jobs again, and miss that start.
 async fn admit_again(shared: &Shared, context: &JobContext, patience: Duration) -> Admission {
     let began = Instant::now();
     let patience = patience.min(PUT_OFF.1);

@@ -1,4 +1,4 @@
-//! For how long a worker is closed during the run of a suspect.
+//! For how long a worker is closed during the run of a suspect. `mod.rs` explains these terms.
 //!
 //! Most suspects are healthy, and most jobs that kill a worker do so at once. So the worker first
 //! closes only for seconds. A suspect that loses yet another worker is most likely the cause. It is
@@ -21,14 +21,14 @@ use crate::{
 
 /// In a first trial, how long the suspect waits for other jobs.
 const FIRST_PATIENCE: Duration = Duration::from_secs(6);
-/// How long it is alone after that.
+/// In a first trial, how long the suspect then runs alone.
 const FIRST_ALONE: Duration = Duration::from_secs(5);
-/// The longest time for both, which keeps the wait of other jobs below ten seconds.
+/// The limit on the sum of these two times, which keeps the wait of other jobs below ten seconds.
 const FIRST_CLOSED: Duration = Duration::from_secs(9);
-/// After this time it may be cleared, so that long suspects do not wait for each other for hours.
+/// After this time the suspect may be cleared, so that long suspects do not wait for each other for hours.
 const FIRST_TURN: Duration = Duration::from_secs(60);
 
-/// In a later trial, how long it waits for other jobs.
+/// In a later trial, how long the suspect waits for other jobs.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// It is then alone for between this time and twice that. The time varies, so that a job which always
 /// crashes after the same time does not always do so while the worker is open.
@@ -94,6 +94,7 @@ impl Trial {
         if self.closed == Closed::Repeatedly {
             release(&|other| other.lost() > 0 && is_suspect(shared, other));
         }
+
         if timeout(self.patience, running.alone(job)).await.is_ok() {
             return true;
         }

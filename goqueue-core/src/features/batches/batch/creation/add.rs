@@ -1,7 +1,7 @@
 //! Members that add members.
 //!
 //! A new member is pushed first and counted afterwards, while the adding one keeps the batch open. So a batch never waits
-//! for a job that was not stored.
+//! for a job that was not stored. `records/mod.rs` explains the terms.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -38,7 +38,7 @@ use crate::{
     queue::{Enqueue, Enqueued, IntoEnqueue, Prepared},
 };
 
-/// Begins the copy keys of the members that the creator of a batch with a key adds. No number of a member looks like it.
+/// In a batch with a key, the prefix of the copy keys of the creator's members. Other prefixes are numbers of members, so none equals it.
 pub(crate) const CREATOR: &str = "key-";
 
 /// The batch of a running job, from [`JobContext::batch`]. Has all methods of [`Batch`] as well.
@@ -48,7 +48,7 @@ pub struct CurrentBatch {
     member: Arc<Member>,
     /// The labels of the payload of the running job, which are the same in each attempt.
     labels: String,
-    /// Those of its tags that its batch lacks.
+    /// The tags of the running job that its batch lacks.
     tags: Vec<String>,
     /// How often the job has started afresh.
     restarts: u32,
@@ -69,7 +69,7 @@ impl Added {
         self.seen.lock().clear();
     }
 
-    /// Returns the copy keys of the next jobs. By content, not by position: a run that adds in another order must lose nothing.
+    /// Returns the copy keys of the next jobs. A key depends on the job's content and not on its position, since a retry may add the jobs in another order.
     ///
     /// The keys are readable, so the codecs that `labels` names hide the fingerprints. Every repetition has to pass the same
     /// labels, whichever key encrypts its jobs.
@@ -87,11 +87,13 @@ impl Added {
                     action: "recognize the jobs of an earlier call".into(),
                     source: error.into(),
                 })?;
+
             let mut seen = self.seen.lock();
             let nth = seen.entry(hash).or_default();
             *nth += 1;
             Ok(format!("{prefix}{hash:x}-{nth}"))
         };
+
         fingerprints.into_iter().map(key).collect()
     }
 }
@@ -110,6 +112,7 @@ impl JobContext {
             Role::Dependent(at) if at >= CALLBACKS => (member.ledger.fan(at).id, Kind::Batch),
             _ => (member.ledger.id, member.head.kind),
         };
+
         Ok(CurrentBatch {
             batch: Batch {
                 queue: self.queue_handle().clone(),
@@ -197,12 +200,14 @@ impl CurrentBatch {
             ),
             _ => return Err(Error::BatchClosed(self.id)),
         };
+
         let prefix = match self.restarts {
             0 => format!("{parent:x}-"),
             restarts => format!("{parent:x}.{restarts:x}-"),
         };
         let fingerprints = jobs.iter().map(Enqueue::fingerprint);
         let keys = added.keys(&prefix, fingerprints, self.queue.codecs(), &self.labels)?;
+
         let prepare = |job: Enqueue, of| {
             let own = job.inheriting(&head.tags).prepare_as(&ledger.queue, of)?;
             match self
@@ -216,6 +221,7 @@ impl CurrentBatch {
                 None => Ok(own),
             }
         };
+
         ledger.add(head, keys, jobs, prepare).await
     }
 }
@@ -232,6 +238,7 @@ impl Ledger {
         if head.is_sealed || head.cancelled_at.is_some() {
             return Ok(false);
         }
+
         match self.add(&head, keys, jobs, prepare).await {
             Err(Error::BatchClosed(_)) => Ok(false),
             added => added.map(|_| true),
@@ -249,10 +256,12 @@ impl Ledger {
         let mut chosen = self.chosen(&keys).await?;
         let mut new: Vec<_> = keys.into_iter().zip(jobs).enumerate().collect();
         new.retain(|(at, _)| chosen[*at].is_none());
+
         let first = self
             .numbering
             .submit(new.len() as u64, |counts| self.take_numbers(counts))
             .await?;
+
         let mut copies = Vec::new();
         let mut prepared = Vec::new();
         for (token, (at, (key, job))) in (first..).zip(new) {
@@ -267,6 +276,7 @@ impl Ledger {
             copies.push((at, copy, job.job.queue.clone()));
             prepared.push(job);
         }
+
         let mut places = Vec::new();
         let mut stored = Vec::new();
         let mut duplicates = Vec::new();
@@ -283,14 +293,17 @@ impl Ledger {
                 duplicates.push(pushed);
             }
         }
+
         let firsts = self.choose(head.keeps_choices(), &stored).await?;
         for (at, first) in places.into_iter().zip(firsts) {
             chosen[at] = Some(first);
         }
+
         let numbers = chosen.iter().flatten().map(|one| one.token).collect();
         self.enlisting
             .submit(numbers, |lists| self.enlist(head, lists))
             .await?;
+
         let mut duplicates = duplicates.into_iter();
         let results = chosen
             .into_iter()
@@ -300,13 +313,14 @@ impl Ledger {
             .collect())
     }
 
-    /// Returns the first of each count of new numbers.
+    /// Reserves a range of new member numbers for each count, and returns the start of each range.
     async fn take_numbers(&self, counts: Vec<u64>) -> Result<Vec<u64>> {
         let all: u64 = counts.iter().sum();
         let head = self.change_head(|head| head.added += all).await?;
         if head.is_final() {
             return Err(Error::BatchClosed(self.id));
         }
+
         let mut next = FIRST_ADDED + head.added - all;
         let first = |count| {
             next += count;
@@ -321,6 +335,7 @@ impl Ledger {
             .flatten()
             .map(|number| (*number, Mark::Queued))
             .collect();
+
         self.mark(head, &marks).await?;
         Ok(vec![(); lists.len()])
     }
@@ -343,12 +358,14 @@ impl Ledger {
             };
             fan.create(Definition::new(head)).await?;
         }
+
         let mark = |head: &mut Head| {
             for from in [Mark::Released, Mark::Queued, Mark::Dead] {
                 head.dependents.change(at, from, Mark::FannedOut);
             }
             head.has_fans |= head.dependents.get(at).has_fanned_out();
         };
+
         match self.advance(false, mark).await? {
             Some(head) if head.dependents.get(at).has_fanned_out() => {
                 self.cancel_fans(&head).await?;

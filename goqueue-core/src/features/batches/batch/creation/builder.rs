@@ -1,3 +1,5 @@
+//! The builder that creates a batch and enqueues its members in chunks.
+
 use futures_util::future::BoxFuture;
 use tracing::Instrument;
 
@@ -65,24 +67,29 @@ impl BatchBuilder {
     fn enqueue_chunks(self, mut next_chunk: Chunks<'_>) -> BoxFuture<'_, Result<Batch>> {
         let options = self.options.finish(false);
         let span = options.span();
+
         let enqueue = async move {
             let (ledger, mut definition) = options.define()?;
             definition.check_room(&ledger.queue).await?;
             if let Some(key) = definition.head.key.clone() {
                 return enqueue_with_key(&ledger, &key, definition, next_chunk).await;
             }
+
             let tags = definition.head.tags.clone();
             let mut chunk = prepare(&ledger, &tags, 0, next_chunk(&ledger.queue))?;
             definition.head.initial = chunk.len() as u64;
             definition.head.note_jobs(&chunk);
+
             let fill = async {
                 let mut first = 0;
                 loop {
                     first += push(&ledger, first, chunk).await?;
+
                     chunk = prepare(&ledger, &tags, first, next_chunk(&ledger.queue))?;
                     if chunk.is_empty() {
                         return Ok(());
                     }
+
                     let initial = first + chunk.len() as u64;
                     if ledger
                         .change_head(|head| head.initial = initial)
@@ -94,9 +101,11 @@ impl BatchBuilder {
                     }
                 }
             };
+
             ledger.launch(definition, fill).await?;
             Ok(ledger.queue.batch_by_id(ledger.id))
         };
+
         Box::pin(enqueue.instrument(span))
     }
 
@@ -108,6 +117,7 @@ impl BatchBuilder {
         let options = self.options.finish(true);
         let _span = options.span().entered();
         let (ledger, mut definition) = options.define()?;
+
         let mut members = Vec::new();
         let mut fingerprints = Vec::new();
         for (number, job) in (0..).zip(jobs) {
@@ -119,15 +129,17 @@ impl BatchBuilder {
             }
             members.push(StoredJob::new(&ledger, Role::Member(number), job)?);
         }
+
         if definition.head.key.is_none() {
             definition.head.initial = members.len() as u64;
         }
+
         BatchStart::new(ledger.id, definition, members)
             .with_fingerprints(ledger.queue.codecs(), &fingerprints)
     }
 }
 
-/// Returns the next jobs, or none after the last. It hides the caller's iterator, so that no program compiles a batch's creation again.
+/// Returns the next jobs, or none after the last. It hides the caller's iterator, so that the code which creates a batch is not compiled again for each type of iterator.
 pub(super) type Chunks<'a> = Box<dyn FnMut(&Queue) -> Vec<Enqueue> + Send + 'a>;
 
 /// Adds the members as a member does, so that a call that is repeated or concurrent adds none twice.
@@ -140,12 +152,14 @@ async fn enqueue_with_key(
     let (ledger, head) = own.claim(key, definition).await?;
     let mut is_open = !head.is_sealed && head.cancelled_at.is_none();
     let added = Added::default();
+
     while is_open {
         let chunk = next_chunk(&ledger.queue);
         if chunk.is_empty() {
             ledger.commit(false).await?;
             break;
         }
+
         let fingerprints = chunk.iter().map(Enqueue::fingerprint);
         let keys = added.keys(
             CREATOR,
@@ -153,9 +167,11 @@ async fn enqueue_with_key(
             ledger.queue.codecs(),
             &head.hashed_with,
         )?;
+
         let prepare = |job: Enqueue, of| job.inheriting(&head.tags).prepare_as(&ledger.queue, of);
         is_open = ledger.fill(keys, chunk, prepare).await?;
     }
+
     Ok(ledger.queue.batch_by_id(ledger.id))
 }
 
@@ -173,6 +189,7 @@ pub(crate) fn next_chunk(
         bytes += job.payload().len();
         chunk.push(job);
     }
+
     chunk
 }
 
@@ -188,6 +205,7 @@ fn prepare(
         copy: None,
         has_key: false,
     };
+
     (first..)
         .zip(jobs)
         .map(|(number, job)| {
@@ -200,11 +218,13 @@ fn prepare(
 /// Pushes members, and returns how many numbers they have used.
 async fn push(ledger: &Ledger, first: u64, jobs: Vec<Prepared>) -> Result<u64> {
     let pushed = ledger.push(jobs).await?;
+
     let duplicates: Vec<_> = (first..)
         .zip(&pushed)
         .filter(|(_, pushed)| pushed.is_duplicate())
         .map(|(number, _)| (Role::Member(number), Mark::Void))
         .collect();
     ledger.record(&duplicates, false).await?;
+
     Ok(pushed.len() as u64)
 }

@@ -1,4 +1,4 @@
-//! Stores a new batch or workflow, and deals with a creator that is lost on the way.
+//! Stores a new batch or workflow, and deals with a creator that is lost on the way. `records/mod.rs` explains the terms.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::{
 
 /// The time after which a worker continues for a creator that has stored everything, in milliseconds.
 pub(crate) const TAKE_OVER: u64 = 20_000;
-/// The time after which it no longer starts a workflow. The creator was told of an error, or nothing at all.
+/// The time after which a worker no longer starts the workflow of a lost creator. The creator was told of an error, or nothing at all.
 pub(crate) const TOO_LATE: u64 = 60_000;
 
 impl Ledger {
@@ -45,8 +45,10 @@ impl Ledger {
             graph,
             dependents,
         } = definition;
+
         let now = self.now().await?;
         (head.created_at, head.changed_at) = (now, now);
+
         let mark = |job: &Option<_>| {
             if job.is_some() {
                 Mark::Unset
@@ -56,11 +58,13 @@ impl Ledger {
         };
         head.dependents = Marks(dependents.iter().map(mark).collect());
         head.shape = graph.as_ref().map(Shape::of).filter(Shape::fits_in_head);
+
         let timer = self.first_timer(head).await?;
         head.patience = Some(head.deadline);
         // A worker of an earlier release may push a job without noting its delay.
         let longest = dependents.iter().flatten().map(|job| job.delay).max();
         head.deadline += longest.unwrap_or_default().min(LONGEST_WAIT);
+
         let mut writes = Vec::from_iter(head.key.is_none().then(|| self.listing(head.kind)));
         writes.extend(
             graph
@@ -75,15 +79,17 @@ impl Ledger {
                 writes.extend(parts);
             }
         }
+
         Ok([vec![timer], writes])
     }
 
-    /// Writes the timer first, which deletes the rest if this caller is lost, and the head last. Returns whether that is new.
+    /// Writes the timer first, which deletes the rest if this caller is lost, and the head last. Returns whether the head is new.
     async fn store_new(&self, [timer, rest]: [Vec<Write>; 2], head: &Head) -> Result<bool> {
         let write = Write::insert(self.head_key(), head);
         let stored = write.record().cloned();
         let steps = [timer, rest, vec![write]];
         let is_new = self.store()?.write_in_order(steps).await?.pop() == Some(true);
+
         if is_new {
             self.remember(head);
             self.continue_from(stored);
@@ -110,18 +116,23 @@ impl Ledger {
             let soon = definition.head.created_at + TAKE_OVER;
             let (timer, write) = self.timer(soon, None, None).await?;
             steps[1].push(write);
+
             if definition.head.kind == Kind::Workflow {
                 return self.start_new(definition, steps, timer).await;
             }
+
             self.store_new(steps, &definition.head).await?;
             fill.await?;
+
             if began.elapsed() < Duration::from_millis(TAKE_OVER / 2) {
                 return self.complete(timer).await;
             }
+
             // The timer may have fired by the end.
             self.finish_later(timer, false);
             self.complete(self.take_over_soon().await?).await
         };
+
         let launched = launch.await;
         let is_handled = match &launched {
             Ok(()) => true,
@@ -129,6 +140,7 @@ impl Ledger {
             Err(error) => !error.is_transient() && self.withdraw().await.is_ok(),
         };
         guard.0.take_if(|_| is_handled);
+
         launched
     }
 
@@ -144,16 +156,20 @@ impl Ledger {
             graph,
             mut dependents,
         } = definition;
+
         head.is_sealed = true;
         graph.map(|graph| Shape::of(&graph).release(&mut head));
         let token = random_number();
         let released = head.dependents.positions(Mark::Released);
+
         if released.is_empty() {
             self.store_new(steps, &head).await?;
             return self.start(timer, false).await;
         }
+
         head.add_sender(token);
         self.store_new(steps, &head).await?;
+
         let job = |at: &usize| Some((*at, dependents[*at].take()?));
         let decided = Decided {
             head,
@@ -162,6 +178,7 @@ impl Ledger {
             released,
             has_ended: false,
         };
+
         self.accept(self.push_released(token, decided).await?)
             .await?;
         self.finish_later(timer, false);
@@ -175,6 +192,7 @@ impl Ledger {
         if !is_pending {
             return self.start(timer, false).await;
         }
+
         // The last member may still have ended between that read and the seal, which is too rare to wait for.
         self.finish_later(timer, true);
         Ok(())
@@ -190,6 +208,7 @@ impl Ledger {
             }
             sharing(ledger.stop_timer(timer)).await;
         };
+
         tokio::spawn(task.boxed());
     }
 
@@ -225,6 +244,7 @@ impl Ledger {
             // The push has failed, and a timer repeats it for as long as it takes.
             head = Some(self.change_head(|head| head.is_accepted = true).await?);
         }
+
         if head.is_some_and(|head| !head.is_sealed) {
             return Err(Error::Timeout {
                 driver: self.queue.capabilities().driver,
@@ -232,10 +252,11 @@ impl Ledger {
                 after: Duration::from_millis(TOO_LATE),
             });
         }
+
         Ok(())
     }
 
-    /// A write of its own, before the pages are read: the last member either sees it or is seen.
+    /// Seals the head with a write of its own, before the pages are read. So either the last member sees the seal, or the creator sees that member's mark.
     async fn seal(&self) -> Result<()> {
         self.change_head(Head::seal).await.map(drop)
     }
@@ -246,12 +267,14 @@ impl Ledger {
         if !head.is_unstarted() || now <= head.changed_at + TOO_LATE {
             return Ok(());
         }
+
         let released = head.dependents.positions(Mark::Released);
         let keys: Vec<_> = released.iter().map(|at| format!("d{at}")).collect();
         if self.chosen(&keys).await?.iter().any(Option::is_some) {
             // A job is running.
             return Ok(());
         }
+
         tracing::warn!(id = %self.id, name = head.name, "not starting a workflow whose creation has not finished");
         let abandon = |current: &mut Head| {
             if current != head {
@@ -265,6 +288,7 @@ impl Ledger {
                 (current.state, current.cancelled_at) = (BatchState::Cancelled, Some(now));
             }
         };
+
         self.advance(false, abandon).await.map(drop)
     }
 }

@@ -134,8 +134,10 @@ impl Options {
     pub(crate) fn define(self) -> Result<(Ledger, Definition)> {
         let clock = self.queue.store("batches and workflows")?.clock();
         let ledger = Ledger::with_clock(&self.queue, self.id, clock);
+
         check_key("name of a batch or workflow", &self.name)?;
         self.key.as_deref().map(keys::check).transpose()?;
+
         let labels = self
             .key
             .as_ref()
@@ -145,6 +147,7 @@ impl Options {
             action: format!("encode the jobs of `{}`", self.name),
             source,
         })?;
+
         let head = Head {
             hashed_with: hashed_with.unwrap_or_default(),
             key: self.key,
@@ -156,6 +159,7 @@ impl Options {
             keep: millis("keep", self.keep)?,
             ..Head::default()
         };
+
         let mut definition = Definition::new(head);
         for (at, job) in self.callbacks.into_iter().enumerate() {
             definition.dependents[at] = job
@@ -163,6 +167,7 @@ impl Options {
                 .map(|job| StoredJob::new(&ledger, Role::Dependent(at), job))
                 .transpose()?;
         }
+
         Ok((ledger, definition))
     }
 }
@@ -231,6 +236,7 @@ impl StoredJob {
             key,
             token: MAX_RANDOM,
         });
+
         job.over.is_deferred = true;
         let has_fixed_time = job.has_fixed_time();
         let job = job
@@ -244,6 +250,7 @@ impl StoredJob {
                 },
             )?
             .job;
+
         let envelope = serde_json::from_slice(&job.body).map_err(|source| Error::Record {
             record: format!("job {}", job.id),
             source,
@@ -254,6 +261,7 @@ impl StoredJob {
             .div_ceil(1_000_000)
             .try_into()
             .unwrap_or(u64::MAX);
+
         Ok(Self {
             envelope,
             delay,

@@ -53,6 +53,7 @@ impl Queue {
         let Some(Keyed { id }) = store.get(&record_key(kind, key)).await? else {
             return Ok(None);
         };
+
         let head = Ledger::new(self, id).head().await?;
         Ok(head.map(|_| Batch {
             kind,
@@ -72,10 +73,12 @@ impl Ledger {
         let dependents = definition.dependents.len();
         let store = self.store()?;
         let key = &record_key(kind, key);
-        // The definition is gone once it is stored.
+
+        // An attempt gets `None` if an earlier attempt has already stored the definition.
         let claim = |definition: Option<Definition>| async move {
             let stored = store.read_one(key).await?;
             let holder = decode::<Keyed>(key, stored.as_ref())?.map(|keyed| keyed.id);
+
             if let Some(holder) = holder.map(|id| self.other(id))
                 && let Some(head) = holder.head().await?
             {
@@ -88,17 +91,20 @@ impl Ledger {
                 }
                 return Ok(Attempt::Done((holder, head)));
             }
+
             if let Some(definition) = definition {
                 self.create(definition).await?;
             } else if holder == Some(self.id) {
                 // This creator was so slow that a timer has deleted its records.
                 return Err(self.unknown(kind));
             }
+
             let own = Write::replace(key.clone(), stored.as_ref(), &Keyed { id: self.id });
             store.write_one(own).await?;
             // The next attempt finds the holder: this batch, or one whose creator was faster.
             Ok(Attempt::Conflict(None))
         };
+
         until_written(Some(definition), claim).await
     }
 
@@ -125,9 +131,11 @@ impl Ledger {
         let Some(key) = head.key.as_ref().map(|key| record_key(head.kind, key)) else {
             return Ok(None);
         };
+
         let stored = self.store()?.read_one(&key).await?;
         let is_own =
             decode::<Keyed>(&key, stored.as_ref())?.is_some_and(|keyed| keyed.id == self.id);
+
         Ok(stored
             .filter(|_| is_own)
             .map(|own| Write::delete_if(key, own.version)))

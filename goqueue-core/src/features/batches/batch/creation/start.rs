@@ -41,7 +41,7 @@ pub(crate) struct Unpacked(pub(crate) BatchId);
 
 impl Attachment for Unpacked {}
 
-/// Begins the ordering key of the jobs of a schedule that run one after the other.
+/// The prefix of the ordering key that a schedule gives its jobs if they must run one after the other.
 pub(crate) const IN_TURN: &str = "schedule ";
 /// How often such a job checks whether the batch before it has ended.
 const TURN_PAUSE: Duration = Duration::from_secs(2);
@@ -107,7 +107,7 @@ impl BatchStart {
         self.definition.head.kind
     }
 
-    /// Runs as the job of `context`.
+    /// Unpacks the batch as the run of the job in `context`. The batch of a schedule may first have to wait for the previous one.
     pub(crate) async fn run(mut self, ledger: &Ledger, context: &JobContext) -> Result<Decision> {
         // The ordering key alone would only order the unpacking.
         let key = context.envelope().ordering_key.as_ref();
@@ -120,18 +120,21 @@ impl BatchStart {
         {
             return Ok(Decision::released_for(TURN_PAUSE));
         }
+
         let head = &mut self.definition.head;
         let lease = context.running().lease();
         // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the batch.
         head.note_job(&lease.queue, false);
         head.unpacked_by = Some((lease.queue.clone(), lease.id));
         let id = self.unpack(ledger).await?;
+
         if let Some(turn) = turn {
-            // It outlasts the schedule otherwise.
+            // Without an expiry, the record would outlast the schedule.
             let keep = Duration::from_millis(KEEP_CANCELLED);
             let write = Write::set(turn, &Turn { id }).expires_in(keep);
             ledger.store()?.write_one(write).await?;
         }
+
         context.running().attachments.add(Box::new(Unpacked(id)));
         Ok(Decision::succeeded())
     }
@@ -154,6 +157,7 @@ impl BatchStart {
         // Nothing is released before the check for a cancellation.
         (head.is_sealed, head.is_accepted) = (false, true);
         self.members.iter().for_each(|job| head.note_stored(job));
+
         let key = head.key.clone();
         let mut is_new = false;
         let holder = match &key {
@@ -163,6 +167,7 @@ impl BatchStart {
                 None
             }
         };
+
         let ledger = holder.as_ref().unwrap_or(own);
         if ledger.id != own.id {
             own.join(ledger.id).await?;
@@ -170,6 +175,7 @@ impl BatchStart {
         if own.is_cancelled_early().await? {
             ledger.cancel().await?;
         }
+
         let accept = |head: &mut Head| {
             if !head.is_sealed || head.is_unstarted() {
                 head.is_accepted = true;
@@ -181,6 +187,7 @@ impl BatchStart {
         } else {
             Some(ledger.update_head(accept).await?.into())
         };
+
         if let Some(head) = head.filter(|head| !head.is_sealed) {
             if head.cancelled_at.is_some() {
                 let members =
@@ -197,6 +204,7 @@ impl BatchStart {
                 let keys = copy_keys(ledger, &head, &self.fingerprints.unwrap_or_default())?;
                 ledger.fill(keys, self.members, prepare).await?;
             }
+
             // Another delivery of this job notes its copies before it pushes them, and pushes none after the seal.
             let seal = |head: &mut Head| {
                 head.is_unpacked_once |=
@@ -205,6 +213,7 @@ impl BatchStart {
             };
             ledger.change_head(seal).await?;
         }
+
         ledger.advance(!is_new, |_| {}).await?;
         Ok(ledger.id)
     }
@@ -220,6 +229,7 @@ fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result
         action: format!("decode the jobs of batch {}", ledger.id),
         source,
     })?;
+
     Added::default().keys(CREATOR, fingerprints, codecs, &head.hashed_with)
 }
 
@@ -231,11 +241,13 @@ impl Ledger {
         } else {
             self.first_marks(members.len()).await?
         };
+
         // The batch no longer waits for a member that was a duplicate, although its key may be free by now.
         let (roles, members): (Vec<_>, Vec<_>) = (members.into_iter().enumerate())
             .filter(|(at, _)| !before.get(*at).has_ended())
             .map(|(at, job)| (Role::Member(at as u64), job))
             .unzip();
+
         let marks = roles.into_iter().zip(self.push_stored(members).await?);
         let duplicates = Vec::from_iter(marks.filter(|(_, mark)| *mark == Mark::Void));
         self.record(&duplicates, false).await
@@ -247,7 +259,7 @@ impl Ledger {
         Box::pin(async move {
             match self.head().await? {
                 Some(head) if head.is_sealed => self.advance(true, |_| {}).await.map(drop),
-                // One with a key waits for the call to be repeated.
+                // A batch with a key waits for the call to be repeated.
                 Some(head) if head.key.is_none() => self.cancel().await.map(drop),
                 _ => Ok(()),
             }
@@ -272,6 +284,7 @@ impl Job for BatchStart {
             .chain(dependents.rev())
             .flatten();
         let first = self.members.iter().chain(dependents).next();
+
         JobOptions {
             queue: first.map(|job| job.envelope.queue.clone()),
             tags: self.definition.head.tags.clone(),

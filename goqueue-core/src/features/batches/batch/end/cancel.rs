@@ -1,4 +1,4 @@
-//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue yet.
+//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue yet. `records/mod.rs` explains the terms.
 
 use std::{
     collections::BTreeMap,
@@ -36,7 +36,7 @@ use crate::{
 
 /// How many workflows of an earlier release are searched for a job: those that were begun last before its id was made.
 const SEARCHED: usize = 100;
-/// How long before that, in milliseconds.
+/// How much older than the job's id such a workflow may be, in milliseconds.
 const BUILDING: u64 = 3_600_000;
 
 /// The longest time for which `cancel` removes jobs that have keys. Until they are gone, new jobs with those keys are dropped.
@@ -72,6 +72,7 @@ impl Ledger {
         let Some(head) = self.cancel_only(cause).await? else {
             return Ok(false);
         };
+
         self.cancel_fans(&head).await?;
         self.end_first_jobs(&head, cause).await;
         Ok(head.cancelled_at.is_some())
@@ -79,8 +80,9 @@ impl Ledger {
 
     async fn cancel_only(&self, cause: Cause) -> Result<Option<Head>> {
         let now = self.now().await?;
-        // First, so that workers finish what this caller begins.
+        // The timer is set first, so that workers finish what this caller begins.
         self.check_at(now + CANCEL_WAIT).await?;
+
         let cancel = |head: &mut Head| {
             match cause {
                 Cause::Request | Cause::Workflow => head.spared.clear(),
@@ -118,6 +120,7 @@ impl Ledger {
                 (true, _) => (usize::MAX, SHORT_SEARCH),
                 (false, _) => (STEP, SHORT_SEARCH),
             };
+
             if let Err(error) = self.end_jobs(head, &mut Search::from(0, limit), most).await {
                 tracing::debug!(%error, batch = %self.id, "failed to remove cancelled jobs; a worker does it");
             }
@@ -134,7 +137,9 @@ impl Ledger {
         if head.cancelled_at.is_none() {
             return Ok(0);
         }
+
         self.end_unpushed(head).await?;
+
         let parent = self.workflow_of(head).await?;
         let is_cancelled = |job: &Found| {
             job.envelope.batch.as_ref().is_some_and(|of| {
@@ -145,12 +150,14 @@ impl Ledger {
                 }
             })
         };
+
         let mut found = 0;
         let mut removed = 0;
         while found < most
             && let Some(jobs) = self.next_jobs(head, Which::Pending, search).await?
         {
             found += jobs.len();
+
             let mut queues = BTreeMap::<_, Vec<_>>::new();
             for job in jobs
                 .into_iter()
@@ -161,6 +168,7 @@ impl Ledger {
                     .or_default()
                     .push(Ties::of_listed(&job.info));
             }
+
             for (queue, jobs) in queues {
                 let removals = self
                     .queue
@@ -172,6 +180,7 @@ impl Ledger {
                     .count();
             }
         }
+
         Ok(removed)
     }
 
@@ -188,12 +197,13 @@ impl Ledger {
                 .flatten()
             {
                 let jobs = queues.entry(job.envelope.queue.clone()).or_default();
-                // Its mark stays, by which the workflow counts it as cancelled.
+                // Without `batch`, no listener changes the job's mark. A cancelled workflow already counts an unset mark as cancelled.
                 jobs.push(Ties {
                     batch: None,
                     ..Ties::of(job.envelope)
                 });
             }
+
             for (queue, jobs) in &queues {
                 Ends::new(queue, ending::Cause::BatchCancelled, jobs.clone())
                     .tell(&self.queue)
@@ -203,6 +213,7 @@ impl Ledger {
                 self.delete_documents(keys).await?;
             }
         }
+
         Ok(())
     }
 
@@ -239,13 +250,15 @@ impl Ledger {
             Some((start, (job.queue, job.info.id)))
         });
         let start = start.filter(|(start, _)| start.kind() == kind);
-        // It may be in an open transaction or in an outbox.
+
+        // The `BatchStart` may be in an open transaction or in an outbox.
         let may_come = self.id.is_packed(kind) && now < self.id.time() + KEEP_PENDING;
         if start.is_some() || may_come {
             let write = Write::insert(self.early_key(), &Early { at: now });
             let keep = Duration::from_millis(KEEP_CANCELLED);
             self.store()?.write_one(write.expires_in(keep)).await?;
         }
+
         // The worker that unpacks it either sees that record, or has stored the head or the joined batch by now.
         let joined = self.joined().await?;
         let ledger = joined.as_ref().unwrap_or(self);
@@ -265,6 +278,7 @@ pub(crate) async fn was_cancelled(queue: &Queue, job: JobId) -> Result<bool> {
     else {
         return Ok(false);
     };
+
     let ledger = Ledger::new(queue, batch);
     match ledger.head().await?.filter(|head| head.cancels(role)) {
         Some(head) => Ok(!matches!(
@@ -282,10 +296,12 @@ pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
     let Some((workflow, at)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
         return Ok(false);
     };
+
     let ledger = Ledger::new(queue, workflow);
     let (Some(head), Some(node)) = (ledger.head().await?, at.checked_sub(CALLBACKS)) else {
         return Ok(false);
     };
+
     // A healthy workflow skips nothing, which saves reading its graph.
     let is_setback = |mark: &Mark| mark.has_ended() && *mark != Mark::Succeeded;
     Ok(match head.dependents.get(at) {
@@ -315,7 +331,7 @@ pub(crate) struct WorkflowJob {
     ledger: Ledger,
     queue: QueueName,
     at: usize,
-    /// Whether it is in no queue, and will be.
+    /// Whether the job still waits for other jobs, and so is in no queue yet.
     pub(crate) is_waiting: bool,
     /// Whether it is released and has not ended. Its push may still be to come.
     pub(crate) is_enqueued: bool,
@@ -332,11 +348,13 @@ impl WorkflowJob {
         if queue.optional_store().is_none() {
             return Ok(None);
         }
+
         let workflows = match position_of(id) {
             Some((workflow, _)) => vec![workflow],
             None if searches => begun_before(queue, id).await?,
             None => Vec::new(),
         };
+
         for workflow in workflows {
             let ledger = Ledger::new(queue, workflow);
             let head = ledger.head().await?;
@@ -344,6 +362,7 @@ impl WorkflowJob {
             else {
                 continue;
             };
+
             let graph = ledger.graph().await?;
             if let Some(at) = graph
                 .0
@@ -361,6 +380,7 @@ impl WorkflowJob {
                 }));
             }
         }
+
         Ok(None)
     }
 
@@ -373,6 +393,7 @@ impl WorkflowJob {
             return Ok(false);
         };
         ledger.abandon_if_late(&head, ledger.now().await?).await?;
+
         let key = [ledger.job_key(*at)];
         let job = ledger
             .read_documents::<StoredJob>(&key)
@@ -385,6 +406,7 @@ impl WorkflowJob {
             Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
         );
         let intention = Intention::store(&ledger.queue, ends).await?;
+
         let timer = ledger.take_over_soon().await?;
         let is_cancelled = AtomicBool::new(false);
         let cancel = |head: &mut Head| {
@@ -397,6 +419,7 @@ impl WorkflowJob {
         };
         ledger.advance(false, cancel).await?;
         ledger.stop_timer(timer).await;
+
         if !is_cancelled.load(Relaxed) {
             intention.withdraw().await;
             return Ok(false);

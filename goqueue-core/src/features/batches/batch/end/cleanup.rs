@@ -13,7 +13,7 @@ use crate::{
     error::Result,
 };
 
-/// For a larger batch, it is cheaper to read all reserved jobs.
+/// The size of the largest batch whose jobs are looked up one by one. For a larger batch, it is cheaper to read all reserved jobs.
 const MOST_LOOKUPS: u64 = 1_000;
 
 impl Ledger {
@@ -29,6 +29,7 @@ impl Ledger {
             now,
             ..
         } = situation;
+
         let mut answers = Answers::default();
         loop {
             match situation.next(&answers) {
@@ -79,12 +80,14 @@ impl Ledger {
         let cut = (CALLBACKS..head.dependents.0.len()).filter(was_cut);
         let fans = Vec::from_iter(cut.map(|at| self.fan(at)));
         let keys = Vec::from_iter(fans.iter().map(Self::head_key));
+
         let mut until = None;
         for (fan, head) in fans.iter().zip(self.store()?.get_all::<Head>(&keys).await?) {
             let Some(head) = head else { continue };
             let (counts, progress) = fan.count(&head).await?;
             until = until.max((counts.pending > 0).then_some(progress.max(head.waits_until)));
         }
+
         Ok(until)
     }
 
@@ -94,6 +97,7 @@ impl Ledger {
                 return Ok(Presence::Some);
             }
         }
+
         Ok(match self.has_known_ids(head) {
             _ if !self.queue.can_look_up() => Presence::Unknown,
             _ if search.is_cut => Presence::Some,
@@ -108,6 +112,7 @@ impl Ledger {
         if head.succeeded.is_some() || head.is_deleted {
             return Ok(true);
         }
+
         let begin = |current: &mut Head| {
             current.is_deleted |=
                 (current.state, current.changed_at) == (head.state, head.changed_at);
@@ -115,20 +120,23 @@ impl Ledger {
         Ok(self.update_head(begin).await?.is_deleted)
     }
 
-    /// Deletes the head and all that only it leads to. Returns false if there is more to delete.
+    /// Deletes the head, and the records that can only be found through it. Returns false if there is more to delete.
     pub(crate) async fn delete_head(&self, head: &Head) -> Result<bool> {
         if !self.delete_copies(head).await? {
             return Ok(false);
         }
+
         if let Some(removal) = self.key_removal(head).await? {
             self.store()?.write_one(removal).await?;
         }
         self.delete_outputs(head).await?;
         self.delete_pages(head).await?;
         self.store()?.forget(&[self.head_key()]).await?;
+
         // Again, since a member that has ended meanwhile has still seen the head, and left its records.
         self.delete_outputs(head).await?;
         self.delete_pages(head).await?;
+
         Ok(true)
     }
 
@@ -139,6 +147,7 @@ impl Ledger {
             .unzip();
         documents.push(self.graph_key());
         others.push(self.index_key(kind));
+
         self.delete_documents(&documents).await?;
         self.store()?.forget(&others).await
     }

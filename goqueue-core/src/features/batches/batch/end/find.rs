@@ -56,7 +56,7 @@ impl Found {
 pub(crate) enum Which {
     /// The jobs without an end.
     Pending,
-    /// Also the others, of which a copy or a lost delivery may be left.
+    /// Also the jobs that have ended, of which a copy or a lost delivery may be left.
     All,
     Dead,
 }
@@ -127,7 +127,7 @@ impl Ledger {
         }
     }
 
-    /// Returns some more jobs of the batch, or `None` at the end of the search. That of a fan-out includes the job that has added it.
+    /// Returns some more jobs of the batch, or `None` at the end of the search. The search of a fan-out includes the workflow's job that has fanned out.
     pub(crate) async fn next_jobs(
         &self,
         head: &Head,
@@ -143,6 +143,7 @@ impl Ledger {
                         .is_some_and(|(id, at)| (id, Role::Dependent(at)) == (of.id, of.role))
             })
         };
+
         let mut jobs = if search.is_of_reserved || !self.has_known_ids(head) {
             self.next_listed(Some(head), search).await?
         } else if self.queue.can_look_up() && search.position < head.size() && search.goes_on() {
@@ -151,6 +152,7 @@ impl Ledger {
         } else {
             None
         };
+
         jobs.iter_mut().for_each(|jobs| jobs.retain(is_own));
         Ok(jobs)
     }
@@ -158,9 +160,11 @@ impl Ledger {
     pub(crate) fn has_known_ids(&self, head: &Head) -> bool {
         let last = [head.initial, FIRST_ADDED + head.added]
             .map(|number| self.id.job(Role::Member(number)));
+
         // An earlier release may not have noted the job that unpacks the batch.
         let has_unknown_start =
             head.parent.is_none() && self.id.is_packed(head.kind) && head.unpacked_by.is_none();
+
         !has_unknown_start
             && head
                 .parent
@@ -191,12 +195,14 @@ impl Ledger {
                 )
             }
         };
+
         let mut roles = Vec::new();
         for (role, mark) in marks {
             if roles.len() == STEP {
                 break;
             }
             *position += 1;
+
             let is_wanted = match (role, mark) {
                 _ if which == Which::Dead => mark == Mark::Dead,
                 (Role::Dependent(..CALLBACKS), Mark::Void) => false,
@@ -206,6 +212,7 @@ impl Ledger {
             };
             roles.extend(is_wanted.then_some(role));
         }
+
         Ok(roles)
     }
 
@@ -225,6 +232,7 @@ impl Ledger {
             );
         }
         roles.truncate(most);
+
         let mut found = Vec::new();
         for (id, queues) in self.places(head, roles).await? {
             for queue in queues {
@@ -235,6 +243,7 @@ impl Ledger {
                 }
             }
         }
+
         Ok(found)
     }
 
@@ -243,6 +252,7 @@ impl Ledger {
         let mut places = Vec::new();
         let mut queues = None;
         let mut targets = BTreeMap::new();
+
         for role in roles {
             let node = match (role, head.parent) {
                 (Role::Member(0), Some((workflow, at))) => Some((workflow, at)),
@@ -252,6 +262,7 @@ impl Ledger {
             let id = node.map_or(self.id.job(role), |(workflow, at)| {
                 workflow.job(Role::Dependent(at))
             });
+
             if queues.is_none() {
                 queues = Some(self.queues(Some(head)).await?);
             }
@@ -265,6 +276,7 @@ impl Ledger {
                     .map(|node| vec![node.queue.clone()]),
                 None => None,
             };
+
             let own = match own {
                 Some(own) => {
                     if !targets.contains_key(&own) {
@@ -274,8 +286,10 @@ impl Ledger {
                 }
                 None => None,
             };
+
             places.extend(id.map(|id| (id, own.unwrap_or_else(|| all.to_vec()))));
         }
+
         Ok(places)
     }
 
@@ -289,6 +303,7 @@ impl Ledger {
             }
             Result::<_>::Ok(None)
         };
+
         let lookups = Vec::from_iter(places.into_iter().map(find));
         let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
         Ok(Vec::from_iter(found.into_iter().flatten()))
@@ -300,6 +315,7 @@ impl Ledger {
             (job.envelope.batch.as_ref())
                 .is_some_and(|of| (of.id, of.role) == (self.id, Role::Start))
         };
+
         if self.id.is_packed(kind) && self.queue.can_look_up() {
             for queue in self.queues(None).await? {
                 if let Some(info) = self.queue.look_up(&queue, self.id.start()).await? {
@@ -307,6 +323,7 @@ impl Ledger {
                 }
             }
         }
+
         // The id of an earlier release tells neither whether the batch was packed, nor into which job.
         let mut search = Search::from(0, SHORT_SEARCH);
         while !self.id.names_its_jobs()
@@ -316,6 +333,7 @@ impl Ledger {
                 return Ok(Some(job));
             }
         }
+
         Ok(None)
     }
 
@@ -335,16 +353,18 @@ impl Ledger {
         }
     }
 
-    /// Returns the next page of all jobs in those queues. A job may be seen more than once.
+    /// Returns the next page of all jobs in the queues of the batch. A job may be seen more than once.
     pub(crate) async fn next_listed(
         &self,
         head: Option<&Head>,
         search: &mut Search,
     ) -> Result<Option<Vec<Found>>> {
         use JobState::{Ready, Running, Scheduled};
+
         if !self.queue.can_look_up() {
             return Ok(None);
         }
+
         if search.listing.is_none() {
             let queues = self.queues(head).await?;
             // In the order in which jobs move, and back to the first, so that few are missed.
@@ -354,6 +374,7 @@ impl Ledger {
                 states.flat_map(|state| queues.iter().map(move |queue| (state, queue.clone())));
             search.listing = Some((left.collect(), Pages::of(LISTED)));
         }
+
         let has_more = search
             .listing
             .as_ref()
@@ -362,6 +383,7 @@ impl Ledger {
         let Some((left, pages)) = search.listing.as_mut().filter(|_| has_more) else {
             return Ok(None);
         };
+
         let (state, queue) = left[0].clone();
         let inspect = self.queue.inspect()?;
         let peek = |page| {
@@ -369,10 +391,12 @@ impl Ledger {
                 .within_deadline("list jobs", inspect.peek(&queue, state, page))
         };
         let listed = pages.next(peek).await?.unwrap_or_default();
+
         if pages.is_done() {
             left.pop_front();
             *pages = Pages::of(LISTED);
         }
+
         Ok(Some(Vec::from_iter(
             listed
                 .into_iter()

@@ -1,4 +1,4 @@
-//! Decides what the timer of a batch does. Pure: what takes a call is a [`Question`], which the caller answers before it asks again.
+//! Decides what the timer of a batch does. This code makes no calls. If it needs a fact from the backend, it returns a [`Question`], which the caller answers before it asks again. `records/mod.rs` explains the terms.
 
 use crate::batch::{
     BatchState,
@@ -68,12 +68,12 @@ pub(crate) enum Question {
 /// What a search in the queues has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// Also if it was cut.
+    /// The search has found a job, or has run out of time.
     Some,
     None,
     /// A listing has found none, but may have missed a job that was moving.
     NoneListed,
-    /// The backend cannot look.
+    /// The backend cannot look up jobs.
     Unknown,
 }
 
@@ -135,14 +135,17 @@ impl Situation<'_> {
     fn until_deadline(&self, answers: &Answers) -> Result<Next, Question> {
         let now = self.now;
         let patience = self.head.patience();
+
         // The batch of a job that has fanned out has its own deadline.
         let has_fan = self.head.dependents.0.contains(&Mark::FannedOut);
         let mut since = if has_fan { now } else { self.after_waits() };
-        // Also halfway, since a pause that has ended by the deadline leaves no trace.
+
+        // Waits are also checked halfway to the deadline, since a pause that has ended by the deadline leaves no trace.
         let checks = [patience.div_ceil(2), patience];
         if now >= since.saturating_add(checks[0]) {
             since = since.max(answers.waits_until.ok_or(Question::WaitsUntil)?);
         }
+
         let next = checks
             .into_iter()
             .find_map(|time| self.kept_until(since.saturating_add(time)));
@@ -154,6 +157,7 @@ impl Situation<'_> {
         let Self {
             head, counts, now, ..
         } = *self;
+
         let has = |mark| head.dependents.0.contains(&mark);
         // A creator that was lost may have pushed jobs that are not counted.
         let has_uncounted = !head.is_sealed && head.added > 0;
@@ -161,6 +165,7 @@ impl Situation<'_> {
         if has_pending || has_uncounted || answers.has_pending_fan.ok_or(Question::HasPendingFan)? {
             return self.with_pending_jobs(answers);
         }
+
         // A dead letter that was retried may be waiting.
         let is_healing = head.state == BatchState::Failed && counts.dead > 0;
         let since = if is_healing {
@@ -174,18 +179,21 @@ impl Situation<'_> {
         if is_healing && head.queues.is_some() && answers.is_held.ok_or(Question::IsHeld)? {
             return Ok(Some(self.soon()));
         }
+
         if !self.may_have_leftover_jobs() {
             return Ok(None);
         }
+
         let keep = match answers.jobs.ok_or(Question::Jobs)? {
             // A pause or an ordering key may hold it for longer than any planned wait.
             Presence::Some => head.keep.max(KEEP_CANCELLED),
             Presence::None => return Ok(None),
             Presence::NoneListed => 0,
-            // `erase` leaves them a head without data.
+            // For such jobs, `erase` leaves a head without data.
             Presence::Unknown if self.is_erased => return Ok(None),
             Presence::Unknown => head.keep.max(KEEP_PENDING),
         };
+
         let last = self.after_waits().saturating_add(keep);
         // The pauses double, since the check looks for each job.
         let next = self.soon().max(now + (now - self.progress));
@@ -195,6 +203,7 @@ impl Situation<'_> {
     /// Returns whether a queue may have a job that needs the head, although all jobs have their marks.
     pub(crate) fn may_have_leftover_jobs(&self) -> bool {
         let Self { head, counts, .. } = *self;
+
         // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
@@ -204,13 +213,14 @@ impl Situation<'_> {
         may_have_copies || may_be_blocked || head.cancelled_at.is_some()
     }
 
-    /// Jobs in queues still need the head: to be dropped, or to read the status.
+    /// Returns when to check a batch again that has ended with pending jobs. They still need the head: to be dropped, or to read the status.
     fn with_pending_jobs(&self, answers: &Answers) -> Result<Option<u64>, Question> {
         let head = self.head;
         let mut until = self.after_waits();
         if head.phase() == Phase::Cancelled {
             return Ok(self.kept_until(until.saturating_add(head.keep.max(KEEP_CANCELLED))));
         }
+
         let keep = head.keep.max(KEEP_PENDING);
         if self.now >= until.saturating_add(keep) {
             until = until.max(answers.waits_until.ok_or(Question::WaitsUntil)?);
@@ -222,6 +232,7 @@ impl Situation<'_> {
     fn while_needed(&self, answers: &Answers) -> Result<Option<u64>, Question> {
         let head = self.head;
         let age = self.now.saturating_sub(self.progress);
+
         // A job whose worker was lost before it had settled the job would run again.
         if age < KEEP_RESERVED && !self.is_erased {
             let is_reserved = match answers.reserved_jobs.ok_or(Question::ReservedJobs)? {
@@ -232,6 +243,7 @@ impl Situation<'_> {
                 return Ok(Some(self.now + age.clamp(1_000, MINUTE)));
             }
         }
+
         let is_needed = (head.parent.is_some()
             && answers.has_workflow.ok_or(Question::HasWorkflow)?)
             || (head.unpacked_by.is_some()
@@ -266,6 +278,7 @@ mod tests {
             now,
             is_erased: false,
         };
+
         situation.next(&Answers {
             has_pending_fan: Some(false),
             ..answers
@@ -280,6 +293,7 @@ mod tests {
             waits_until: Some(until),
             ..none
         };
+
         assert_eq!(next(running, 1, 0, none), Ok(Next::CheckAt(DAY)));
         assert_eq!(next(running, 1, 2 * DAY, none), Err(Question::WaitsUntil));
         assert_eq!(
@@ -300,6 +314,7 @@ mod tests {
             jobs: Some(found),
             ..none
         };
+
         assert_eq!(
             next(BatchState::Succeeded, 0, 3 * DAY, none),
             Ok(Next::Delete)

@@ -46,6 +46,7 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
     {
         batches.entry(of.id).or_default().push((job, of));
     }
+
     for (batch, mut jobs) in batches {
         let ledger = Ledger::new(queue, batch);
         let added = jobs
@@ -56,12 +57,14 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
             .surplus_among(Vec::from_iter(added.filter(|_| mark != Mark::Void)))
             .await?;
         jobs.retain(|(job, _)| !surplus.contains(job));
+
         ledger
             .record(
                 &Vec::from_iter(jobs.iter().map(|(_, of)| (of.role, mark))),
                 repairs,
             )
             .await?;
+
         let payloads = jobs.iter().filter_map(|(_, of)| match of.role {
             Role::Dependent(at) => Some(ledger.job_key(at)),
             _ => None,
@@ -70,6 +73,7 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
             .delete_documents(&Vec::from_iter(set_of(payloads)))
             .await?;
     }
+
     Ok(())
 }
 
@@ -100,7 +104,7 @@ pub(crate) struct Removing {
 }
 
 impl Ledger {
-    /// Records those as cancelled that are in no queue. One that has ended in another way keeps its mark.
+    /// Records the jobs of `removing` as cancelled if they are in no queue. A job that has ended in another way keeps its mark.
     pub(crate) async fn record_removal(&self, removing: &Removing) -> Result<()> {
         let mut ends = Vec::new();
         for (role, id) in &removing.jobs {
@@ -108,6 +112,7 @@ impl Ledger {
                 ends.push((*role, Mark::Cancelled));
             }
         }
+
         self.record(&ends, true).await
     }
 }

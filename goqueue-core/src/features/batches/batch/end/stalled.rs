@@ -27,14 +27,17 @@ impl Missing {
     /// Warns once for each batch, of which it remembers a bounded number.
     pub(crate) fn warn(&self, batch: BatchId, job: JobId) {
         const REMEMBERED: usize = 1_000;
+
         let mut warned = self.0.lock();
         if warned.contains(&batch) {
             return;
         }
+
         if warned.len() == REMEMBERED {
             warned.pop_first();
         }
         warned.insert(batch);
+
         tracing::warn!(
             %batch, %job,
             "batch or workflow not found: it is no longer kept, or the state store has lost it; its jobs run as ordinary \
@@ -62,6 +65,7 @@ impl Batch {
         {
             return Ok(false);
         }
+
         // A job that is being pushed is in no queue, and one that has fanned out waits for its own batch.
         let has = |mark| {
             head.dependents
@@ -76,6 +80,7 @@ impl Batch {
         if before.0.pending == 0 || is_between {
             return Ok(false);
         }
+
         let mut search = Search::whole();
         while let Some(jobs) = ledger.next_jobs(&head, Which::Pending, &mut search).await? {
             let is_callback = |job: &Found| {
@@ -88,6 +93,7 @@ impl Batch {
                 return Ok(false);
             }
         }
+
         // An end is recorded before its job leaves the queue. So a job that has just ended shows here.
         Ok(ledger.count(&head).await? == before && ledger.head().await? == Some(head))
     }

@@ -66,11 +66,12 @@ pub(crate) async fn run(shared: &Shared) {
     timers.await;
 }
 
-/// Fires the timers that are due, and that no other worker has. Returns the time until the next one is.
+/// Fires the timers that are due, and that no other worker has. Returns the time until the next one is due.
 pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     let Some(store) = queue.optional_store() else {
         return Ok(None);
     };
+
     let mut pages = Pages::of(AT_ONCE);
     while let Some(due) = store.next_due::<Timer>(TIMER, &mut pages, HOLD).await? {
         let clock = Clock::starting_with(due.clock);
@@ -84,10 +85,13 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
             });
         }
         concurrent::join_all(fires).await;
+
+        // Keys begin with their time, so no timer on a later page is due.
         if pages.position() > Some(&format!("{:015}~", due.clock.time)) {
             break;
         }
     }
+
     Ok(pages.until_due())
 }
 
@@ -99,6 +103,7 @@ impl Ledger {
             dependents: head.dependents.0.len(),
             created_at: head.created_at,
         };
+
         // `check_times` first looks for pauses halfway to the deadline.
         let time = head.created_at + head.patience().div_ceil(2).min(head.keep);
         Ok(self.timer(time, Some(owned), None).await?.1)
@@ -135,6 +140,7 @@ impl Ledger {
             removing: None,
             from,
         };
+
         let write = Write::insert(key.clone(), &timer);
         Ok((key, write.listed().wakes_in(Duration::from_millis(wait))))
     }
@@ -145,6 +151,7 @@ impl Ledger {
         if let Some(removing) = &timer.removing {
             self.record_removal(removing).await?;
         }
+
         if let Some(head) = self.head().await? {
             if !head.is_sealed && head.key.is_some() && self.key_removal(&head).await?.is_none() {
                 return self.drop_unclaimed(key, owns, &head, now).await;
@@ -154,10 +161,12 @@ impl Ledger {
                 self.abandon_if_late(&head, now).await?;
             }
         }
+
         let head = self.advance(true, |_| {}).await?;
         let state = head.as_ref().map(|head| head.state);
         let from = timer.from.filter(|(before, _)| Some(*before) == state);
         let mut search = Search::from(from.map_or(0, |(_, position)| position), LONG_SEARCH);
+
         if let Some(head) = &head {
             self.cancel_fans(head).await?;
             match (head.phase(), owns) {
@@ -175,6 +184,7 @@ impl Ledger {
                 _ => {}
             }
         }
+
         let next = match (head.as_ref().map(|head| (head, head.phase())), owns) {
             (Some((_, Phase::Cancelling(at))), _) => Some(at + CANCEL_WAIT),
             (Some((head, _)), Some(_)) => self.check_times(head, now, &mut search).await?,
@@ -184,6 +194,7 @@ impl Ledger {
             }
             _ => None,
         };
+
         match (next, owns) {
             (Some(_), _) if search.rest().is_some() => {
                 drop(self.set_timer(now, owns, state.zip(search.rest())).await?);
@@ -192,6 +203,7 @@ impl Ledger {
             (None, Some(owned)) => self.delete_definition(owned.kind, owned.dependents).await?,
             (None, None) => {}
         }
+
         self.store()?.forget(std::slice::from_ref(key)).await
     }
 
@@ -213,6 +225,7 @@ impl Ledger {
             }
             None => {}
         }
+
         self.store()?.forget(std::slice::from_ref(key)).await
     }
 
@@ -229,6 +242,7 @@ impl Ledger {
             now,
             is_erased: false,
         };
+
         match self.fate(&situation, search).await? {
             Next::CheckAt(next) => Ok(Some(next)),
             Next::Expire(next) => {

@@ -45,6 +45,7 @@ fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) 
     let is_unnoted = head.queues.is_none();
     // For a running job, `due_in` is the rest of its lease, which does not count as a wait.
     let is_due = info.due_in.is_zero() || info.state == JobState::Running;
+
     match job.delayed_for {
         // It was pushed at the last progress or before.
         Some(delay) if is_due && is_unnoted => progress.saturating_add(delay).min(now),
@@ -69,6 +70,7 @@ impl Ledger {
         let Some(head) = self.recent_head().await? else {
             return Ok(());
         };
+
         let until = self.now().await?.saturating_add(whole_millis(wait));
         let plan = |head: &mut Head| {
             change(head);
@@ -77,6 +79,7 @@ impl Ledger {
                 head.wait_until(until);
             }
         };
+
         let mut planned = Head::clone(&head);
         plan(&mut planned);
         if planned != *head {
@@ -99,6 +102,7 @@ impl Ledger {
         let mut ordering = BTreeMap::new();
         let mut is_held = false;
         let mut with_ready = BTreeSet::new();
+
         let mut see = |info: &JobInfo, job: &Envelope| {
             with_ready.extend((info.state == JobState::Ready).then(|| job.queue.clone()));
             until = until.max(due_at(head, progress, now, info, job));
@@ -108,6 +112,7 @@ impl Ledger {
                 ordering.entry((job.queue.clone(), key)).or_insert(job.id);
             }
         };
+
         let mut unseen = Vec::new();
         let is_pending =
             |at: &usize| matches!(head.dependents.get(*at), Mark::Queued | Mark::Released);
@@ -126,6 +131,7 @@ impl Ledger {
                 None => unseen.push((job.envelope.queue, job.delay)),
             }
         }
+
         if (head.initial + head.added > 0 || !head.is_sealed) && !head.is_final() {
             // Until the seal, the batch may wait for the job that unpacks it.
             if let Some((queue, id)) = head.unpacked_by.as_ref().filter(|_| !head.is_sealed)
@@ -135,23 +141,27 @@ impl Ledger {
                     .iter()
                     .for_each(|job| see(&info, job));
             }
+
             search.position = search.position.max(head.dependents.0.len() as u64);
             while let Some(jobs) = self.next_jobs(head, Which::Pending, search).await? {
                 jobs.iter().for_each(|job| see(&job.info, &job.envelope));
             }
             queues.extend(head.queues.iter().flatten().cloned());
         }
+
         for (queue, delay) in unseen {
             if !self.queue.can_look_up() && head.queues.is_none() && delay > 0 {
                 until = until.max(progress.saturating_add(delay));
             }
             queues.insert(queue);
         }
+
         until = until.max(self.blocked_until(head, ordering, now).await?);
         for queue in set_of(groups.iter().map(|(queue, _)| queue)) {
             let mut held = self.queue.group_holds(queue).await?.into_keys();
             is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
         }
+
         // Without lookups, no job was seen.
         let with_ready = if self.queue.can_look_up() {
             &with_ready
@@ -160,10 +170,12 @@ impl Ledger {
         };
         let is_paused =
             is_held || self.is_any_paused(&queues).await? || self.is_any_slowed(with_ready).await?;
+
         // Nothing tells when a pause has ended, so the time starts over when that is noticed.
         if is_paused || head.was_paused {
             until = until.max(now);
         }
+
         let note = |head: &mut Head| {
             head.was_paused = is_paused;
             head.wait_until(until);
@@ -171,10 +183,11 @@ impl Ledger {
         if until > head.waits_until || is_paused != head.was_paused {
             self.update_head(note).await?;
         }
+
         Ok(if search.is_cut { until.max(now) } else { until })
     }
 
-    /// Returns until when other jobs block those with these queues and ordering keys, for each of which one id is given.
+    /// Returns until when unrelated jobs block the jobs of this batch. `jobs` has one job of the batch for each queue and ordering key.
     async fn blocked_until(
         &self,
         head: &Head,
@@ -200,6 +213,7 @@ impl Ledger {
                 _ => {}
             }
         }
+
         let mut search = Search::from(0, SHORT_SEARCH);
         while !unknown.is_empty()
             && let Some(jobs) = self.next_listed(Some(head), &mut search).await?
@@ -210,6 +224,7 @@ impl Ledger {
             };
             blockers.extend(jobs.into_iter().filter(has_key).map(|job| job.info));
         }
+
         let mut until = if search.is_cut { now } else { 0 };
         let mut due = Vec::new();
         for info in blockers {
@@ -220,6 +235,7 @@ impl Ledger {
                 due.extend(info.due_in.is_zero().then_some(job.id));
             }
         }
+
         Ok(if self.is_any_in_wait(&due).await? {
             until.max(now)
         } else {
@@ -248,12 +264,13 @@ impl Ledger {
         Ok(is_held)
     }
 
-    /// Returns whether a rate holds back one of these queues. Half of its starts are enough, since each is free for a moment
+    /// Returns whether a rate holds back one of these queues. A rate counts as used up at half of its starts, since each start is free for a moment
     /// before a worker takes it.
     async fn is_any_slowed(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
         if queues.is_empty() {
             return Ok(false);
         }
+
         Ok(self.queue.limits().await?.iter().any(|info| {
             (info.limit.rate).is_some_and(|rate| info.starts >= rate.count().div_ceil(2))
                 && queues.iter().any(|queue| info.limit.covers(queue))
@@ -266,6 +283,7 @@ impl Ledger {
                 return Ok(true);
             }
         }
+
         let limits = self.queue.limits().await?;
         let held = limits.iter().filter(|limit| limit.held_until.is_some());
         let mut held = held.flat_map(|limit| &limit.limit.queues);

@@ -41,8 +41,7 @@ impl JobCopy {
 }
 
 impl Head {
-    /// Returns for how long a choice is kept that is not listed. As a rule it is deleted with the batch before. Until then
-    /// it has to outlast any surplus copy.
+    /// Returns the expiry of the records of chosen copies that are not listed. Such a record is usually deleted earlier, with its batch. It must outlast any surplus copy.
     pub(crate) fn keeps_choices(&self) -> Duration {
         Duration::from_millis(self.deadline.saturating_add(self.keep.max(KEEP_CANCELLED)))
     }
@@ -58,6 +57,7 @@ impl Ledger {
         let distinct = set_of(keys);
         let records = Vec::from_iter(distinct.iter().map(|key| self.copy_key(key)));
         let found = self.store()?.get_all(&records).await?;
+
         let found = map_of(distinct.into_iter().zip(found));
         Ok(keys.iter().map(|key| *found.get(key)?).collect())
     }
@@ -72,11 +72,13 @@ impl Ledger {
         if key.starts_with(CREATOR) && BatchId::of_job(holder).is_none_or(|(id, _)| id != self.id) {
             return Ok(None);
         }
+
         let Some(live) = self.look_up(queue, holder).await? else {
             // It has ended, so it was chosen when it started.
             let chosen = self.chosen(std::slice::from_ref(&key)).await?[0];
             return Ok(chosen.map(|Chosen { token, .. }| JobCopy { key, token }));
         };
+
         let of = Envelope::decode(&live.body).ok().and_then(|job| job.batch);
         let copy = of.filter(|of| of.id == self.id).and_then(|of| of.copy);
         Ok(copy.filter(|copy| copy.key == key))
@@ -92,6 +94,7 @@ impl Ledger {
         let mut writes = Vec::new();
         let mut is_first = Vec::new();
         let mut seen = BTreeSet::new();
+
         for (copy, job) in copies {
             let own = Chosen {
                 token: copy.token,
@@ -99,6 +102,7 @@ impl Ledger {
                 is_repeated: false,
             };
             chosen.push(own);
+
             // No call may contain a key twice.
             let is_new = seen.insert(&copy.key);
             is_first.push(is_new);
@@ -111,9 +115,11 @@ impl Ledger {
                 }
             }));
         }
+
         let mut written = self.store()?.write(writes).await?.into_iter();
         let is_done = |is_first| is_first && written.next() == Some(true);
         let done = Vec::from_iter(is_first.into_iter().map(is_done));
+
         let (taken, keys): (Vec<_>, Vec<_>) = (0..done.len())
             .filter(|at| !done[*at])
             .map(|at| (at, copies[at].0.key.clone()))
@@ -122,10 +128,11 @@ impl Ledger {
             chosen[at] = first.unwrap_or(chosen[at]);
             chosen[at].is_repeated = true;
         }
+
         Ok(chosen)
     }
 
-    /// Returns those of the added jobs that another copy stands for. Where none is chosen yet, it chooses these, so that a
+    /// Returns the added jobs that are surplus, because another copy was chosen. If no copy is chosen yet, it chooses the given ones, so that a
     /// repeated call does not add them again after their removal.
     pub(crate) async fn surplus_among(
         &self,
@@ -140,6 +147,7 @@ impl Ledger {
                 None => open.push(copy),
             }
         }
+
         // A choice must not outlast a batch that is about to be deleted.
         if !open.is_empty()
             && let Some(head) = self.head().await?
@@ -148,6 +156,7 @@ impl Ledger {
             let chosen = self.choose(head.keeps_choices(), &open).await?;
             decided.extend(iter::zip(open, chosen));
         }
+
         decided.retain(|((copy, _), chosen)| copy.token != chosen.token);
         Ok(decided.into_iter().map(|((_, id), _)| id).collect())
     }
@@ -167,14 +176,16 @@ impl Ledger {
             keys.retain(|key| key.id.starts_with(&prefix));
             store.forget(&keys).await?;
         }
+
         let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
         let dependents = (0..head.dependents.0.len()).filter(is_used);
         let mut keys: Vec<_> = dependents.map(|at| format!("d{at}")).collect();
-        // Only members that were unpacked have one. An earlier release does not say whether they were.
+        // The creator's members only have a choice if they were unpacked. An earlier release does not say whether they were.
         if head.is_accepted || (head.initial > 0 && self.chosen(&["m0".into()]).await?[0].is_some())
         {
             keys.extend((0..head.initial).map(|number| format!("m{number}")));
         }
+
         keys.reverse();
         let keys = keys
             .iter()

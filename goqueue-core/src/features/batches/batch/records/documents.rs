@@ -33,6 +33,7 @@ pub(crate) fn document(key: &RecordKey, value: &impl Serialize) -> Vec<Write> {
     let json = serde_json::to_string(value).unwrap_or_default();
     let parts = json.len().div_ceil(PART);
     let start = |part| json.floor_char_boundary(part * PART);
+
     let write = |part| {
         let text = json[start(part)..start(part + 1)].into();
         Write::insert(part_key(key, part), &Part { parts, text })
@@ -57,12 +58,15 @@ impl Ledger {
                 documents.push(None);
                 continue;
             };
+
             let rest: Vec<_> = (1..parts).map(|part| part_key(key, part)).collect();
             let mut rest = self.store()?.get_all::<Part>(&rest).await?.into_iter();
             let text = rest.try_fold(text, |text, part| Some(text + &part?.text));
+
             let document = text.map(|text| serde_json::from_str(&text)).transpose();
             documents.push(document.map_err(damaged)?);
         }
+
         Ok(documents)
     }
 
@@ -71,10 +75,11 @@ impl Ledger {
             let firsts = self.store()?.get_all::<Part>(keys).await?;
             let mut all = Vec::new();
             for (key, first) in keys.iter().zip(firsts) {
-                // The first part goes last, since it tells of the others.
+                // The first part goes last, since it tells how many parts there are.
                 let parts = first.map_or(0, |first| first.parts);
                 all.extend((0..parts).rev().map(|part| part_key(key, part)));
             }
+
             self.store()?.forget(&all).await?;
         }
         Ok(())

@@ -71,6 +71,7 @@ impl Graph {
                 }
             }
         }
+
         false
     }
 

@@ -1,4 +1,4 @@
-//! The main record of a batch or workflow. One conditional write of it ends the batch and releases its callbacks.
+//! The main record of a batch or workflow. One conditional write of it ends the batch and releases its callbacks. `mod.rs` explains the terms.
 
 use std::collections::BTreeSet;
 
@@ -171,6 +171,7 @@ impl Head {
 
     pub(crate) fn note_job(&mut self, queue: &QueueName, has_key: bool) {
         const MAX_QUEUES: usize = 32;
+
         self.has_keys |= has_key;
         if let Some(queues) = self
             .queues
@@ -215,6 +216,7 @@ impl Head {
     /// Keeps a member from being cancelled if the creation of the batch fails, unless it is too late or too many are kept.
     pub(crate) fn spare(&mut self, role: Role) {
         const MAX_SPARED: usize = 2_000;
+
         if let Role::Member(number) = role
             && !self.is_sealed
             && self.cancelled_at.is_none()
@@ -268,9 +270,10 @@ impl Head {
         self.is_deleted || matches!(self.state, BatchState::Succeeded | BatchState::Cancelled)
     }
 
-    /// Only the latest senders are kept, so that the record stays small while pushes fail.
+    /// Notes a caller that has to push released dependents. Only the latest senders are kept, so that the record stays small while pushes fail.
     pub(crate) fn add_sender(&mut self, token: u64) {
         const MAX_SENDERS: usize = 500;
+
         self.senders.push(token);
         self.senders
             .drain(..self.senders.len().saturating_sub(MAX_SENDERS));
@@ -287,9 +290,11 @@ impl Head {
             (None, None) if self.state == BatchState::Expired => BatchState::Expired,
             (None, _) => BatchState::Running,
         };
+
         if let (BatchState::Succeeded, Some(counts)) = (self.state, ended) {
             self.succeeded = Some(counts.succeeded);
         }
+
         let has_succeeded = self.state == BatchState::Succeeded;
         for (callback, is_due) in [
             // A late worker may report a death after the job has run again. By then, unused callbacks are deleted.
@@ -317,6 +322,7 @@ mod tests {
             dependents: Marks(vec![Mark::Unset, Mark::Void, Mark::Void]),
             ..Head::default()
         };
+
         head.conclude(None, 0);
         assert_eq!(head.dependents.get(ON_FIRST_FAILURE), Mark::Unset);
     }

@@ -55,6 +55,7 @@ impl BatchId {
             Role::Dependent(at) => (3, at as u128),
             Role::Start => return None,
         };
+
         let id = (self.0.as_u128() & !ROLE) | (what << NUMBER_BITS) | number;
         (number <= NUMBER).then(|| Uuid::from_u128(id).into())
     }
@@ -69,6 +70,7 @@ impl BatchId {
             3 => Role::Dependent(number as usize),
             _ => return None,
         };
+
         Some((Self(Uuid::from_u128(id & !ROLE)), role))
     }
 }

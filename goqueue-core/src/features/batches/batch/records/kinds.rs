@@ -1,4 +1,4 @@
-//! The kinds of the records of batches and workflows.
+//! The kinds of the records of batches and workflows. `mod.rs` explains the terms.
 
 use super::head::Head;
 use crate::store::{Labels, OnMove, Owner, RecordKind};

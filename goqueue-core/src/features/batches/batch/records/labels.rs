@@ -13,6 +13,7 @@ use crate::{
 pub(crate) fn labels_of_packed(job: &Envelope) -> Option<Vec<String>> {
     job.batch.as_ref().filter(|of| of.role == Role::Start)?;
     let start: BatchStart = serde_json::from_str(job.payload.get()).ok()?;
+
     Some(
         start
             .jobs()
@@ -33,10 +34,12 @@ pub(crate) async fn labels_of_waiting(queue: &Queue, parts: &[RecordKey]) -> Res
             any = Some(id);
         }
     }
-    // Any ledger reads the documents of all.
+
+    // The ledger of any batch can read the documents of all batches.
     let Some(ledger) = any.map(|id| Ledger::new(queue, id)) else {
         return Ok(Vec::new());
     };
+
     let jobs = ledger.read_documents::<StoredJob>(&keys).await?;
     Ok(jobs
         .iter()

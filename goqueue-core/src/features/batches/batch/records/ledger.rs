@@ -1,4 +1,4 @@
-//! Access to the records of one batch or workflow.
+//! Access to the records of one batch or workflow. `mod.rs` explains the terms.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -179,6 +179,7 @@ impl Ledger {
             };
             Ok(vec![head; callers.len()])
         };
+
         let read = self.reading.submit((), serve);
         self.store()?.within("read state", read).await
     }
@@ -190,7 +191,7 @@ impl Ledger {
         }
     }
 
-    /// Changes the head of a batch without drawing conclusions, and returns it. That counts as progress.
+    /// Changes the head and returns it, without ending the batch or releasing jobs. That counts as progress.
     pub(crate) async fn change_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
         let now = self.now().await?;
         let change = |head: &mut Head| {
@@ -207,10 +208,12 @@ impl Ledger {
             if !head.exists() {
                 return Err(self.unknown(Kind::Batch));
             }
+
             let before = head.value.clone();
             change(&mut head.value);
             Ok(((head.value != before).then(|| head.write()), head.value))
         };
+
         let key = self.head_key();
         let known = self.take_known();
         let head = self.store()?.update_from(key, known, update).await?;

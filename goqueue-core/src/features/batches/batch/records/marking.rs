@@ -79,6 +79,7 @@ impl Page {
             Some(nth) => head.added.saturating_sub(nth * PAGE).min(PAGE) as usize,
             None => initial_in(number, head),
         };
+
         let width = members.max(self.marks.0.len()).next_power_of_two();
         self.marks.0.resize(width, Mark::Unset);
     }
@@ -88,12 +89,15 @@ impl Page {
         let time = self.changed_at.to_string();
         let marks = String::from(self.marks.clone());
         let whole = format!("{BEFORE_TIME}{time}{BEFORE_MARKS}{marks}{AFTER_MARKS}");
+
         let time_at = BEFORE_TIME.len();
         let after_time = time_at + time.len();
         let marks_at = after_time + BEFORE_MARKS.len();
+
         let mut patch = RecordPatch::new(key, Record::new(whole), UNTIL_DELETED);
         patch.expected = vec![(0, BEFORE_TIME.into()), (after_time, BEFORE_MARKS.into())];
         patch.changes = vec![(time_at, time.into())];
+
         let differs = |at: &usize| self.marks.get(*at) != before.get(*at);
         let changed = Vec::from_iter((0..marks.len()).filter(differs));
         for adjacent in changed.chunk_by(|a, b| a + 1 == *b) {
@@ -102,6 +106,7 @@ impl Page {
             patch.expected.push((at, bytes(before)));
             patch.changes.push((at, bytes(&self.marks)));
         }
+
         patch
     }
 }
@@ -116,6 +121,7 @@ impl Ledger {
                 .or_default()
                 .push(((member % PAGE) as usize, *mark));
         }
+
         let changes: Vec<_> = pages
             .into_iter()
             .map(|(number, marks)| {
@@ -130,9 +136,10 @@ impl Ledger {
             .buffer_unordered(AT_ONCE)
             .try_collect()
             .await?;
+
         Ok(Marked {
             is_repeated: marked.iter().any(|page| page.is_repeated),
-            // All, since any of these writes may have been the last one of the batch.
+            // Every page must have a pending member, since any of these writes may have been the last one of the batch.
             has_pending: marked.iter().all(|page| page.has_pending),
         })
     }
@@ -140,6 +147,7 @@ impl Ledger {
     async fn mark_page(&self, change: Change<'_>) -> Result<Marked> {
         let attempt = |basis| self.try_to_mark(&change, basis);
         let (page, is_repeated) = until_written(Basis::Usual, attempt).await?;
+
         let has_pending = page.has_pending(change.number, change.head);
         self.seen.keep(change.number * PAGE, page);
         Ok(Marked {
@@ -164,6 +172,7 @@ impl Ledger {
             Some(entry) => entry.value.marks.clone(),
             None => change.usual_marks(),
         };
+
         let mut page = Page {
             marks: before.clone(),
             changed_at: self.roughly_now().await?,
@@ -175,6 +184,7 @@ impl Ledger {
         if page.marks == before {
             return Ok(Attempt::Done((page, is_repeated)));
         }
+
         page.widen(change.number, change.head);
         let patch = page.patch(key.clone(), &before);
         let stored = match entry {
@@ -186,6 +196,7 @@ impl Ledger {
             }
             _ => decode(&key, store.patch(patch).await?.as_ref())?,
         };
+
         Ok(match stored {
             Some(page) => Attempt::Done((page, is_repeated)),
             None => Attempt::Conflict(Basis::Read),

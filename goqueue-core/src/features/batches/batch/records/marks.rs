@@ -11,11 +11,11 @@ pub(crate) enum Mark {
     Queued = b'q',
     /// A job of a workflow that has fanned out, and ends with its batch.
     FannedOut = b'f',
-    /// That batch has ended without success.
+    /// The batch into which the job has fanned out has ended without success.
     FanFailed = b'e',
     Succeeded = b's',
     Dead = b'd',
-    /// Also discarded and purged.
+    /// The job was cancelled, discarded or purged.
     Cancelled = b'c',
     /// There is no such job: a duplicate, or a callback that was not set.
     Void = b'x',

@@ -26,6 +26,7 @@ impl Member {
         let (Role::Member(number), value) = (self.role, self.output.lock().clone()?) else {
             return None;
         };
+
         let key = self.ledger.member_output_key(number);
         Some((key.clone(), Write::insert(key, &value)))
     }
@@ -35,6 +36,7 @@ impl Member {
 pub(crate) fn chunks(head: &Head) -> impl Iterator<Item = Range<u64>> + use<> {
     // A power of two, so that the marks of a chunk are in one record.
     const SIZE: u64 = CHUNK.next_power_of_two() as u64;
+
     let end = FIRST_ADDED + head.added;
     let firsts = (FIRST_ADDED..end).step_by(SIZE as usize);
     firsts.map(move |first| first..end.min(first + SIZE))
@@ -51,6 +53,7 @@ impl Ledger {
         let succeeded = chunk
             .zip(marks)
             .filter(|(_, mark)| *mark == Mark::Succeeded);
+
         let keys = Vec::from_iter(succeeded.map(|(number, _)| self.member_output_key(number)));
         let outputs = self.store()?.get_all(&keys).await?.into_iter();
         Ok(outputs.map(Option::unwrap_or_default).collect())

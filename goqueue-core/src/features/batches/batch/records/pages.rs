@@ -1,6 +1,6 @@
 //! The marks of the members of a batch, 1,024 per record.
 //!
-//! An end sets a mark and counts nothing up, so a job that ends twice counts once. The head is only checked when a page has no
+//! The end of a member sets its mark instead of incrementing a counter, so a job that ends twice counts once. The head is only checked when a page has no
 //! pending member left, or a member is dead.
 //! `marking.rs` sets the marks.
 
@@ -151,6 +151,7 @@ impl Ledger {
         let Some(last) = head.initial.checked_sub(1) else {
             return Ok(false);
         };
+
         let page: Option<Page> = self.store()?.get(&self.page_of(last)).await?;
         Ok(page.unwrap_or_default().has_pending(last / PAGE, head))
     }
@@ -168,6 +169,7 @@ impl Ledger {
             if counts.pending > 0 {
                 return Ok(None);
             }
+
             // During a scan, a member may add to a page that was read, and end in one that was not.
             if head.added == 0 || last.replace(counts) == Some(counts) {
                 return Ok(Some(counts));
@@ -179,6 +181,7 @@ impl Ledger {
         let mut counts = Counts::default();
         let mut changed_at = head.changed_at;
         let mut pages = pages(head);
+
         if stops_at_pending {
             pages.retain(|number| {
                 let members = initial_in(*number, head);
@@ -187,6 +190,7 @@ impl Ledger {
                 !is_known
             });
         }
+
         // A pending member is most likely in the newest pages.
         let (newest, rest) = pages.split_at(pages.len().min(2));
         for numbers in iter::once(newest).chain(rest.chunks(CHUNK)) {
@@ -195,15 +199,18 @@ impl Ledger {
                 .map(|number| self.page_key(*number))
                 .collect();
             let found = self.store()?.get_all::<Page>(&keys).await?;
+
             for (number, page) in numbers.iter().zip(found) {
                 let page = page.unwrap_or_default();
                 page.count(*number, head, &mut counts);
                 changed_at = changed_at.max(page.changed_at);
             }
+
             if stops_at_pending && counts.pending > 0 {
                 break;
             }
         }
+
         Ok((counts, changed_at))
     }
 

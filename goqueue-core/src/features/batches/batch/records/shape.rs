@@ -15,7 +15,7 @@ use crate::{batch::BatchState, sorted::set_of};
 /// The most bytes of a shape in a head.
 const MAX_STORED: usize = 1_024;
 
-/// Positions of jobs, as ranges without their ends.
+/// Positions of jobs, as half-open ranges.
 type Ranges = Vec<(usize, usize)>;
 
 /// For each run of jobs with the same dependencies: their number, `after` and `after_end`.
@@ -54,6 +54,7 @@ impl Shape {
                 .any(|state| matches!(state, Some(NodeState::Waiting | NodeState::Enqueued)));
             let is_skipped =
                 (after.iter().flat_map(state_of)).any(|state| state != Some(&NodeState::Succeeded));
+
             let state = |at| match head.dependents.get(CALLBACKS + at) {
                 Mark::Succeeded => NodeState::Succeeded,
                 Mark::Dead | Mark::FanFailed => NodeState::Dead,
@@ -69,6 +70,7 @@ impl Shape {
             let first = states.len();
             states.extend((first..first + jobs).map(state));
         }
+
         states
     }
 
@@ -80,6 +82,7 @@ impl Shape {
                 head.dependents
                     .change(CALLBACKS + at, Mark::Unset, Mark::Released);
             }
+
             *match state {
                 NodeState::Waiting | NodeState::Enqueued => &mut counts.pending,
                 NodeState::Succeeded => &mut counts.succeeded,
@@ -88,6 +91,7 @@ impl Shape {
                 NodeState::Skipped => &mut counts.skipped,
             } += 1;
         }
+
         head.has_failure |= counts.dead > 0;
         counts
     }

@@ -1,4 +1,4 @@
-//! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that start together share the calls.
+//! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that start together share the calls. `records/mod.rs` explains the terms.
 
 use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
 
@@ -47,9 +47,10 @@ impl Ask {
     /// Returns whether a head that was read a moment ago tells enough about the job.
     fn is_settled_by(&self, head: &Head) -> bool {
         let Role::Dependent(at) = self.role else {
-            // The seal of a `BatchStart` saves the choices of the next members.
+            // An unsealed head is read again: once a `BatchStart` has sealed it, later members need no choice.
             return head.is_sealed || self.copy.as_ref().is_none_or(JobCopy::is_added);
         };
+
         // Once a job is known to be queued, only a run or the removal of a copy changes its mark.
         head.dependents.0.len() > LARGE_HEAD
             && head.dependents.get(at) == Mark::Queued
@@ -65,6 +66,7 @@ impl Ledger {
         let (Role::Member(number), 1, None) = (of.role, attempt, head.cancelled_at) else {
             return false;
         };
+
         match &of.copy {
             None => true,
             // Each copy has its own number, and only the chosen one is marked.
@@ -81,13 +83,14 @@ impl Ledger {
         self.store()?.within("read state", found).await
     }
 
-    /// Mostly takes one round trip, since its calls do not depend on each other.
+    /// Like `standing`, for several jobs. Mostly takes one round trip, since its calls do not depend on each other.
     async fn standings(&self, asks: Vec<Ask>) -> Result<Vec<Found>> {
         let copies = asks
             .iter()
             .filter_map(|ask| Some((ask.copy.clone()?, ask.job)));
         // The member that adds a job has mostly chosen it already.
         let (added, others): (Vec<_>, Vec<_>) = copies.partition(|(copy, _)| copy.is_added());
+
         let cached =
             (self.cached_head()).filter(|head| asks.iter().all(|ask| ask.is_settled_by(head)));
         let keep = (self.last_head()).map_or(KEEP_AT_FIRST, |head| head.keeps_choices());
@@ -97,14 +100,16 @@ impl Ledger {
                 None => self.head().await,
             }
         };
+
         let (mut head, proposed, (marks, known), _) = try_join4(
             head,
             self.choose(keep, &others),
             self.marks_and_choices(&asks, &added),
-            // For the end of the jobs.
+            // Reads the clock now, so that the ends of the jobs need no call for it.
             self.roughly_now(),
         )
         .await?;
+
         let is_dependent = |ask: &Ask| matches!(ask.role, Role::Dependent(_));
         if cached.is_some()
             && proposed.iter().any(|one| one.is_repeated)
@@ -112,6 +117,7 @@ impl Ledger {
         {
             head = self.head().await?;
         }
+
         let new = iter::zip(&others, &proposed).filter(|(_, one)| !one.is_repeated);
         let new = Vec::from_iter(new.map(|((copy, _), _)| self.copy_key(&copy.key)));
         let Some(head) = head else {
@@ -121,9 +127,11 @@ impl Ledger {
         if head.keeps_choices() > keep {
             self.store()?.renew(&new, head.keeps_choices()).await?;
         }
+
         let unknown = iter::zip(added, &known).filter(|(_, known)| known.is_none());
         let unknown = Vec::from_iter(unknown.map(|(copy, _)| copy));
         let mut late = self.choose(keep, &unknown).await?.into_iter();
+
         // The deletion of the batch may have listed its choices before these were stored, and they do not expire.
         if !unknown.is_empty()
             && head.state != BatchState::Running
@@ -132,6 +140,7 @@ impl Ledger {
             let keys = Vec::from_iter(unknown.iter().map(|(copy, _)| self.copy_key(&copy.key)));
             self.store()?.forget(&keys).await?;
         }
+
         let mut proposed = proposed.into_iter();
         let mut known = known.into_iter();
         let mut found = Vec::with_capacity(asks.len());
@@ -150,6 +159,7 @@ impl Ledger {
             let head = Arc::clone(&head);
             found.push(Some(Standing { head, chosen, mark }));
         }
+
         Ok(found)
     }
 
@@ -168,10 +178,12 @@ impl Ledger {
                     .push(number);
             }
         }
+
         let copies = Vec::from_iter(copies.iter().map(|(copy, _)| self.copy_key(&copy.key)));
         let keys = set_of(members.keys().chain(&copies).cloned());
         let keys = Vec::from_iter(keys);
         let records = map_of(iter::zip(&keys, self.store()?.read(&keys).await?));
+
         let mut marks = BTreeMap::new();
         for (key, members) in &members {
             let page = decode::<Page>(key, records[key].as_ref())?.unwrap_or_default();
@@ -182,6 +194,7 @@ impl Ledger {
             );
             self.seen.keep(members[0], page);
         }
+
         let chosen = copies.iter().map(|key| decode(key, records[key].as_ref()));
         Ok((marks, chosen.collect::<Result<_>>()?))
     }

@@ -48,7 +48,7 @@ pub(crate) struct Decided {
     pub(crate) stored: Option<Record>,
     /// The dependents that the caller has to push.
     pub(crate) released: Vec<usize>,
-    /// Those of them that need not be read.
+    /// The released dependents that are already in memory.
     pub(crate) jobs: BTreeMap<usize, StoredJob>,
     /// Whether this change has ended the batch.
     pub(crate) has_ended: bool,
@@ -66,10 +66,12 @@ impl Ledger {
                 Role::Start => self.end_unpacking().await?,
             }
         }
+
         self.record_members(&members, repairs).await?;
         if dependents.is_empty() {
             return Ok(());
         }
+
         let change = |head: &mut Head| {
             let mut repairs = repairs;
             for (at, mark) in &dependents {
@@ -91,9 +93,11 @@ impl Ledger {
             }
             repairs
         };
+
         let Some(head) = self.change_and_push(&change).await? else {
             return Ok(());
         };
+
         for (at, mark) in dependents {
             // A cancellation may have ended the batch of the job first.
             let own = head.dependents.get(at);
@@ -101,6 +105,7 @@ impl Ledger {
                 self.fan(at).record_members(&[(0, mark)], repairs).await?;
             }
         }
+
         Ok(())
     }
 
@@ -111,6 +116,7 @@ impl Ledger {
         let Some(head) = self.recent_head().await? else {
             return Ok(());
         };
+
         let marked = self.mark(&head, ends).await?;
         let repairs = repairs || marked.is_repeated;
         let has_failure = !head.has_failure && ends.iter().any(|(_, mark)| *mark == Mark::Dead);
@@ -121,6 +127,7 @@ impl Ledger {
                 self.delete_pages(&head).await?;
             }
         }
+
         Ok(())
     }
 
@@ -135,6 +142,7 @@ impl Ledger {
             repairs
         };
         let head = self.change_and_push(&change).await?;
+
         if let Some(Head {
             parent: Some((workflow, at)),
             state,
@@ -149,6 +157,7 @@ impl Ledger {
                 BatchState::Cancelled => Mark::Cancelled,
                 BatchState::Failed | BatchState::Expired => Mark::FanFailed,
             };
+
             let report = |head: &mut Head| {
                 if head.dependents.get(at).has_fanned_out() {
                     head.dependents.record(at, mark);
@@ -158,10 +167,11 @@ impl Ledger {
             };
             self.other(workflow).change_and_push(&report).await?;
         }
+
         Ok(head)
     }
 
-    /// Boxed like [`push`](Self::push).
+    /// Changes the head, and pushes the dependents that the change releases. Boxed like [`push`](Self::push).
     fn change_and_push<'a>(&'a self, change: Change<'a>) -> BoxFuture<'a, Result<Option<Head>>> {
         Box::pin(async move {
             let token = random_number();
@@ -181,6 +191,7 @@ impl Ledger {
         let mut open = last.released;
         let mut jobs = last.jobs;
         let mut has_ended = last.has_ended;
+
         while !open.is_empty() {
             let rest = open.split_off(open.len().min(NOTED_AT_ONCE));
             let marks = match self.push_dependents(&open, &mut jobs).await {
@@ -192,6 +203,7 @@ impl Ledger {
                     break;
                 }
             };
+
             let pushed = |head: &mut Head| {
                 for (at, mark) in open.iter().zip(&marks) {
                     if head.dependents.get(*at) == Mark::Released {
@@ -202,20 +214,24 @@ impl Ledger {
                     .retain(|sender| *sender != token || !rest.is_empty());
                 false
             };
+
             self.continue_from(last.stored);
             let Some(mut next) = self.decide(random_number(), &pushed).await? else {
                 return Ok(None);
             };
+
             if next.head.has_copies
                 && let Err(error) = self.remove_cancelled(&next.head, &open).await
             {
                 tracing::debug!(%error, batch = %self.id, "failed to remove cancelled jobs; workers drop them");
             }
+
             open = [&rest[..], &next.released].concat();
             jobs.append(&mut next.jobs);
             has_ended |= next.has_ended;
             last = next;
         }
+
         if has_ended && last.head.state == BatchState::Succeeded {
             self.delete_unused_jobs(&last.head).await;
         }
@@ -234,22 +250,26 @@ impl Ledger {
                 (_, decided) if is_read => return Ok(Attempt::Done(decided)),
                 _ => return Ok(Attempt::Conflict(None)),
             };
+
             let ahead = match decided.released.len() {
                 ..=READ_AHEAD => &decided.released[..],
                 _ => &[],
             };
             let (is_written, jobs) = join(store.write_one(write), self.read_jobs(ahead)).await;
-            // After an error they are read again.
+            // If this read has failed, the push reads the jobs again.
             decided.jobs = jobs.unwrap_or_default();
+
             Ok(if is_written? {
                 Attempt::Done(Some(decided))
             } else {
                 Attempt::Conflict(None)
             })
         };
+
         let Some(decided) = until_written(self.take_known(), attempt).await? else {
             return Ok(None);
         };
+
         self.remember(&decided.head);
         if decided.has_ended {
             self.report_end(&decided.head);
@@ -268,6 +288,7 @@ impl Ledger {
         if !entry.exists() {
             return Ok((None, None));
         }
+
         let before = &entry.value;
         let mut head = entry.value.clone();
         // A driver that repeats a write reports a conflict if another write has followed the first try.
@@ -280,14 +301,17 @@ impl Ledger {
                 (counts.pending == 0).then_some(counts)
             }
         };
+
         let effects = head.follow(before, ended, Caller { token, repairs }, now);
         if effects.needs_timer {
             self.check_at(now + OTHER_SENDER).await?;
         }
+
         let is_changed = head != *before;
         entry.value = head;
         let write = is_changed.then(|| entry.write());
         let stored = write.as_ref().map_or(entry.stored(), Write::record);
+
         let decided = Decided {
             stored: stored.cloned(),
             jobs: BTreeMap::new(),
@@ -313,12 +337,15 @@ impl Ledger {
     ) -> Result<Vec<Mark>> {
         let mut marks = Vec::with_capacity(dependents.len());
         let has_all = dependents.iter().all(|at| jobs.contains_key(at));
+
         for chunk in dependents.chunks(if has_all { NOTED_AT_ONCE } else { CHUNK }) {
             let missing = Vec::from_iter(chunk.iter().copied().filter(|at| !jobs.contains_key(at)));
             jobs.extend(self.read_jobs(&missing).await?);
+
             let is_stored: Vec<_> = chunk.iter().map(|at| jobs.contains_key(at)).collect();
             let stored = chunk.iter().filter_map(|at| jobs.remove(at)).collect();
             let mut pushed = self.push_stored(stored).await?.into_iter();
+
             let mark = |is_stored: bool| is_stored.then(|| pushed.next()).flatten();
             // A payload is only deleted once the end of its job is recorded. So this mark only applies if the payload was lost.
             marks.extend(
@@ -328,6 +355,7 @@ impl Ledger {
                     .map(|mark| mark.unwrap_or(Mark::Cancelled)),
             );
         }
+
         Ok(marks)
     }
 
@@ -338,11 +366,13 @@ impl Ledger {
             state: head.state,
             duration: Duration::from_millis(head.changed_at.saturating_sub(head.created_at)),
         };
+
         if end.state == BatchState::Expired {
             tracing::warn!(id = %end.id, name = head.name, "{} made no progress until its deadline", end.kind);
         } else {
             tracing::debug!(id = %end.id, name = head.name, state = %end.state, "{} ended", end.kind);
         }
+
         self.queue.report_batch_end(&end);
         self.queue.announce(&self.head_key());
     }

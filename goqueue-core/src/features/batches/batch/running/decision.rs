@@ -1,4 +1,4 @@
-//! Decides what follows from a change of a head, whether a job starts, and who gets a unique key. Pure: the callers make the calls.
+//! Decides what follows from a change of a head, whether a job starts, and who gets a unique key. This code makes no calls to the backend. `records/mod.rs` explains the terms.
 
 use crate::{
     batch::{
@@ -52,6 +52,7 @@ impl Head {
         now: u64,
     ) -> Effects {
         self.conclude(ended, now);
+
         let mut released = self.dependents.positions(Mark::Released);
         let is_new = |at: &usize| before.dependents.get(*at) != Mark::Released;
         if released.is_empty() {
@@ -59,15 +60,18 @@ impl Head {
         } else if released.iter().any(is_new) {
             self.add_sender(caller.token);
         }
+
         let is_batch = self.kind == Kind::Batch;
-        // Another caller has acted on this one's end, and may have no job left that would be delivered again.
+        // Another caller has released dependents because of the end that this caller recorded. That caller may have no job left that would be delivered again.
         let leaves_others =
             !caller.repairs && !released.iter().all(is_new) && (is_batch || self == before);
         // The last member may fail before this write, and then finds nothing to change.
         let is_reopened =
             is_batch && (before.state, self.state) == (BatchState::Failed, BatchState::Running);
+
         released.retain(|at| caller.repairs || is_new(at));
         self.has_copies |= !released.iter().all(is_new);
+
         if self != before {
             self.changed_at = now;
         }
@@ -75,6 +79,7 @@ impl Head {
         if has_new_state {
             self.ended_at = (self.state != BatchState::Running).then_some(now);
         }
+
         Effects {
             released,
             needs_timer: leaves_others || is_reopened,
@@ -97,11 +102,12 @@ impl Head {
         }
     }
 
-    /// Returns what `job` does about its key, which `holder` has. This is the head of the holder.
+    /// Returns what `job` does about its key, which `holder` has. `self` is the head of the holder's batch.
     pub(super) fn claim(&self, holder: (BatchId, Role), job: (BatchId, Role)) -> Claim {
         let (holders_batch, holder) = holder;
         let (batch, job) = job;
         let is_member = matches!(job, Role::Member(_));
+
         if holders_batch == batch || self.parent.is_some_and(|(parent, _)| parent == batch) {
             return match is_member {
                 _ if job.is_callback() || holder.is_callback() => Claim::DropKey,
@@ -109,6 +115,7 @@ impl Head {
                 false => Claim::DropKeyIfHolderHasEnded,
             };
         }
+
         // This may be the repetition of a call that has failed, whose cancellation is still on its way.
         let is_unfinished = is_member
             && self.kind == Kind::Batch
@@ -134,12 +141,14 @@ mod tests {
             ..Head::default()
         };
         head.dependents.0[ON_SUCCESS] = Mark::Unset;
+
         let mut follow = |token, repairs| {
             let before = head.clone();
             let caller = Caller { token, repairs };
             let effects = head.follow(&before, Some(Counts::default()), caller, 7);
             (effects.released, effects.needs_timer, effects.has_ended)
         };
+
         assert_eq!(follow(1, false), (vec![ON_SUCCESS], false, true));
         assert_eq!(follow(2, false), (vec![], true, false));
         assert_eq!(follow(3, true), (vec![ON_SUCCESS], false, false));

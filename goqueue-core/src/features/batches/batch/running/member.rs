@@ -130,14 +130,16 @@ impl Batches {
         if of.role == Role::Start {
             return Ok(Ok(()));
         }
+
         if matches!(of.role, Role::Member(_)) && of.copy.is_none() && running.attempt() == 1 {
-            // The clock is for the end of the job.
+            // Reads the clock now, so that the end of the job needs no call for it.
             let (head, _) = try_join(ledger.recent_head(), ledger.roughly_now()).await?;
             if let Some(head) = head.filter(|head| head.cancelled_at.is_none()) {
                 Member::attach(running, ledger, of.role, head, false);
                 return Ok(Ok(()));
             }
         }
+
         let ask = Ask {
             job: context.id(),
             role: of.role,
@@ -149,6 +151,7 @@ impl Batches {
             self.missing.warn(of.id, context.id());
             return Ok(Ok(()));
         };
+
         let mut is_repeated = running.attempt() > 1;
         if let (Some(copy), Some(chosen)) = (&of.copy, chosen) {
             if chosen.token != copy.token {
@@ -158,6 +161,7 @@ impl Batches {
             }
             is_repeated |= chosen.is_repeated;
         }
+
         let decision = head.refusal(of.role, mark);
         Member::attach(
             running,
@@ -166,6 +170,7 @@ impl Batches {
             head,
             is_repeated || mark.has_ended(),
         );
+
         Ok(decision.map(Refusal::Decided).map_or(Ok(()), Err))
     }
 
@@ -187,6 +192,7 @@ impl BeforeRun for Batches {
         if self.admit_at_once(job.running(), of) {
             return None;
         }
+
         Some(Box::pin(ask_store(shared, job.running(), || {
             self.admit(job, of)
         })))
@@ -202,6 +208,7 @@ impl BeforeRun for Starts {
             .batch
             .as_ref()
             .filter(|of| of.role == Role::Start)?;
+
         Some(Box::pin(ask_store(shared, job.running(), || {
             self.0.start(job)
         })))
@@ -229,6 +236,7 @@ impl Watch for Batches {
                     continue;
                 }
             };
+
             self.ledger(id).remember(&head);
             if head.cancelled_at.is_some() {
                 let is_meant =

@@ -52,9 +52,9 @@ struct Holders {
     vain_lookups: usize,
     /// How often jobs were pushed again.
     round: u32,
-    /// Those that were in no queue, and in which round. If one has its key in a later round, that is due to `unique_for`.
+    /// The holders that were in no queue, each with the round in which that was seen. If such a job still has its key in a later round, that is due to `unique_for`.
     gone: BTreeMap<JobId, u32>,
-    /// Those that were removed. Their listeners are told once their keys are taken.
+    /// The holders that were removed. Their listeners are told once their keys are taken.
     removed: Vec<Intention>,
 }
 
@@ -77,12 +77,14 @@ impl Ledger {
         let wait = jobs.iter().map(|one| one.job.delay).max();
         self.plan(wait.unwrap_or_default(), |head| head.note_jobs(&jobs))
             .await?;
+
         let unique = jobs
             .iter()
             .enumerate()
             .filter(|(_, one)| one.job.unique.is_some());
         let unique: Vec<_> = unique.map(|(at, one)| (at, one.job.clone())).collect();
         let mut results = self.queue.push_all(jobs).await?;
+
         let duplicates = unique.into_iter().filter_map(|(at, new)| {
             // An earlier copy may hold the key.
             let holder = Some(results[at].id()).filter(|holder| *holder != new.id)?;
@@ -98,10 +100,12 @@ impl Ledger {
             })
         });
         let mut duplicates: Vec<_> = duplicates.collect();
+
         let mut holders = Holders::default();
         let began = Instant::now();
         while !duplicates.is_empty() {
             self.read_heads(&duplicates, &mut holders).await?;
+
             let mut again = Vec::new();
             let mut prepared = Vec::new();
             let mut waits = false;
@@ -121,18 +125,21 @@ impl Ledger {
                 prepared.push(self.queue.prepare_again(one.job.clone(), one.delay)?);
                 again.push(one);
             }
+
             if waits {
                 sleep(PAUSE).await;
             }
             for (one, pushed) in again.iter_mut().zip(self.queue.push_all(prepared).await?) {
                 (results[one.at], one.holder) = (pushed, pushed.id());
             }
+
             again.retain(|one| one.holder != one.job.id);
             (duplicates, holders.round) = (again, holders.round + 1);
             for intention in std::mem::take(&mut holders.removed) {
                 intention.tell().await?;
             }
         }
+
         Ok(results)
     }
 
@@ -141,17 +148,20 @@ impl Ledger {
             .iter()
             .filter_map(|one| BatchId::of_job(one.holder));
         let ids = set_of(ids.map(|(id, _)| id));
+
         let keys: Vec<_> = ids.iter().map(|id| self.other(*id).head_key()).collect();
         let heads = self.store()?.get_all(&keys).await?;
         holders.heads = ids.into_iter().zip(heads).collect();
         Ok(())
     }
 
+    /// Decides what to do with a job whose unique key is taken. Removes the holder if the job is to take its place.
     async fn judge(&self, one: &Duplicate, holders: &mut Holders) -> Result<Next> {
         let is_member = matches!(one.role, Role::Member(_));
         let is_known = |(id, _): &(BatchId, Role)| matches!(holders.heads.get(id), Some(Some(_)));
         let mut owner = BatchId::of_job(one.holder).filter(is_known);
         let looks_up = owner.is_none() && (!is_member || holders.vain_lookups < VAIN_LOOKUPS);
+
         if looks_up {
             holders.vain_lookups += 1;
             let Some(info) = self.look_up(&one.job.queue, one.holder).await? else {
@@ -168,6 +178,7 @@ impl Ledger {
         let Some((id, role)) = owner else {
             return Ok(Next::StayDuplicate);
         };
+
         let ledger = self.other(id);
         let head = match holders.heads.get(&id) {
             Some(head) => head.clone(),
@@ -177,6 +188,7 @@ impl Ledger {
         let Some(head) = head else {
             return Ok(Next::StayDuplicate);
         };
+
         let cause = match head.claim((id, role), (self.id, one.role)) {
             Claim::RemoveHolder(cause) => cause,
             Claim::DropKey => return Ok(Next::PushWithoutKey),
@@ -189,6 +201,7 @@ impl Ledger {
         };
         let is_cancelled = cause == Cause::BatchCancelled;
         holders.vain_lookups -= usize::from(looks_up);
+
         let found = self.look_up(&one.job.queue, one.holder).await?;
         let ends = Ends::new(
             &one.job.queue,
@@ -201,6 +214,7 @@ impl Ledger {
         if let Removal::Removed(_) = removal {
             return Ok(Next::Push);
         }
+
         let mark = ledger.mark_of_job(&head, role).await?;
         Ok(match removal {
             _ if mark == Mark::Succeeded => Next::StayDuplicate,
@@ -226,6 +240,7 @@ impl Ledger {
             if let Some(copy) = of.and_then(|of| of.copy.as_mut()) {
                 copy.token = random_number();
             }
+
             let role = job.envelope.batch.as_ref().map(|of| of.role);
             let is_dependent = matches!(role, Some(Role::Dependent(_)));
             own.push((
@@ -234,6 +249,7 @@ impl Ledger {
             ));
             prepared.push(self.prepare_stored(job)?);
         }
+
         let mut marks = Vec::with_capacity(own.len());
         for (pushed, (id, dependent)) in self.push(prepared).await?.into_iter().zip(own) {
             let holder = pushed.id();
@@ -249,6 +265,7 @@ impl Ledger {
                 Mark::Void
             });
         }
+
         Ok(marks)
     }
 
@@ -258,14 +275,16 @@ impl Ledger {
             mut delay,
             has_fixed_time,
         } = job;
+
         let defined_at = std::mem::replace(&mut envelope.enqueued_at, self.queue.now_millis());
         let was_due = i128::from(defined_at) + i128::from(delay);
         if has_fixed_time {
-            // One more, since both times are rounded.
+            // One more millisecond, since both times are rounded.
             delay = delay
                 .saturating_add(defined_at + 1)
                 .saturating_sub(envelope.enqueued_at);
         }
+
         let due = i128::from(envelope.enqueued_at) + i128::from(delay);
         crate::queue::postpone_expiry(&mut envelope.headers, due - was_due);
         self.queue
