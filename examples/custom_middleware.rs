@@ -33,6 +33,7 @@ impl Handler for BuildReport {
             .headers()
             .get("tenant")
             .map_or("no tenant", String::as_str);
+
         println!("{at:>4} ms: building report {} for {tenant}", self.number);
         sleep(Duration::from_millis(20)).await;
         Ok(())
@@ -44,6 +45,7 @@ async fn log_result(request: JobRequest, next: Next) -> JobResult {
     let name = request.name().to_owned();
     let started = Instant::now();
     let result = next.run(request).await;
+
     let took = started.elapsed().as_millis();
     match &result {
         Ok(()) => println!("         {name} took {took} ms"),
@@ -97,6 +99,7 @@ where
             let refused: Ready<_> = ready(Err(refusal.into_boxed()));
             return Box::pin(refused);
         }
+
         let result = self.inner.call(request);
         Box::pin(async move { result.await.map_err(|error| error.into().into_boxed()) })
     }

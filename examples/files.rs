@@ -42,9 +42,11 @@ impl Handler for CountWords {
         if cx.attempt() == 1 && name.to_string().len().is_multiple_of(3) {
             return Err(format!("{name}: the storage is busy").into());
         }
+
         let bytes = tokio::fs::read(&self.file).await?;
         let text = String::from_utf8(bytes)
             .map_err(|_| JobError::permanent(format!("{name}: not UTF-8 text")))?;
+
         let words = text.split_whitespace().count();
         cx.state::<Total>()?.0.fetch_add(words, Ordering::Relaxed);
         println!("{words:>8} words  {name}");
@@ -71,6 +73,7 @@ impl Handler for PrintTotal {
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/sample");
     let directory = env::args().nth(1).unwrap_or_else(|| sample.into());
+
     let mut jobs = Vec::new();
     for entry in fs::read_dir(&directory).map_err(|error| format!("{directory}: {error}"))? {
         let file = entry?.path();

@@ -55,6 +55,7 @@ struct Event {
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+
     let runtime = Runtime::new().expect("a runtime starts");
     let done = match arguments.as_slice() {
         [] => runtime.block_on(show(MEMORY)),
@@ -65,6 +66,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -79,6 +81,7 @@ async fn show(url: &str) -> Result<()> {
     let log = connect(url).await?;
     let topic = TopicName::new(TOPIC)?;
     log.admin().purge_topic(&topic).await?;
+
     let events = (0..EVENTS).flat_map(|event| (0..ORDERS).map(move |order| (order, event)));
     let messages = events.map(|(order, event)| {
         let id = format!("{}-{order}-{event}", std::process::id());
@@ -97,6 +100,7 @@ async fn show(url: &str) -> Result<()> {
             sleep(Duration::from_millis(20)).await;
         }
     }
+
     watch(&log, &topic).await?;
     drop(consumers);
     println!("every group has acked everything");
@@ -116,6 +120,7 @@ async fn watch(log: &Log, topic: &TopicName) -> Result<()> {
             let lag = rows.iter().map(|row| row.offsets.lag()).sum();
             lags.push(if rows.is_empty() { total } else { lag });
         }
+
         println!("lag: billing {:>3}, mail {:>3}", lags[0], lags[1]);
         if lags == [0, 0] {
             return Ok(());
@@ -128,17 +133,20 @@ async fn watch(log: &Log, topic: &TopicName) -> Result<()> {
 async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
     let work = GROUPS.iter().find(|(known, _)| *known == group);
     let work = work.map(|(_, work)| *work).unwrap_or_default();
+
     let begun = Arc::new(AtomicUsize::new(0));
     let kill = Arc::new(Notify::new());
     let killed = Arc::clone(&kill);
     let log = connect(url).await?;
     let own_name = name.to_owned();
     let own_log = log.clone();
+
     let handler = async move |event: Event, cx: MessageContext| {
         if cx.attempt() > 1 {
             let order = &cx.message().partition;
             println!("{own_name} gets {order}, event {} again", event.number);
         }
+
         let is_killed = (&*own_name, begun.fetch_add(1, Ordering::Relaxed)) == VICTIM;
         sleep(work).await;
         if is_killed {
@@ -148,6 +156,7 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
         }
         JobResult::Ok(())
     };
+
     let consumer = Consumer::builder(&log, TOPIC, group)
         .handle(handler)
         .concurrency(2)
@@ -160,13 +169,15 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
             config.visibility_timeout = Duration::from_secs(3);
         })
         .build()?;
+
     // A service would pass `shutdown_signal()`.
     let mut running = Box::pin(consumer.run_until(std::future::pending()));
     tokio::select! {
         ended = &mut running => return ended.map(drop),
         () = killed.notified() => println!("{name} is killed"),
     }
-    // As in a crash, it gives back neither its messages nor its partitions before its runtime ends.
+
+    // As in a crash, the consumer gives back neither its messages nor its partitions before its runtime ends.
     std::mem::forget(running);
     Ok(())
 }
@@ -202,6 +213,7 @@ impl Member {
             });
             return Self(None);
         }
+
         let program = std::env::current_exe().expect("this program has a path");
         let child = Command::new(program)
             .args(["consume", url, group, &name])

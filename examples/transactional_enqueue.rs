@@ -33,10 +33,12 @@ impl Handler for Ship {
             .bind(self.order)
             .execute(pool)
             .await?;
-        // Every job has an order, so this one was deleted meanwhile.
+
+        // A job is only stored with its order, so a missing order was deleted later.
         if shipped.rows_affected() == 0 {
             return Err(JobError::discard(format!("order {} is gone", self.order)));
         }
+
         println!("order {}: shipped", self.order);
         Ok(())
     }
@@ -58,10 +60,12 @@ async fn take(
         .enqueue_in(&mut tx, Ship { order })
         .unique_by(order)
         .await?;
+
     if order > stock {
         // Dropping the transaction rolls back both the row and the job.
         return Err(format!("order {order}: nothing left to sell").into());
     }
+
     tx.commit().await?;
     Ok(())
 }
@@ -72,6 +76,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .nth(1)
         .or(std::env::var("GOQUEUE_DRIVER").ok());
     let url = url.ok_or("expected a database URL, such as mysql://user:password@host:3306/shop")?;
+
     let pool = MySqlPool::connect(&url).await?;
     sqlx::raw_sql(
         "CREATE TABLE IF NOT EXISTS example_orders \
@@ -84,6 +89,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     // The driver connects to the same database.
     let driver = MysqlDriver::with_pool(pool.clone(), &Config::load()?).await?;
     let queue = Queue::new(driver);
+
     for order in 1..=4 {
         match take(&pool, &queue, order, 3).await {
             Ok(()) => println!("order {order}: taken"),
@@ -95,6 +101,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let worker = Worker::builder(&queue).concurrency(8);
     let worker = worker.state(pool.clone()).build()?;
     let report = worker.drain().await?;
+
     let orders: Vec<(u64, bool)> =
         sqlx::query_as("SELECT id, shipped FROM example_orders ORDER BY id")
             .fetch_all(&pool)

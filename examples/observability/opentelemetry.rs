@@ -56,6 +56,7 @@ async fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     let provider = SdkTracerProvider::builder()
         .with_simple_exporter(Printer)
         .build();
@@ -73,6 +74,7 @@ async fn main() -> ExitCode {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
+
     // Flushes the last spans of batch exporters.
     match provider.shutdown() {
         Ok(()) => ExitCode::SUCCESS,
@@ -126,6 +128,7 @@ impl SpanExporter for Printer {
                 span.span_context.span_id().to_string(),
                 span.name
             );
+
             for link in span.links.iter() {
                 let trace = link.span_context.trace_id();
                 let linked = link.span_context.span_id();
@@ -134,6 +137,7 @@ impl SpanExporter for Printer {
             if let Status::Error { description } = &span.status {
                 line.push_str(&format!("  error: {description}"));
             }
+
             println!("{line}");
         }
         Ok(())

@@ -45,6 +45,7 @@ struct Resize {
 impl Handler for Resize {
     async fn handle(self, cx: JobContext) -> JobResult {
         sleep(Duration::from_millis(10 + self.number * 7 % 90)).await;
+
         match self.number % 20 {
             3 | 9 if cx.attempt() == 1 => Err("the disk is full".into()),
             13 => Err(JobError::permanent("this is no image")),
@@ -95,6 +96,7 @@ async fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+
     match serve(port).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -114,10 +116,12 @@ async fn serve(port: u16) -> Result<(), goqueue::BoxError> {
 
     let queue = Queue::connect(&Config::load()?).await?;
     let queue = queue.with_hook(MetricsHook::new());
+
     // Trace, log, metrics, deadlines and panics.
     let worker = default_stack(Worker::builder(&queue))
         .concurrency(8)
         .build()?;
+
     let sampler = Sampler::new(&queue)
         .worker(worker.handle())
         .every(Duration::from_millis(500));
@@ -126,6 +130,7 @@ async fn serve(port: u16) -> Result<(), goqueue::BoxError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
     println!("Metrics at http://{}/metrics", listener.local_addr()?);
     println!("Press Ctrl-C to stop.");
+
     let endpoint = Endpoint {
         recorder,
         queue: queue.clone(),
@@ -146,6 +151,7 @@ async fn enqueue_for_ever(queue: Queue) {
         ticks.tick().await;
         let images = (number..number + 20).map(|number| Resize { number });
         number += 20;
+
         for _ in 0..2 {
             if let Err(error) = queue.enqueue(BuildReport).await {
                 eprintln!("{error}");
@@ -186,6 +192,7 @@ impl Endpoint {
                 read => request.extend_from_slice(&buffer[..read]),
             }
         }
+
         let (status, body) = if request.starts_with(b"GET /metrics ") {
             // Aggregates the raw samples that the exporter has collected.
             self.recorder.run_upkeep();
@@ -195,6 +202,7 @@ impl Endpoint {
         } else {
             ("404 Not Found", "try /metrics or /health\n".into())
         };
+
         let head = format!(
             "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
              Content-Length: {}\r\nConnection: close\r\n\r\n",
@@ -211,12 +219,14 @@ impl Endpoint {
         let backend = self.queue.health().await;
         let worker = self.worker.health();
         let stats = self.worker.stats();
+
         let is_ready = backend.is_healthy() && worker.status == HealthStatus::Healthy;
         let status = if is_ready {
             "200 OK"
         } else {
             "503 Service Unavailable"
         };
+
         let body = format!(
             "backend: {} in {:?}\nworker: {:?} for {:?}\nsaturation: {:.2}, overloaded: {}\n",
             backend.driver,

@@ -76,6 +76,7 @@ impl LogAdmin {
         let size = self.0.timed(StoreKind::Messages, "size", call).await?;
         let call = messages.size(dead_letters);
         let letters = self.0.timed(StoreKind::Messages, "size", call).await?;
+
         let topics = self.topics().await?;
         let info = topics.into_iter().find(|info| info.topic == *topic);
         let groups = self.groups(topic).await?.into_iter();
@@ -104,6 +105,7 @@ impl LogAdmin {
     /// topic, and fails if a partition has several such dead letters.
     pub async fn message(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<MessageDetails>> {
         let found = self.find(topic, id).await?;
+
         let mut details = Vec::with_capacity(found.len());
         for message in found {
             let store = self.0.inner.deliveries();
@@ -114,6 +116,7 @@ impl LogAdmin {
                 .await?;
             details.push(MessageDetails { message, open });
         }
+
         Ok(details)
     }
 
@@ -129,6 +132,7 @@ impl LogAdmin {
             .0
             .timed(StoreKind::Transactions, "delete", call)
             .await?;
+
         if existed {
             self.revise_all(topic).await?;
         }
@@ -169,6 +173,7 @@ impl LogAdmin {
             keep,
             "at most 36500 days",
         )?;
+
         let call = self.0.inner.offsets().set_keep_acked(topic, keep);
         self.0
             .timed(StoreKind::Offsets, "set_keep_acked", call)
@@ -199,8 +204,9 @@ impl LogAdmin {
     }
 
     async fn requeue_all(&self, letters: &TopicName) -> Result<u64> {
-        // Messages may fail again meanwhile; without an end the call might never return.
+        // Stop at the current heads. Requeued messages may fail again meanwhile, so the call might otherwise never return.
         let ends = self.heads(letters).await?;
+
         let mut moved = 0;
         let mut page = PageRequest::first(STEP);
         loop {
@@ -208,6 +214,7 @@ impl LogAdmin {
             let is_old = |m: &Message| ends.get(&m.partition).is_some_and(|end| m.offset <= *end);
             found.items.retain(is_old);
             moved += self.requeue_these(letters, &found.items).await?;
+
             let Some(next) = found.next else {
                 return Ok(moved);
             };
@@ -228,7 +235,7 @@ impl LogAdmin {
         Ok(heads.collect())
     }
 
-    /// `found` is ordered by partition.
+    /// Requeues the dead letters in `found`, which is ordered by partition.
     async fn requeue_these(&self, letters: &TopicName, found: &[Message]) -> Result<u64> {
         let mut moved = 0;
         for group in found.chunk_by(|a, b| a.partition == b.partition) {
@@ -240,6 +247,7 @@ impl LogAdmin {
                 .timed(StoreKind::Transactions, "requeue", call)
                 .await?;
         }
+
         Ok(moved)
     }
 
@@ -270,6 +278,7 @@ impl LogAdmin {
                 allowed: "a group without running subscribers",
             });
         }
+
         let call = self.0.inner.transactions().delete_group(topic, group);
         self.0
             .timed(StoreKind::Transactions, "delete_group", call)
@@ -286,6 +295,7 @@ impl LogAdmin {
         let call = store.groups(topic);
         let mut groups = self.0.timed(StoreKind::Offsets, "groups", call).await?;
         groups.retain(|known| group.is_none_or(|wanted| wanted == known));
+
         let mut rows = Vec::new();
         for group in groups {
             let call = store.partitions(topic, &group);
@@ -295,6 +305,7 @@ impl LogAdmin {
                 offsets,
             }));
         }
+
         Ok(rows)
     }
 
@@ -405,6 +416,7 @@ mod tests {
                     metadata,
                 }
             };
+
             let request = PublishRequest {
                 topic: TopicName::new("orders_dlq").unwrap(),
                 messages: (first..first + LETTERS).map(letter).collect(),
@@ -437,6 +449,7 @@ mod tests {
             added: AtomicU64::new(0),
         };
         rejecting.reject();
+
         let admin = log.with_observer(rejecting).admin();
         let letters = TopicName::new("orders_dlq").unwrap();
         let moved = admin.requeue(&letters, &Letters::All).await.unwrap();

@@ -54,8 +54,10 @@ impl Backend {
             }
             StoreKind::Transactions => store_span!(target::TRANSACTIONS, store, operation),
         };
+
         let asked = Instant::now();
         let answer = call.instrument(span).await;
+
         let call = StoreCall {
             store,
             operation,
@@ -77,6 +79,7 @@ impl Backend {
         if count == 0 {
             return;
         }
+
         let event = PartitionEvent {
             topic,
             group,

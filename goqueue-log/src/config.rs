@@ -148,6 +148,7 @@ impl SubscriptionConfig {
     }
 
     fn check_times(&self) -> Result<()> {
+        // The third value is the minimum in milliseconds.
         let times = [
             ("poll_interval", self.poll_interval, 1, "1ms to 365 days"),
             (
@@ -173,10 +174,12 @@ impl SubscriptionConfig {
             let is_allowed = (Duration::from_millis(least)..=LONGEST).contains(&given);
             require(is_allowed, setting, given, allowed)?;
         }
+
         let renewal = self.lease_renewal_interval;
         let is_allowed = (Duration::from_millis(10)..=self.lease_duration / 2).contains(&renewal);
         let allowed = "10ms to half of `lease_duration`";
         require(is_allowed, "lease_renewal_interval", renewal, allowed)?;
+
         let retentions = [
             ("retention", self.retention),
             ("key_retention", self.key_retention),
@@ -186,6 +189,7 @@ impl SubscriptionConfig {
             let is_allowed = (Duration::from_secs(1)..=LONGEST * 100).contains(&given);
             require(is_allowed, setting, given, "1s to 36500 days, or none")?;
         }
+
         Ok(())
     }
 }
@@ -204,6 +208,7 @@ impl RetryConfig {
             self.multiplier,
             "a finite number of at least 1.0",
         )?;
+
         require(
             self.max_backoff <= LONGEST,
             "retry.max_backoff",
@@ -275,7 +280,7 @@ pub(crate) struct Checked {
     pub(crate) order: Order,
     /// The delays before retries. `config` has the number of attempts.
     pub(crate) backoff: RetryPolicy,
-    /// How many consumers a message may lose before it is a dead letter, even if it has attempts left.
+    /// How often a consumer may vanish while it has a message, for example in a crash. The message then becomes a dead letter, even if it has attempts left.
     pub(crate) max_losses: u32,
 }
 
@@ -284,6 +289,7 @@ impl Checked {
         let topic = TopicName::new(topic)?;
         config.check_times()?;
         config.retry.check()?;
+
         require(
             (1..=MAX_BATCH).contains(&config.batch_size),
             "batch_size",
@@ -302,6 +308,7 @@ impl Checked {
             config.max_buffered_bytes,
             "at least 1024",
         )?;
+
         let dead_letters = match &config.dead_letters {
             DeadLetterTopicConfig { enabled: false, .. } => None,
             DeadLetterTopicConfig { topic_suffix, .. } => Some(topic.dead_letters(topic_suffix)?),
@@ -339,6 +346,7 @@ pub(crate) fn require(
     if is_allowed {
         return Ok(());
     }
+
     Err(Error::InvalidSetting {
         setting,
         given: format!("{given:?}"),
@@ -360,6 +368,7 @@ mod tests {
     fn the_defaults_are_those_that_are_documented() {
         let config = SubscriptionConfig::new("worker-1", "billing");
         config.check("orders").unwrap();
+
         let seconds = Duration::from_secs;
         assert_eq!(config.poll_interval, Duration::from_millis(100));
         assert_eq!(config.partition_discovery_interval, seconds(1));
@@ -373,10 +382,12 @@ mod tests {
         assert!(config.dead_letters.enabled);
         assert_eq!(config.start_from, StartFrom::Beginning);
         assert_eq!(config.retention, None);
+
         let retry = config.retry;
         let delays: Vec<_> = (1..=7).map(|n| retry.backoff_after(n).as_secs()).collect();
         assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30]);
         assert_eq!(retry.backoff_after(u32::MAX), seconds(30));
+
         let without = RetryConfig {
             initial_backoff: Duration::ZERO,
             ..retry
@@ -434,6 +445,7 @@ mod tests {
                 "{message}"
             );
         }
+
         assert!(refused(|c| c.group = "a b".into()).contains("consumer group `a b`"));
         assert!(refused(|c| c.subscriber = String::new()).contains("subscriber name"));
         assert!(refused(|c| c.dead_letters.topic_suffix = "/".into()).contains("topic `orders/`"));

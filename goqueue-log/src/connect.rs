@@ -39,7 +39,7 @@ impl LogEntry {
         }
     }
 
-    /// Adds the way from a driver to its log. For the MySQL driver; not part of the public API.
+    /// Sets the function that creates a log on the connections of a driver. For the MySQL driver; not part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub const fn with_beside(mut self, beside: Beside) -> Self {
@@ -73,6 +73,7 @@ pub(super) async fn connect(config: &Config) -> Result<Arc<dyn LogBackend>> {
 pub(super) async fn of_queue(queue: &Queue) -> Result<Arc<dyn LogBackend>> {
     let mut entries = inventory::iter::<LogEntry>.into_iter();
     let driver = queue.capabilities().driver;
+
     match entries.find_map(|entry| (entry.beside)(&**queue.driver())) {
         Some(backend) => Ok(backend),
         None if queue.config().driver.scheme() == driver => connect(queue.config()).await,

@@ -1,3 +1,5 @@
+//! `Log`, the handle through which a program publishes and subscribes.
+
 use std::{
     sync::{Arc, Once},
     time::Duration,
@@ -116,6 +118,7 @@ impl Log {
             inner: backend,
             observers: Observers::default(),
         };
+
         Self(Arc::new(Inner {
             backend,
             config,
@@ -245,6 +248,7 @@ impl Log {
                 after,
             })
         };
+
         let answer = tokio::time::timeout(after, self.0.backend.inner.ping()).await;
         answer.unwrap_or_else(silent)
     }

@@ -39,6 +39,7 @@ impl Backend {
     ) -> Result<Vec<GroupLag>> {
         let mut lags = vec![GroupLag::default(); partitions.len()];
         let behind = partitions.iter().enumerate().filter(|(_, o)| o.lag() > 0);
+
         for chunk in Vec::from_iter(behind).chunks(PARTITIONS_AT_ONCE) {
             let keys = Vec::from_iter(chunk.iter().map(|(_, o)| o.partition.clone()));
             let call = async {
@@ -50,12 +51,14 @@ impl Backend {
                     found => found,
                 }
             };
-            // Since 0.1.0, metrics have had this label for the call that measures partitions.
+
+            // The label is `ages` and not `lags`, so that metrics stay compatible with 0.1.0.
             let found = self.timed(StoreKind::Messages, "ages", call).await?;
             for ((index, _), lag) in chunk.iter().zip(found) {
                 lags[*index] = lag;
             }
         }
+
         Ok(lags)
     }
 
@@ -66,6 +69,7 @@ impl Backend {
     ) -> Result<Vec<GroupLag>> {
         let places = Vec::from_iter(behind.iter().map(|o| (o.partition.clone(), o.watermark)));
         let ages = self.inner.messages().ages(topic, &places).await?;
+
         let lags = behind.iter().zip(ages).map(|(offsets, age)| GroupLag {
             lag: offsets.lag(),
             partitions: 1,

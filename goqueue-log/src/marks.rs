@@ -76,11 +76,13 @@ pub fn dead_letter(
     set(FAILED_AT, now.to_string());
     set(FAILURE_COUNT, attempts.to_string());
     set(LAST_ERROR, error.to_owned());
+
     let original = message.original_id().as_str().to_owned();
     let id = id_of_failure(&original, group, message.offset);
     if message.dead_letter().is_some() {
         return (id, metadata);
     }
+
     set(ORIGINAL_TOPIC, topic.as_str().to_owned());
     set(ORIGINAL_ID, original);
     set(ORIGINAL_OFFSET, message.offset.to_string());
@@ -101,12 +103,14 @@ fn id_of_failure(original: &str, group: &GroupName, offset: u64) -> MessageId {
 #[must_use]
 pub fn requeued(letter: &Message) -> Option<(TopicName, MessageId, Metadata)> {
     let facts = DeadLetterFacts::of(letter)?;
+
     let mut metadata = letter.metadata.clone();
     for name in OF_DEAD_LETTERS {
         metadata.remove(name);
     }
     let requeues = facts.requeues.saturating_add(1);
     metadata.insert(REQUEUES.into(), requeues.to_string());
+
     let original = facts.original_id.as_str();
     let id = id_of_failure(original, &facts.group, facts.original_offset);
     Some((facts.original_topic, id, metadata))
@@ -119,6 +123,7 @@ pub fn only_for(metadata: &Metadata) -> Option<&str> {
     if metadata.contains_key(FAILED_AT) || !metadata.contains_key(REQUEUES) {
         return None;
     }
+
     metadata.get(GROUP).map(String::as_str)
 }
 
@@ -190,8 +195,10 @@ mod tests {
         let group = GroupName::new("billing").unwrap();
         let own = Metadata::from([("tenant".to_owned(), "acme".to_owned())]);
         let first = message(MessageId::new("o-1").unwrap(), own.clone());
+
         let (id, metadata) = dead_letter(&first, &topic, &group, 3, "no", 99);
         assert_eq!(id.as_str(), "o-1@billing:7");
+
         let letter = message(id, metadata);
         assert_eq!(
             letter.dead_letter(),
@@ -230,12 +237,15 @@ mod tests {
         let first = message(MessageId::new("o-1").unwrap(), Metadata::new());
         let (id, metadata) = dead_letter(&first, &name("orders"), &group("billing"), 3, "no", 99);
         let letter = message(id, metadata);
+
         let readers = group("readers");
         let (id, metadata) = dead_letter(&letter, &name("orders_dlq"), &readers, 2, "nor I", 100);
         assert_eq!(id.as_str(), "o-1@readers:7");
+
         let letter = message(id, metadata);
         let facts = letter.dead_letter().unwrap();
         assert_eq!((facts.failure_count, &*facts.last_error), (2, "nor I"));
+
         let (back, id, metadata) = requeued(&letter).unwrap();
         assert_eq!((back, id.as_str()), (name("orders"), "o-1@billing:7"));
         assert_eq!(only_for(&metadata), Some("billing"));

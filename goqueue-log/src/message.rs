@@ -72,6 +72,7 @@ impl NewMessage {
             }
             size += name.len() + value.len();
         }
+
         if size > MAX_METADATA {
             return Err(Error::Invalid {
                 what: "metadata of message",
@@ -79,6 +80,7 @@ impl NewMessage {
                 allowed: "at most 65536 bytes of names and values",
             });
         }
+
         Ok(Outgoing {
             id: MessageId::new(self.id)?,
             partition: PartitionKey::new(self.partition_key)?,

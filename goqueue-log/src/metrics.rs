@@ -1,3 +1,5 @@
+//! The observer that records the log's metrics through the `metrics` crate.
+
 use std::collections::BTreeSet;
 
 use metrics::{
@@ -52,6 +54,7 @@ impl LogMetrics {
     /// after installing the recorder.
     pub fn describe() {
         describe_counter!(metric::MESSAGES, "Messages of the log, by event");
+
         describe_gauge!(
             metric::LAG,
             "Offsets between the last acked message of a group and the head of the partition"
@@ -61,12 +64,14 @@ impl LogMetrics {
             Unit::Seconds,
             "Age of the oldest message that a group has not acked"
         );
+
         describe_gauge!(metric::GROUP_LAG, "Lag of a group over all partitions");
         describe_gauge!(
             metric::GROUP_AGE,
             Unit::Seconds,
             "Age of the oldest message of any partition that a group has not acked"
         );
+
         describe_histogram!(
             metric::HANDLER_DURATION,
             Unit::Seconds,
@@ -116,6 +121,7 @@ impl LogObserver for LogMetrics {
         if !self.without_partitions {
             labels.push((PARTITION_LABEL, label(event.partition).unwrap_or_default()));
         }
+
         counter!(metric::MESSAGES, &labels).increment(event.count);
     }
 
@@ -126,6 +132,7 @@ impl LogObserver for LogMetrics {
         let Some(partition) = label(figures.partition) else {
             return;
         };
+
         let labels = [
             (TOPIC_LABEL, figures.topic.as_str().to_owned()),
             (GROUP_LABEL, figures.group.as_str().to_owned()),

@@ -137,6 +137,7 @@ impl TopicName {
                 allowed: "1 or more ASCII letters, digits, `_`, `-` or `.`",
             });
         }
+
         Self::new(format!("{self}{suffix}"))
     }
 }

@@ -1,3 +1,5 @@
+//! Validates messages, and publishes them in calls that fit the backend's limits.
+
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
@@ -54,6 +56,7 @@ impl Publisher {
         delay: Duration,
     ) -> Result<Vec<Published>> {
         let request = self.prepare(topic, messages, delay)?;
+
         let span = tracing::info_span!(
             target: target::PUBLISHER,
             span::PUBLISH,
@@ -77,10 +80,12 @@ impl Publisher {
     ) -> Result<PublishRequest> {
         let topic = TopicName::new(topic)?;
         let limit = self.0.backend.inner.capabilities().max_payload;
+
         let check = |mut message: NewMessage| {
             for hook in &self.0.hooks {
                 hook.before(&topic, &mut message.metadata);
             }
+
             let message = message.check()?;
             let size = message.size();
             if size > limit {
@@ -93,6 +98,7 @@ impl Publisher {
             }
             Ok(message)
         };
+
         let messages = messages.into_iter().map(check).collect::<Result<_>>()?;
         self.0.warn_of_encryption();
         Ok(PublishRequest {
@@ -109,6 +115,7 @@ impl Publisher {
             messages,
             delay,
         } = request;
+
         let mut published = Vec::with_capacity(messages.len());
         for messages in batches(messages, capabilities.max_messages, capabilities.max_bytes) {
             let request = PublishRequest {
@@ -120,6 +127,7 @@ impl Publisher {
             self.tell(&request, &answers);
             published.extend(answers);
         }
+
         Ok(published)
     }
 
@@ -128,6 +136,7 @@ impl Publisher {
         let backend = &self.0.backend;
         let call = backend.inner.transactions().publish(request);
         let call = backend.timed(StoreKind::Transactions, "publish", call);
+
         timeout(after, call).await.unwrap_or_else(|_| {
             Err(Error::Timeout {
                 driver: self.0.driver(),
@@ -142,11 +151,13 @@ impl Publisher {
         if backend.observers.is_empty() {
             return;
         }
+
         let mut counts = BTreeMap::<_, [u64; 2]>::new();
         for (message, answer) in request.messages.iter().zip(answers) {
             let count = counts.entry(&message.partition).or_default();
             count[usize::from(answer.is_duplicate())] += 1;
         }
+
         for (partition, [stored, duplicate]) in counts {
             let tell = |kind, count| {
                 backend.happened(&request.topic, None, partition, kind, count);
@@ -162,6 +173,7 @@ fn batches(messages: Vec<Outgoing>, most: usize, bytes: usize) -> Vec<Vec<Outgoi
     let mut batches = Vec::new();
     let mut batch = Vec::new();
     let mut size = 0;
+
     for message in messages {
         let more = message.size();
         if !batch.is_empty() && (batch.len() >= most || size + more > bytes) {
@@ -171,6 +183,7 @@ fn batches(messages: Vec<Outgoing>, most: usize, bytes: usize) -> Vec<Vec<Outgoi
         size += more;
         batch.push(message);
     }
+
     if !batch.is_empty() {
         batches.push(batch);
     }
@@ -191,6 +204,7 @@ mod tests {
         let sizes = [10, 10, 10, 25, 5, 100, 1];
         let messages = sizes.map(|size| message(size + 2)).to_vec();
         let messages: Vec<_> = messages.into_iter().collect();
+
         let split: Vec<Vec<_>> = batches(messages, 3, 50)
             .iter()
             .map(|batch| batch.iter().map(|m| m.size() - 2).collect())

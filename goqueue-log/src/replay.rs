@@ -24,7 +24,7 @@ use crate::{
 
 /// The shortest pause between two polls of a tail.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The pause after a poll is at least this many times its duration, which grows with the stored keys.
+/// The pause after a poll is at least this many times as long as the poll took. A poll takes longer the more keys are stored.
 const REST: u32 = 4;
 /// The most messages that a tail reads with one call.
 const TAIL_PAGE: usize = 100;
@@ -46,7 +46,7 @@ struct Rewind {
 
 impl LogAdmin {
     /// Delivers the messages that were published at or after a time to a group again, in all partitions.
-    /// Returns about how many messages that are. The time is compared with the backend's clock.
+    /// Returns the approximate number of these messages. The time is compared with the backend's clock.
     ///
     /// Only messages that the log still has can come again; see
     /// [`set_keep_acked`](LogAdmin::set_keep_acked). No message is skipped: a partition with an earlier
@@ -73,8 +73,10 @@ impl LogAdmin {
                 let set = self.0.timed(StoreKind::Transactions, "reset", call).await?;
                 messages += set.map_or(0, |set| rewind.from.saturating_sub(set));
             }
+
             self.revise(topic, group).await?;
         }
+
         Ok(messages)
     }
 
@@ -110,13 +112,16 @@ impl LogAdmin {
                 allowed: "a group that has subscribed to the topic",
             });
         }
+
         let mut ranges = self.ranges(topic, Some(since)).await?;
         ranges.retain(|(_, range)| !range.is_empty());
+
         let mut rewinds = Vec::new();
         for ranges in ranges.chunks(STEP) {
             let starts: HashMap<_, _> = ranges.iter().map(|(key, r)| (key, r.start)).collect();
             let keys = Vec::from_iter(ranges.iter().map(|(key, _)| key.clone()));
             let call = offsets.partitions_by_key(topic, group, &keys);
+
             for read in self.0.timed(StoreKind::Offsets, "partitions", call).await? {
                 let start = starts[&read.partition];
                 if read.cursor >= start {
@@ -128,6 +133,7 @@ impl LogAdmin {
                 }
             }
         }
+
         Ok(rewinds)
     }
 
@@ -158,6 +164,7 @@ impl LogAdmin {
             largest: None,
             poll_at: Instant::now(),
         };
+
         let next = |mut tail: Tail| async { Some((tail.next().await, tail)) };
         Ok(stream::unfold(tail, next).boxed())
     }
@@ -170,6 +177,7 @@ impl LogAdmin {
                 .as_millis();
             u64::try_from(millis).unwrap_or(u64::MAX)
         };
+
         let call = self.0.inner.messages().ranges(topic, since.map(millis));
         self.0.timed(StoreKind::Messages, "ranges", call).await
     }
@@ -199,12 +207,14 @@ impl Tail {
                 self.poll().await?;
                 continue;
             };
+
             let message = page.pop_front();
             match page.front() {
                 Some(next) => drop(self.read.insert((next.published_at, key), (page, rest))),
                 None if rest.is_empty() => {}
                 None => self.to_read.push((key, rest)),
             }
+
             if let Some(message) = message {
                 return Ok(message);
             }
@@ -216,6 +226,7 @@ impl Tail {
             let keys = self.to_read.len() + self.read.len();
             let room = |size: usize| TAIL_BYTES / keys / (size + MESSAGE_OVERHEAD);
             let limit = self.largest.map_or(1, room).clamp(1, TAIL_PAGE);
+
             let backend = &self.admin.0;
             let rest = self.to_read.len().saturating_sub(TAIL_CALLS);
             let calls = self.to_read[rest..].iter().map(|(key, range)| {
@@ -224,9 +235,11 @@ impl Tail {
                 backend.timed(StoreKind::Messages, "list", call)
             });
             let pages = try_join_all(Vec::from_iter(calls)).await?;
+
             for ((key, range), mut page) in self.to_read.drain(rest..).zip(pages) {
                 page.retain(|message| message.offset < range.end);
                 self.largest = page.iter().map(Message::size).chain(self.largest).max();
+
                 let after = page
                     .get(limit - 1)
                     .map_or(range.end, |last| last.offset + 1);
@@ -236,15 +249,18 @@ impl Tail {
                 }
             }
         }
+
         Ok(())
     }
 
     async fn poll(&mut self) -> Result<()> {
         sleep_until(self.poll_at).await;
+
         let asked = Instant::now();
         let ranges = self.admin.ranges(&self.topic, None).await;
         self.poll_at = Instant::now() + PAUSE.max(asked.elapsed() * REST);
         let ranges = ranges?;
+
         let before = std::mem::take(&mut self.next);
         for (key, range) in ranges {
             // The offsets of a key start again after `key_retention`.
@@ -255,6 +271,7 @@ impl Tail {
                 self.to_read.push((key, new));
             }
         }
+
         Ok(())
     }
 }

@@ -34,11 +34,13 @@ impl LogAdmin {
         if !found.is_empty() || !may_be_short(id.as_str()) {
             return Ok(found);
         }
+
         let mut after = None;
         loop {
             let page = self
                 .messages(topic, None, PageRequest { limit: STEP, after })
                 .await?;
+
             // An ordinary topic, which may be huge, is not read beyond its first page.
             let has_letters = page
                 .items
@@ -49,11 +51,13 @@ impl LogAdmin {
                     .dead_letter()
                     .is_some_and(|facts| short_id(&facts) == id.as_str())
             }));
+
             after = page.next;
             if after.is_none() || !has_letters {
                 break;
             }
         }
+
         if found
             .windows(2)
             .any(|pair| pair[0].partition == pair[1].partition)
@@ -64,6 +68,7 @@ impl LogAdmin {
                 allowed: "the full form `ID@GROUP:OFFSET`, since several dead letters match",
             });
         }
+
         Ok(found)
     }
 }

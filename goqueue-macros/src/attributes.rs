@@ -91,6 +91,7 @@ impl Attributes {
     pub(crate) fn read(attributes: &[Attribute]) -> Result<Self> {
         let mut all = Self::default();
         let mut problems = Problems::default();
+
         for attribute in attributes
             .iter()
             .filter(|attribute| attribute.path().is_ident("job"))
@@ -102,6 +103,7 @@ impl Attributes {
                 Err(problem) => problems.note(Err(problem)),
             }
         }
+
         problems.note(all.check());
         problems.into_result()?;
         Ok(all)
@@ -130,6 +132,7 @@ impl Attributes {
         {
             self.warnings.extend(value.months_warning());
         }
+
         match key.to_string().as_str() {
             "name" => put(&mut self.name, key, Name::read(&value)),
             "aliases" => put(&mut self.aliases, key, value.job_names()),
@@ -182,6 +185,7 @@ impl Attributes {
             let problem = "`timezone` requires a schedule: add `cron = \"0 3 * * *\"`";
             return Err(Error::new(key.span(), problem));
         }
+
         if let (Some(Setting { key, .. }), Some(_)) = (&self.unique_key, &self.unique_by) {
             let problem = "expected either `unique_by` or `unique_key`, got both";
             return Err(Error::new(key.span(), problem));
@@ -191,6 +195,7 @@ impl Attributes {
             let problem = format!("expected either `unique` or `{key}`, got both");
             return Err(Error::new(key.span(), problem));
         }
+
         let hold = self.unique_for.as_ref().map(|setting| &setting.key);
         let until_started = self
             .unique_until_started
@@ -202,11 +207,13 @@ impl Attributes {
                 format!("`{key}` requires a unique key: add `unique_by = \"self.user_id\"`");
             return Err(Error::new(key.span(), problem));
         }
+
         let group = self.routing.group.as_ref().map(|setting| &setting.key);
         if let (Some(key), Some(other)) = (until_started, hold.or(group)) {
             let problem = format!("expected either `{key}` or `{other}`, got both");
             return Err(Error::new(key.span(), problem));
         }
+
         Ok(())
     }
 }
@@ -218,6 +225,7 @@ fn put<T>(place: &mut Option<Setting<T>>, key: Ident, value: Result<T>) -> Resul
             format!("duplicate attribute `{key}`"),
         ));
     }
+
     *place = Some(Setting { key, value: value? });
     Ok(())
 }
@@ -248,6 +256,7 @@ impl Parse for Entry {
             let problem = format!("`{key}` needs a value: write it as `{example}`");
             return Err(Error::new(key.span(), problem));
         };
+
         Ok(Self {
             key,
             value: Value {

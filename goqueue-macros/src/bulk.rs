@@ -37,12 +37,14 @@ impl Bulk {
     ) -> Option<TokenStream> {
         let most = self.most.as_ref()?.value;
         let wait = duration(self.wait.as_ref().map_or(DEFAULT_WAIT, |wait| wait.value));
+
         let mut generics = generics.clone();
         if !is_registered {
-            // With the lifetime, the bound may be false, as it is in a program that only enqueues.
+            // `for<'any>` makes the compiler accept a bound that does not hold, as in a program that only enqueues.
             let bound = parse_quote!(for<'any> Self: #krate::BulkHandler);
             generics.make_where_clause().predicates.push(bound);
         }
+
         let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
         Some(quote! {
             #[automatically_derived]

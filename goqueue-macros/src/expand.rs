@@ -37,6 +37,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
         .map_or_else(|| Name::of_type(input), |name| Ok(name.value))?;
     attributes.warnings.extend(name.warning(input));
     let names = name.items(input, &krate)?;
+
     let is_generic = (!input.generics.params.is_empty()).then(|| {
         quote!(
             const IS_GENERIC: bool = true;
@@ -49,6 +50,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
     let aliases = attributes.aliases.as_ref().map(
         |Setting { value, .. }| quote!(const ALIASES: &'static [&'static str] = &[#(#value),*];),
     );
+
     let options = options::methods(&attributes, &krate);
     let shares_keys = attributes.unique_key.is_some().then(|| {
         quote!(
@@ -60,9 +62,11 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             const DERIVES_GROUP: bool = true;
         )
     });
+
     let ident = &input.ident;
     let generics = generics(input, &krate);
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
+
     let schedule = schedule(&attributes, &krate);
     let bulk = attributes
         .bulk
@@ -75,6 +79,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             }
         }
     });
+
     // On stable Rust, a macro can only warn by using something deprecated.
     let warnings = attributes.warnings.iter().map(|warning| {
         quote_spanned! {warning.span()=>
@@ -85,6 +90,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             };
         }
     });
+
     Ok(quote! {
         #(#warnings)*
         #[automatically_derived]
@@ -111,6 +117,7 @@ fn schedule(attributes: &Attributes, krate: &Path) -> Option<TokenStream> {
         let zone = &zone.value;
         quote!(.timezone(#zone))
     });
+
     // Points at the expression if the type has no default value.
     let declared = quote_spanned!(cron.span()=> #krate::schedule::Declared::of::<Self>);
     Some(quote! {
@@ -148,6 +155,7 @@ fn check_generics(input: &DeriveInput, attributes: &Attributes) -> Result<()> {
             return Err(Error::new_spanned(lifetime, problem));
         }
     }
+
     match input.generics.params.first() {
         Some(param) if attributes.is_registered() => Err(Error::new_spanned(
             param,
@@ -174,6 +182,7 @@ fn check_shape(input: &DeriveInput) -> Problems {
             problems.add(data.union_token.span, problem);
         }
     }
+
     problems
 }
 

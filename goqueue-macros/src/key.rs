@@ -41,6 +41,7 @@ impl KeyExpression {
             };
             quote_spanned!(span=> ::std::string::ToString::to_string(#key))
         };
+
         let Expr::Tuple(tuple) = &self.expr else {
             return text(&self.expr);
         };
@@ -51,7 +52,7 @@ impl KeyExpression {
 
 /// Parses the expression in a string, such that its `self` is that of the generated method.
 ///
-/// If the string was passed to a `macro_rules!` that has the derive, hygiene would keep them apart.
+/// If the string was passed to a `macro_rules!` that has the derive, hygiene would otherwise treat the two as different variables.
 pub(crate) fn parse_expression(source: &LitStr) -> Result<Expr> {
     syn::parse2(with_own_self(source.parse()?))
 }
@@ -65,6 +66,7 @@ fn with_own_self(tokens: TokenStream) -> TokenStream {
         } else if token.to_string() == "self" || token.to_string().contains("{self") {
             span = span.resolved_at(Span::call_site());
         }
+
         token.set_span(span);
         token
     };

@@ -32,8 +32,10 @@ impl Name {
                 span,
             });
         }
+
         let whole = value.text()?.value();
         let invalid = |problem: &str| Error::new(span, problem);
+
         let mut text = whole.as_str();
         let mut separator = None;
         if whole.contains(VARIANT) {
@@ -43,7 +45,9 @@ impl Name {
             text = start.ok_or_else(|| invalid("expected `{variant}` at the end, after a separator: write it as `name = \"account.{variant}\"`"))?;
             separator = whole[text.len()..].chars().next();
         }
+
         let mut parts = Vec::new();
+        // The name with `_` in place of each constant, so that its literal parts can be validated.
         let mut sample = String::new();
         while let Some((before, rest)) = text.split_once('{') {
             let constant = rest.split_once('}').and_then(|(inner, after)| {
@@ -54,13 +58,16 @@ impl Name {
                     "expected a constant in the braces: write it as `name = \"traced.{T::NAME}\"`",
                 )
             })?;
+
             parts.extend([quote!(#before), quote!(#constant)]);
             sample += &format!("{before}_");
             text = after;
         }
+
         value::job_name(&(sample + text)).map_err(|problem| invalid(&problem))?;
         let is_text = parts.is_empty();
         parts.push(quote!(#text));
+
         Ok(Self {
             parts,
             is_text,
@@ -79,6 +86,7 @@ impl Name {
                 format!("{problem}; set a name with `#[job(name = \"…\")]`"),
             )
         })?;
+
         Ok(Self {
             parts: vec![quote!(#name)],
             is_text: true,
@@ -102,6 +110,7 @@ impl Name {
         };
         let name = joined(&self.parts);
         let name = quote!(const NAME: &'static str = #name;);
+
         let Some(separator) = self.separator else {
             return Ok(name);
         };
@@ -111,6 +120,7 @@ impl Name {
                 "`{variant}` needs an enum: remove it from the name of a struct",
             ));
         };
+
         let mut names = Vec::new();
         let mut arms = Vec::new();
         for (at, variant) in data
@@ -126,6 +136,7 @@ impl Name {
                 quote!(Self::#variant { .. } => <Self as #krate::Job>::NAMES_OF_VARIANTS[#at]),
             );
         }
+
         Ok(quote! {
             #name
             const NAMES_OF_VARIANTS: &'static [&'static str] = &[#(#names),*];

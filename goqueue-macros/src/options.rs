@@ -71,7 +71,7 @@ fn time(setting: Option<&Setting<Duration>>) -> Option<TokenStream> {
     setting.map(|setting| duration(setting.value))
 }
 
-/// Returns the options that a worker takes from its own type.
+/// Returns the options that a worker takes from its own definition of the job type.
 fn of_runs(attributes: &Attributes, krate: &Path) -> [Field; 3] {
     let number = |Setting { value, .. }: &Setting<u32>| quote!(#value);
 

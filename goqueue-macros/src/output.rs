@@ -37,7 +37,7 @@ pub(crate) fn items(
         quote!(Self)
     };
 
-    // With the lifetime, the bound may be false, as it is in a program that only enqueues.
+    // `for<'any>` makes the compiler accept a bound that does not hold, as in a program that only enqueues.
     let mut handled = generics.clone();
     let if_handled = handled.make_where_clause();
     if_handled

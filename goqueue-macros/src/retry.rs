@@ -38,6 +38,7 @@ impl Retry {
                 None => Ok(()),
             };
         }
+
         let longest = self
             .max_delay
             .as_ref()
@@ -71,6 +72,7 @@ impl Retry {
         {
             return None;
         }
+
         let start = initial_delay
             .as_ref()
             .map_or(INITIAL_DELAY, |setting| setting.value);
@@ -80,6 +82,7 @@ impl Retry {
         } else {
             quote!(#krate::RetryPolicy::exponential(#start))
         };
+
         if let Some(Setting { value, .. }) = multiplier {
             policy = quote!(#policy.multiplier(#value));
         }
@@ -90,6 +93,7 @@ impl Retry {
         if let Some(Setting { value, .. }) = jitter {
             policy = quote!(#policy.jitter(#value));
         }
+
         Some(policy)
     }
 

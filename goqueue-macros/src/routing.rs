@@ -20,6 +20,7 @@ impl Routing {
     pub(crate) fn check(&self, has_ordering_key: bool) -> Result<()> {
         let concurrency = self.concurrency.as_ref().map(|setting| &setting.key);
         let limit = concurrency.or(self.rate.as_ref().map(|setting| &setting.key));
+
         match (&self.group, limit) {
             (None, Some(key)) => Err(Error::new(
                 key.span(),
@@ -38,6 +39,7 @@ impl Routing {
         let priority = |Setting { value, .. }: &Setting<_>| quote!(#krate::Priority::#value);
         let number = |Setting { value, .. }: &Setting<_>| quote!(#value);
         let text = |Setting { value, .. }: &Setting<_>| quote!(::core::convert::From::from(#value));
+
         [
             ("priority", self.priority.as_ref().map(priority)),
             ("group_concurrency", self.concurrency.as_ref().map(number)),
@@ -69,11 +71,14 @@ impl Value {
         let text = self.text()?.value();
         let (starts, time) = text.split_once('/').unwrap_or_default();
         let time = time.trim();
+
+        // `10/s` means `10/1s`.
         let one = if time.starts_with(char::is_alphabetic) {
             "1"
         } else {
             ""
         };
+
         let times = Duration::from_millis(1)..=Duration::from_secs(7 * 86_400);
         match (
             starts.trim().parse::<u32>(),

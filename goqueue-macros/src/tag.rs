@@ -23,7 +23,8 @@ impl Tag {
                 format!("`tag`: {problem}: write it as `{}`", value.example),
             )
         };
-        // As keys are written. As a text, it would give all jobs the same tag.
+
+        // Accept a whole expression, as for keys. Read as plain text, it would give all jobs the same tag.
         if text.starts_with("self.") || text.starts_with("format!") {
             let expressions =
                 vec![parse_expression(source).map_err(|_| invalid("expected a Rust expression"))?];
@@ -33,6 +34,7 @@ impl Tag {
                 expressions,
             });
         }
+
         let mut format = String::new();
         let mut expressions = Vec::new();
         while let Some((before, rest)) = text.split_once('{') {
@@ -42,10 +44,12 @@ impl Tag {
             let expression = parse_expression(&LitStr::new(inner, span));
             expressions
                 .push(expression.map_err(|_| invalid("expected a Rust expression in the braces"))?);
+
             format += &(before.replace('}', "}}") + "{}");
             text = after.into();
         }
         format += &text.replace('}', "}}");
+
         if format.is_empty()
             || format.contains(char::is_control)
             || (expressions.is_empty() && text.len() > 128)
@@ -54,6 +58,7 @@ impl Tag {
                 "expected 1 to 128 bytes without control characters",
             ));
         }
+
         let format = LitStr::new(&format, span);
         Ok(Self {
             format,

@@ -57,6 +57,7 @@ impl Value {
         let Expr::Array(names) = ungrouped(&self.expr) else {
             return Err(self.wrong_kind());
         };
+
         let name = |expr: &Expr| {
             let value = Self {
                 expr: expr.clone(),
@@ -77,6 +78,7 @@ impl Value {
         let (negative, Lit::Int(number)) = self.literal().ok_or_else(|| self.wrong_kind())? else {
             return Err(self.wrong_kind());
         };
+
         match number.base10_parse::<u32>() {
             Ok(attempts @ 1..) if !negative => Ok(attempts),
             _ => {
@@ -110,9 +112,11 @@ impl Value {
             _ => return Err(self.wrong_kind()),
         };
         let number = if negative { -number } else { number };
+
         if number.is_finite() && number >= least && most.is_none_or(|most| number <= most) {
             return Ok(number);
         }
+
         let allowed = match most {
             Some(most) => format!("{least:?} to {most:?}"),
             None => format!("at least {least:?}"),
@@ -123,6 +127,7 @@ impl Value {
     /// Parses a duration in whole milliseconds, since fractions cannot be stored.
     pub(crate) fn duration(&self) -> Result<Duration> {
         let text = self.text()?.value();
+
         // The same rules as in the configuration.
         let duration = match (humantime::parse_duration(&text), self.months_warning()) {
             (Err(_), Some(warning)) => return Err(self.error(warning.value())),
@@ -137,6 +142,7 @@ impl Value {
                  \"30s\", \"5m\" or \"1h 30m\""
             ))
         })?;
+
         if duration.subsec_nanos().is_multiple_of(1_000_000) {
             return Ok(duration);
         }
@@ -151,6 +157,7 @@ impl Value {
         let text = literal.value();
         text.split(|c: char| !c.is_alphabetic())
             .find(|unit| *unit == "M")?;
+
         let minutes = text.to_ascii_lowercase();
         let warning = format!(
             "`M` in `{text}` means months; write `{minutes}` for minutes, or spell out `months`"

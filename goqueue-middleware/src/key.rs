@@ -81,6 +81,7 @@ impl<T> Known<T> {
             self.by_key.retain(|_, known| !is_over(known));
             self.tidy_at = (self.by_key.len() * 2).max(MANY_KEYS);
         }
+
         self.by_key.entry(key.to_owned())
     }
 
@@ -150,8 +151,10 @@ mod tests {
         for at in 0..MANY_KEYS {
             enter(&at.to_string(), at > 0);
         }
+
         enter("0", false);
         assert_eq!(keys.lock().by_key.len(), MANY_KEYS, "a known key adds none");
+
         enter("new", false);
         assert_eq!(keys.lock().by_key.len(), 2);
     }

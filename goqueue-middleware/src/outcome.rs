@@ -1,3 +1,5 @@
+//! Derives the outcome of a run from its result, for logs and spans.
+
 use std::time::Duration;
 
 use goqueue_core::{JobErrorKind, JobOutcome, JobResult, dead_letter::DeadReason};
@@ -7,6 +9,7 @@ pub(crate) fn outcome_of(answer: &JobResult, is_last_attempt: bool) -> JobOutcom
     let Err(error) = answer else {
         return JobOutcome::Succeeded;
     };
+
     match error.kind() {
         JobErrorKind::Snooze(delay) => JobOutcome::Snoozed(delay),
         JobErrorKind::Discard => JobOutcome::Discarded,

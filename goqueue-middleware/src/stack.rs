@@ -1,3 +1,5 @@
+//! The default stack of layers.
+
 use goqueue_core::WorkerBuilder;
 #[allow(unused_imports, reason = "each layer is a feature")]
 use goqueue_core::worker::LayerRole;
@@ -13,21 +15,26 @@ pub fn default_stack(builder: WorkerBuilder) -> WorkerBuilder {
     let builder = builder
         .layer(crate::TraceLayer::new())
         .in_role(LayerRole::Default);
+
     #[cfg(feature = "logging")]
     let builder = builder
         .layer(crate::LogLayer::new())
         .in_role(LayerRole::Default);
+
     #[cfg(feature = "metrics")]
     let builder = crate::with_metrics(builder);
+
     #[cfg(feature = "deadline")]
     let builder = builder
         .layer(crate::DeadlineLayer::new())
         .in_role(LayerRole::Default);
+
     #[cfg(feature = "catch-panic")]
-    // The first one catches the panics of later layers, and the second one those of the handler.
+    // The outer layer catches the panics of layers that are added later. The innermost layer catches the panics of the handler.
     let builder = builder
         .layer(crate::CatchPanicLayer::new())
         .layer(crate::CatchPanicLayer::new())
         .in_role(LayerRole::Innermost);
+
     builder
 }

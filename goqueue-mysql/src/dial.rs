@@ -46,7 +46,8 @@ impl Target {
         if [NAME, "memory"].contains(&&*config.driver.scheme()) {
             return Self::new(config, settings, Some(pool));
         }
-        // The callback is that of another server.
+
+        // `config.driver` names another backend, so its credentials callback must not be used for this pool.
         Self::new(&Config::default(), settings, Some(pool))
     }
 
@@ -79,6 +80,7 @@ impl Target {
         let options = self.current(limit).await.map_err(Fault::NoLogin)?;
         let connected = set_up(&options, limit, more).await;
         let connection = connected.map_err(|fault| fault.of_login(&self.credentials))?;
+
         self.credentials.note_success();
         Ok(connection)
     }
@@ -89,16 +91,19 @@ impl Target {
             Some(pool) => MySqlConnectOptions::clone(&pool.connect_options()),
             None => self.credentials.options(url::parse).await?,
         };
+
         let Some(login) = login else {
             return Ok(options);
         };
         if let Some(user) = login.user() {
             options = options.username(user);
         }
-        // A server cannot check a token by its hash.
+
+        // The password may be a token, which a server cannot check by its hash. So allow clear text if TLS is required.
         if !matches!(options.get_ssl_mode(), Disabled | Preferred) {
             options = options.enable_cleartext_plugin(true);
         }
+
         Ok(options.password(login.expose()))
     }
 }
@@ -111,19 +116,23 @@ async fn set_up(
     if matches!(options.get_ssl_mode(), VerifyCa) {
         tls::ensure_provider();
     }
+
     let connecting = async {
         let connected = options.connect().await;
         let mut connection = connected.map_err(|error| named(error, options))?;
+
         let session = sqlx::AssertSqlSafe(format!("{}{more}", sql!("session", "").trim_end()));
         if let Err(error) = sqlx::raw_sql(session).execute(&mut connection).await {
-            // The name of a server that lacks a setting says more.
+            // An unsupported server may lack a setting. An error that names the server helps more than the SQL error.
             return match requirements::check_server(&mut connection).await {
                 Err(refusal @ Fault::Unusable(_)) => Err(refusal),
                 _ => Err(error.into()),
             };
         }
+
         Ok(connection)
     };
+
     timeout(limit, connecting).await.unwrap_or_else(|_| {
         Err(Fault::ConnectTimeout {
             to: address(options),

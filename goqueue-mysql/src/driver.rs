@@ -1,3 +1,5 @@
+//! The driver: connects, implements `Driver`, and runs calls with timeouts and retries.
+
 use std::{
     collections::{BTreeSet, HashSet},
     fmt,
@@ -53,8 +55,8 @@ const PACKET_OVERHEAD: usize = 16 * 1024;
 const MAX_JOBS: usize = 1_000;
 /// The largest total size of a push, in bytes.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// The number of single pushes in progress from which on others are sent together. With 64 callers on a
-/// local MariaDB, 1 to 4 store about eight times as many jobs per second as sending each job alone, and 8
+/// Once this many single pushes are in progress, further pushes are sent together. With 64 callers on a
+/// local MariaDB, the values 1 to 4 store about eight times as many jobs per second as sending each job alone, and 8
 /// about four times as many.
 const SINGLE_PUSHES: usize = 4;
 
@@ -112,11 +114,13 @@ impl MysqlDriver {
                 }
                 Ok((server, set_statement))
             };
+
             timeout(limit, preparing)
                 .await
                 .unwrap_or(Err(Fault::Silent(limit)))
         };
         let (server, set_statement) = preparing.await.map_err(|fault| fault.during("connect"))?;
+
         let driver = Self(Arc::new(Shared {
             capabilities: capabilities(server.max_packet),
             server,
@@ -134,6 +138,7 @@ impl MysqlDriver {
             known_queues: Mutex::default(),
             transaction_queues: Mutex::default(),
         }));
+
         keep_config(&driver, config).await?;
         Ok(driver)
     }
@@ -299,7 +304,7 @@ impl fmt::Debug for MysqlDriver {
 pub(crate) struct Shared {
     pub(crate) capabilities: Capabilities,
     pub(crate) server: Server,
-    /// What precedes a statement in the caller's transaction. Empty on MySQL.
+    /// The `SET STATEMENT … FOR` prefix of the driver's statements in the caller's transaction. Empty on MySQL.
     pub(crate) set_statement: String,
     pub(crate) settings: MysqlConfig,
     /// How long dead letters are kept.
@@ -311,7 +316,7 @@ pub(crate) struct Shared {
     pub(crate) crowds: Crowds,
     pub(crate) priorities: Priorities,
     key_permits: Arc<KeyPermits>,
-    /// The task that creates the locks of unique keys again has the only permit. It closes this if the user lacks the privilege.
+    /// Has one permit, for the task that recreates the lock rows of unique keys. That task closes the semaphore if the user lacks the privilege.
     pub(crate) key_lock_repair: Arc<Semaphore>,
     /// Queues that are in the table of queues.
     pub(crate) known_queues: Mutex<HashSet<QueueName>>,
@@ -335,7 +340,7 @@ impl Shared {
         call.await.map_err(|fault| fault.during(operation))
     }
 
-    /// Runs a transaction, again if the server rolled it back because of contention, or once with a new login.
+    /// Runs a transaction. Retries if the server rolled it back because of contention, and once if it needs a new login.
     pub(crate) async fn transact<T, F>(
         &self,
         mut transaction: impl FnMut() -> F,
@@ -345,6 +350,7 @@ impl Shared {
     {
         let mut backoff = TransientBackoff::new();
         let mut was_denied = false;
+
         for _ in 1..MOST_TRIES {
             match self.with_timeout(transaction()).await {
                 Err(fault) if fault.is_contention() => sleep(backoff.next_pause()).await,
@@ -352,10 +358,11 @@ impl Shared {
                 answer => return answer,
             }
         }
+
         self.with_timeout(transaction()).await
     }
 
-    /// Sends statements that leave no transaction open, again if the server rolled them back because
+    /// Sends statements that leave no transaction open. Retries if the server rolled them back because
     /// of contention.
     pub(crate) async fn ask(&self, question: impl Fn() -> Message) -> Result<Vec<Answer>, Fault> {
         self.transact(|| async {
@@ -377,6 +384,7 @@ impl Shared {
                 |at: usize| format!("({}) AS q{at}", query(&queues[at]).trim_end_matches(";\n"));
             let columns: Vec<String> = (0..queues.len()).map(column).collect();
             let statement = format!("SELECT {}", columns.join(", "));
+
             let answers = self.ask(|| Message::of(&statement)).await?;
             for found in answers.iter().flat_map(|answer| &answer.rows) {
                 for at in 0..queues.len() {
@@ -384,6 +392,7 @@ impl Shared {
                 }
             }
         }
+
         Ok(all)
     }
 

@@ -94,7 +94,7 @@ mod code {
     pub(super) const GROUP_CONFLICT: u16 = 3101;
     pub(super) const SESSION_KILLED: u16 = 3169;
     pub(super) const UNKNOWN: u16 = 1105;
-    /// A proxy cannot reach its server. Some pass on the numbers of the client library, as MySQL Router does. 9001 to 9004
+    /// A proxy cannot reach its server. Some proxies pass on the numbers of the client library, as MySQL Router does. 9001 to 9004
     /// are from `ProxySQL`, and 9501 is from RDS Proxy.
     pub(super) const NO_BACKEND: [u16; 6] = [2002, 2003, 9001, 9002, 9004, 9501];
 }
@@ -115,8 +115,10 @@ impl Fault {
             Self::Sql(sqlx::Error::Io(error)) => error.kind() == std::io::ErrorKind::InvalidData,
             fault => matches!(fault, Self::Sql(sqlx::Error::Tls(_))),
         };
+
         let origin = credentials.password().filter(|_| is_denied);
         let may_be_renewed = (self.is_denial() || is_certificate) && credentials.may_be_renewed();
+
         match self {
             Self::Sql(error) if may_be_renewed || origin.is_some() => Self::Rejected {
                 error,
@@ -355,6 +357,7 @@ mod tests {
         );
         let options: MySqlConnectOptions = url.parse().unwrap();
         let mut connection = options.connect().await.unwrap();
+
         let text = format!("SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {number}");
         let said = sqlx::raw_sql(AssertSqlSafe(text))
             .execute(&mut connection)
@@ -407,6 +410,7 @@ mod tests {
         ] {
             let fault = reported(number).await;
             assert_eq!(fault.number(), Some(number));
+
             let told = (
                 fault.is_transient(),
                 fault.is_contention(),
@@ -434,6 +438,7 @@ mod tests {
             max: 3,
             waited: Duration::from_secs(5),
         };
+
         let error = fault.during("push");
         assert!(error.is_transient());
         assert!(error.to_string().contains("all 3 connections"), "{error}");

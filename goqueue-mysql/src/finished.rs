@@ -1,4 +1,4 @@
-//! Finished jobs. Each call is one round trip, unless it is large.
+//! Stores and reads finished jobs. Each call is one round trip, unless it is large.
 
 use std::fmt::Write;
 
@@ -17,13 +17,14 @@ use crate::{
 };
 
 const READ: &str = "read finished jobs";
-/// The most runs per statement. Their tags are one `UNION`.
+/// The most runs per statement. The tags of all these runs go into one `UNION`.
 const MAX_ROWS: usize = 100;
 
 #[async_trait]
 impl FinishedStore for MysqlDriver {
     async fn add_runs(&self, runs: &[StoredRun]) -> Result<()> {
         let shared = self.shared();
+
         let mut message = Message::new();
         message.add(BEGIN);
         for runs in chunks(runs, MAX_ROWS, StoredRun::size) {
@@ -34,6 +35,7 @@ impl FinishedStore for MysqlDriver {
             }
         }
         message.add(COMMIT);
+
         let add = shared.ask(|| message.clone());
         shared.call("store finished jobs", add).await.map(drop)
     }
@@ -47,6 +49,7 @@ impl FinishedStore for MysqlDriver {
         let prefix = &self.shared().settings.prefix;
         let ended_at = before.ended_at;
         let seq = before.seq;
+
         let by = |index: &str, condition: String| {
             sql!(
                 "runs",
@@ -58,6 +61,7 @@ impl FinishedStore for MysqlDriver {
                 limit = limit
             )
         };
+
         let statement = match with.map(|(field, value)| (field, Hex(value.as_bytes()))) {
             None => by("time", "TRUE".into()),
             Some((RunField::Tag, tag)) => {
@@ -72,6 +76,7 @@ impl FinishedStore for MysqlDriver {
             }
             Some((field, value)) => by(field.as_str(), format!("{} = {value}", field.as_str())),
         };
+
         self.read_rows([statement], head).await
     }
 
@@ -85,6 +90,7 @@ impl FinishedStore for MysqlDriver {
                 limit = most
             )
         };
+
         self.read_rows(Vec::from_iter(jobs.iter().map(of_job)), run)
             .await
     }
@@ -103,6 +109,7 @@ impl FinishedStore for MysqlDriver {
             keep = keep,
             limit = limit
         );
+
         self.read_rows([statement], position).await
     }
 
@@ -110,12 +117,14 @@ impl FinishedStore for MysqlDriver {
         if runs.is_empty() {
             return Ok(0);
         }
+
         let shared = self.shared();
         let mut message = Message::new();
         let seqs = list(runs.iter().map(|at| at.seq));
         message.add(BEGIN);
         let deleted = message.add(sql!("delete_runs", shared.settings.prefix, seqs = seqs));
         message.add(COMMIT);
+
         let delete = shared.ask(|| message.clone());
         Ok(shared.call("delete finished jobs", delete).await?[deleted].matched)
     }
@@ -136,6 +145,7 @@ impl MysqlDriver {
         if message.is_empty() {
             return Ok(Vec::new());
         }
+
         let rows = async {
             let answers = shared.ask(|| message.clone()).await?;
             answers
@@ -152,6 +162,7 @@ fn rows(runs: &[StoredRun]) -> String {
     joined(runs, ",", |text, run| {
         let head = &run.head;
         let tags = run.tags.join("\n");
+
         write!(
             text,
             "({},{}",
@@ -167,6 +178,7 @@ fn rows(runs: &[StoredRun]) -> String {
                 None => text.push_str(",NULL"),
             }
         }
+
         write!(text, ")")
     })
 }
@@ -175,11 +187,13 @@ fn tags(runs: &[StoredRun]) -> String {
     let tags = runs
         .iter()
         .flat_map(|run| run.tags.iter().map(|tag| (&run.head, tag)));
+
     joined(tags, " UNION ALL ", |text, (run, tag)| {
         let id = run.id.as_uuid();
         let ended_at = run.position.ended_at;
         let id = Hex(id.as_bytes());
         let tag = Hex(tag.as_bytes());
+
         write!(
             text,
             "SELECT {id} AS id, {ended_at} AS ended_at, {tag} AS tag"
@@ -210,6 +224,7 @@ fn run(row: &MySqlRow) -> Result<StoredRun, Fault> {
         .collect();
     let bytes =
         |column| row::get::<Option<Vec<u8>>>(row, column).map(|bytes| bytes.map(Into::into));
+
     let mut run = StoredRun::new(head(row)?, tags, row::get(row, "details")?);
     (run.payload, run.output) = (bytes("payload")?, bytes("output")?);
     Ok(run)

@@ -1,4 +1,4 @@
-//! Runs statements in the caller's transaction, whose isolation level the driver does not know.
+//! Runs statements in the caller's transaction, whose isolation level the driver does not know. Names in this crate call it the *given* transaction.
 
 use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
@@ -36,12 +36,14 @@ pub(crate) async fn prepare(
     for (name, _) in SETTINGS {
         show.add(format!("SHOW VARIABLES LIKE '{name}';\n"));
     }
+
     let mut settings = Vec::new();
     for (answer, (name, value)) in send(connection, show).await?.iter().zip(SETTINGS) {
         if !answer.rows.is_empty() {
             settings.push(format!("{name} = {value}"));
         }
     }
+
     match make_key_locks(connection, prefix).await {
         // A replica, or a user that may only read.
         Err(error) if error.is_answer() => {
@@ -49,6 +51,7 @@ pub(crate) async fn prepare(
         }
         made => made?,
     }
+
     if settings.is_empty() {
         return Ok(String::new());
     }
@@ -69,24 +72,26 @@ async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Resul
         )
         .await?;
     }
+
     Ok(())
 }
 
-/// Returns the lock of a job with `unique_until_started`. All releases have to choose the same one.
+/// Returns the number of the lock row for a job with `unique_until_started`. All releases have to choose the same row.
 ///
-/// The last row is never chosen. Skipping a locked row locks the gap after it, and the locks of groups go into the gap after the last.
+/// The last row is never chosen. Skipping a locked row locks the gap after it, and the locks of groups go into the gap after the last row.
 fn lock_of(job: &NewJob) -> Option<u8> {
     let key = &job
         .unique
         .as_ref()
         .filter(|_| job.is_unique_until_started())?
         .key;
+
     let bytes = job.queue.as_str().bytes().chain(key.bytes());
     let hash = bytes.fold(0, |hash: u8, byte| hash.wrapping_mul(37).wrapping_add(byte));
     Some(hash % u8::MAX)
 }
 
-/// Returns a message with queries that also see the uncommitted rows of the caller's transaction. Their results begin with the third.
+/// Returns a message with queries that also see the uncommitted rows of the caller's transaction. The answers to the queries begin at index 2.
 pub(crate) fn uncommitted(queries: &[String]) -> Message {
     let mut message = Message::of("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;\n");
     message.add(BEGIN);
@@ -100,8 +105,8 @@ pub(crate) fn uncommitted(queries: &[String]) -> Message {
 impl Shared {
     /// Returns for each job whether it has `unique_until_started`, and taking its key might wait for another transaction.
     ///
-    /// No statement can skip an uncommitted key without locking the gap around it. So transactions tell each other with one of 255 rows
-    /// that exist beforehand. If the table was emptied, no key is busy until the driver has created them again.
+    /// No statement can skip an uncommitted key without locking the gap around it. So a transaction announces its key by locking one of 255 rows
+    /// that exist beforehand. If the table was emptied, no key is busy until the driver has created those rows again.
     pub(crate) async fn busy_keys(
         self: &Arc<Self>,
         connection: &mut Connection<'_>,
@@ -112,12 +117,14 @@ impl Shared {
         if buckets.is_empty() {
             return Ok(vec![false; jobs.len()]);
         }
+
         let prefix = &self.settings.prefix;
-        // First, so that a lock whose row is being created does not count as that of another transaction.
+        // Check the last row first, so that a row that is still being created does not count as locked by another transaction.
         let mut message = Message::of(&sql!("share_last_key_lock", prefix));
         for bucket in buckets {
             message.add(sql!("try_key_lock", prefix, bucket = bucket));
         }
+
         let taken = match self.run_in(connection, message).await {
             // The caller's user may lack access to this table, which earlier releases did not use in its transaction. Each key then
             // counts as busy. A `SqlClient` reports no error codes.
@@ -130,6 +137,7 @@ impl Shared {
             }
             taken => taken?,
         };
+
         let is_busy =
             |lock: Option<u8>| lock.is_some_and(|lock| !taken.contains(&lock.to_string()));
         Ok(locks.into_iter().map(is_busy).collect())
@@ -150,6 +158,7 @@ impl Shared {
                 }
             });
         }
+
         !self.key_lock_repair.is_closed()
     }
 
@@ -168,9 +177,11 @@ impl Shared {
         if message.is_empty() {
             return Ok(Vec::new());
         }
+
         let Connection::Client(client) = connection else {
             return values(&self.send_in(connection.native(NAME)?, message).await?);
         };
+
         let mut values = Vec::new();
         for packet in message.into_packets() {
             for text in packet.split_terminator(";\n") {
@@ -179,6 +190,7 @@ impl Shared {
                 values.extend(statement.run(*client, NAME).await?);
             }
         }
+
         Ok(values)
     }
 
@@ -195,6 +207,7 @@ impl Shared {
                 }
             }
         }
+
         send_in_given(connection, message).await
     }
 

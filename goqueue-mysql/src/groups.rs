@@ -1,4 +1,4 @@
-//! The places of groups.
+//! Limits how many jobs of a group run at once. A group has as many *places* as its concurrency, and only a job with a place may run.
 //!
 //! A job is stored like any other, and joins its group when it is due: after its push, or when a claim finds it. It is
 //! then blocked until it gets a place. A transaction locks its jobs first, and then their groups.
@@ -55,6 +55,7 @@ fn put_first_jobs(
     let (two, more): (Vec<_>, Vec<_>) = limits.into_iter().partition(|(_, limit)| *limit == 2);
     let blocked =
         |queue, id: &dyn Display| sql!("blocked_of_group", prefix, queue = Name(queue), id = id);
+
     let mut results = Vec::new();
     for of_queue in two.chunk_by(|((a, _), _), ((b, _), _)| a == b) {
         let ((queue, _), _) = of_queue[0];
@@ -68,6 +69,7 @@ fn put_first_jobs(
             groups = groups
         )));
     }
+
     let each = joined(more, "UNION ALL ", |text, ((queue, id), limit)| {
         text.write_str(&sql!(
             "first_of_group",
@@ -79,6 +81,7 @@ fn put_first_jobs(
     if !each.is_empty() {
         results.push(message.add(each + ";\n"));
     }
+
     results
 }
 
@@ -92,6 +95,7 @@ impl Shared {
             .map(|job| (&job.queue, *job.id.as_uuid().as_bytes()))
             .collect();
         let these = by_key("id", ids.iter().map(|(queue, id)| (*queue, &id[..])));
+
         let join = async {
             let seqs = self.without_place(these).await?;
             self.transact(|| self.join_groups(&seqs)).await
@@ -114,13 +118,15 @@ impl Shared {
         if seqs.is_empty() {
             return;
         }
+
         let found = self
             .without_place(format!("job.seq IN ({})", list(seqs.clone())))
             .await;
-        // After an error, none of them may run.
+        // If the query failed, all claimed jobs with a group are released, since none is known to have a place.
         if let Ok(found) = &found {
             seqs.clone_from(found);
         }
+
         let jobs = claim
             .jobs
             .extract_if(.., |job| seq_of(job).is_some_and(|seq| seqs.contains(&seq)));
@@ -131,10 +137,12 @@ impl Shared {
             },
         };
         let releases: Vec<_> = jobs.map(release).collect();
+
         let join = async {
             self.settle(&releases).await?;
             let mut seqs = found?;
-            // More of their kind may follow.
+
+            // The next jobs of the queue may lack a place too, so they join their groups now.
             let next = self.routes(queue, (-HELD, 0)).await?.into_iter();
             seqs.extend(next.filter_map(|((_, seq), route)| route.group.map(|_| seq)));
             let seqs = self
@@ -142,6 +150,7 @@ impl Shared {
                 .await?;
             self.transact(|| self.join_groups(&seqs)).await
         };
+
         if !releases.is_empty() {
             match Box::pin(join).await {
                 Ok(()) => claim.has_more = true,
@@ -158,11 +167,12 @@ impl Shared {
         seqs_in(&self.ask(|| Message::of(&find)).await?[0].rows)
     }
 
-    /// Gives places to those of these jobs that are ready and have none, or blocks them.
+    /// Adds the jobs among `seqs` that are ready and have no place to their groups. Each job gets a place or is blocked.
     async fn join_groups(&self, seqs: &[u64]) -> Result<(), Fault> {
         if seqs.is_empty() {
             return Ok(());
         }
+
         let prefix = &self.settings.prefix;
         let seqs = list(seqs.iter().copied());
         let mut session = self.pool.session().await?;
@@ -176,6 +186,7 @@ impl Shared {
         ));
         let known = message.add(sql!("groups_of", prefix, seqs = seqs));
         let answers = session.open(message).await?;
+
         let known = seqs_in(&answers[known].rows)?;
         let mut jobs = Vec::new();
         let mut rows = Vec::new();
@@ -194,6 +205,7 @@ impl Shared {
                 jobs.push((group(&queue, of), seq));
             }
         }
+
         let mut message = Message::new();
         if !jobs.is_empty() {
             let seqs = list(jobs.iter().map(|(_, seq)| *seq));
@@ -204,6 +216,7 @@ impl Shared {
                 held = HELD,
                 held_from = HELD_FROM
             ));
+
             let join = sql!("join_groups", prefix, rows = rows.join(","));
             for seqs in self
                 .next_jobs(&mut session, &jobs, join)
@@ -213,6 +226,7 @@ impl Shared {
                 message.add(self.give_places(seqs, &format!("visible_after - {HELD}")));
             }
         }
+
         message.add(COMMIT);
         session.finish(message).await.map(drop)
     }
@@ -232,10 +246,11 @@ impl Shared {
                 message.add(self.give_places(seqs, &format!("{NOW} - {offset}")));
             }
         }
+
         Ok(())
     }
 
-    /// Like [`leave_groups`](Self::leave_groups), for jobs whose groups are not known. Returns whether any had one.
+    /// Like [`leave_groups`](Self::leave_groups), for jobs whose groups are not known. Returns whether any job was in a group.
     pub(crate) async fn leave_any_groups(
         &self,
         session: &mut Session<'_>,
@@ -247,6 +262,7 @@ impl Shared {
         for row in &session.open(find).await?[0].rows {
             jobs.push((group_in(row)?, row::get(row, "seq")?));
         }
+
         self.leave_groups(session, &jobs, message).await?;
         Ok(!jobs.is_empty())
     }
@@ -261,17 +277,20 @@ impl Shared {
     ) -> Result<BTreeMap<i64, Vec<u64>>, Fault> {
         let prefix = &self.settings.prefix;
         let mut question = Message::new();
-        // One more than have changed, so that a group grows to a raised concurrency.
+
+        // Per group, read one blocked job more than have joined or left, so that a group grows to a raised concurrency.
         let mut limits = BTreeMap::new();
         for (group, _) in jobs {
             *limits.entry(group).or_insert(1) += 1;
         }
+
         let buckets: BTreeSet<_> = limits.keys().map(|(queue, id)| (queue, id[15])).collect();
         let rows = joined(buckets, ",", |text, (queue, bucket)| {
             write!(text, "({}, {bucket})", Name(queue))
         });
         question.add(sql!("lock_groups", prefix, rows = rows));
         question.add(change);
+
         let groups = by_key(
             "group_id",
             limits.keys().map(|(queue, id)| (queue, &id[..])),
@@ -285,6 +304,7 @@ impl Shared {
         for row in &answers[counts].rows {
             places.insert(group_in(row)?, row::get::<u64>(row, "places")?);
         }
+
         for row in firsts.into_iter().flat_map(|at| &answers[at].rows) {
             let places = places.entry(group_in(row)?).or_default();
             if *places < row::get(row, "concurrency")? {
@@ -297,6 +317,7 @@ impl Shared {
                 *places = u64::MAX;
             }
         }
+
         Ok(next)
     }
 
@@ -322,9 +343,11 @@ impl Shared {
         for row in &session.finish(find).await?[0].rows {
             ids.push(Hex(row::get(row, "group_id")?).to_string());
         }
+
         if ids.is_empty() {
             return Ok(false);
         }
+
         let mut question = Message::new();
         let mut message = Message::new();
         question.add(BEGIN);
@@ -334,12 +357,14 @@ impl Shared {
             queue = Name(queue),
             ids = ids.join(",")
         ));
+
         let seqs = list(seqs_in(&session.open(question).await?[lost].rows)?);
         if !seqs.is_empty() {
             self.leave_any_groups(session, &seqs, &mut message).await?;
         }
         message.add(COMMIT);
         session.finish(message).await?;
+
         self.dispatcher.wake([queue]);
         Ok(true)
     }

@@ -1,4 +1,4 @@
-//! Reads the jobs that have the unique keys of duplicates, and raises their priorities.
+//! Reads the holders of unique keys, and raises their priorities. The *holder* is the job that has a key, so that other jobs with this key are duplicates. An *extra job* was stored without its key, since a transaction could not get that key at once (`NewJob::to_extra`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,8 +34,9 @@ pub(crate) struct Urgent {
 }
 
 impl Urgent {
-    /// A job with `unique_until_started` may wait behind the holder of its key and behind extra jobs. So one with high priority
-    /// raises those even if it was stored.
+    /// Notes the unique key of a pushed job, if the key's holder may need that job's priority.
+    ///
+    /// A job with `unique_until_started` may wait behind the holder of its key and behind extra jobs. So such a job with high priority raises the jobs ahead of it even if it was stored.
     pub(crate) fn add(&mut self, job: &NewJob, outcome: &PushOutcome) {
         let priority = Route::of(&job.body).priority;
         let may_wait = priority == Priority::High && job.is_unique_until_started();
@@ -46,6 +47,7 @@ impl Urgent {
             _ if may_wait => {}
             _ => return,
         }
+
         let Some(key) = key_of(job) else { return };
         if may_wait && let Some(ordering_key) = &job.ordering_key {
             self.ordering_keys.insert(key.clone(), ordering_key.clone());
@@ -73,8 +75,7 @@ impl Shared {
         )
     }
 
-    /// Returns the unique keys of jobs with the holders that are known, and the keys of those holders that the caller's transaction has
-    /// to pin. That transaction locks all keys without a known holder, which delays the end of a running job until the commit.
+    /// Returns the unique keys of `jobs`, each with its holder if that is known. Also returns the keys whose holders the caller's transaction has to pin. That transaction locks all keys without a known holder, which delays the end of a running job until the commit.
     ///
     /// A job with `unique_until_started` gives up its key before it runs, so that key needs no such read.
     pub(crate) async fn committed_holders(
@@ -85,6 +86,7 @@ impl Shared {
             .iter()
             .filter_map(|job| Some((key_of(job)?, None)))
             .collect();
+
         let mut asked = BTreeSet::from_iter(holders.keys().cloned());
         for key in jobs
             .iter()
@@ -93,6 +95,7 @@ impl Shared {
         {
             asked.remove(&key);
         }
+
         let mut waiting = BTreeSet::new();
         if !asked.is_empty() {
             let read = Message::of(&self.holder_jobs(asked.iter(), true));
@@ -129,19 +132,21 @@ impl Shared {
         let Some(answers) = self.beside(uncommitted(&[self.known_keys(keys, "")])).await else {
             return Ok(keys.iter().copied().cloned().collect());
         };
+
         let mut latest = parse(&values(&answers)?).unwrap_or_default();
         latest.retain(|key, holder| committed.get(key) != Some(holder));
         Ok(latest.into_keys().collect())
     }
 
     /// Raises the priorities of committed jobs, on a connection of the driver. An update in the caller's transaction would lock the
-    /// job, and so block the call that acknowledges its predecessor. Returns the statements for jobs that this transaction has stored.
+    /// job, and so block the call that acknowledges its predecessor. Returns the statements that raise the uncommitted jobs of the caller's transaction.
     ///
     /// A failure is only logged, since the jobs of the call are stored.
     pub(crate) async fn raise(&self, urgent: &Urgent, in_given: bool) -> Message {
         if urgent.priorities.is_empty() {
             return Message::new();
         }
+
         Box::pin(self.try_raise(urgent, in_given))
             .await
             .unwrap_or_else(|error| {
@@ -165,9 +170,11 @@ impl Shared {
                 key = Hex(ordering_key.as_bytes())
             ));
         }
+
         if in_given {
             return uncommitted(&queries);
         }
+
         let mut message = Message::new();
         for query in queries {
             message.add(query);
@@ -186,6 +193,7 @@ impl Shared {
                 self.ask(|| message.clone()).await
             }
         };
+
         let read = self.jobs_to_raise(urgent, in_given);
         let mut lower = BTreeMap::<u64, _>::new();
         for row in ask(read).await?.iter().flat_map(|answer| &answer.rows) {
@@ -199,10 +207,12 @@ impl Shared {
                 );
             }
         }
+
         let mut inside = Message::new();
         if lower.is_empty() {
             return Ok(inside);
         }
+
         let read = Message::of(&sql!(
             "visible_jobs",
             prefix,
@@ -214,6 +224,7 @@ impl Shared {
             .iter()
             .map(|row| row::get(row, "seq"))
             .collect::<Result<BTreeSet<u64>, _>>()?;
+
         let mut outside = Message::new();
         for (seq, (_, id, to)) in &lower {
             let letter = Hex(&to.as_str().as_bytes()[..1]);
@@ -226,12 +237,14 @@ impl Shared {
                 held = HELD,
                 held_from = HELD_FROM
             );
+
             if committed.contains(seq) {
                 outside.add(raise);
             } else if urgent.holders.contains(id) {
                 inside.add(raise);
             }
         }
+
         if !outside.is_empty() {
             outside.add(sql!(
                 "raise_in_groups",
@@ -243,6 +256,7 @@ impl Shared {
             self.scan_starts
                 .reset(lower.values().map(|(queue, ..)| queue));
         }
+
         Ok(inside)
     }
 }

@@ -3,7 +3,7 @@
 //! Every statement works without it, so it is no numbered migration, and no program has to wait for it. The
 //! server undoes an interrupted build, and the next program that connects starts another.
 //!
-//! Galera stops the writes of the whole cluster during a build, so there a large one is left to `goqueue migrate`.
+//! Galera stops the writes of the whole cluster during a build, so on Galera the index of a large table is left to `goqueue migrate`.
 
 use sqlx::{Connection, MySqlConnection};
 
@@ -47,19 +47,23 @@ pub(crate) async fn start(mut connection: MySqlConnection, prefix: &str) {
     let Ok((false, is_large)) = state(&mut connection, prefix).await else {
         return;
     };
+
     if is_large && is_galera(&mut connection).await.unwrap_or(true) {
         tracing::warn!(
             "{MISSING}; run `goqueue migrate` at a quiet time, since Galera stops all writes during the build"
         );
         return;
     }
+
     if !lock(&mut connection, prefix, 0).await.unwrap_or_default() {
         return;
     }
+
     let add = sql!("add_index", prefix);
     if !is_large && ask(&mut connection, &add).await.is_ok() {
         return;
     }
+
     tokio::spawn(async move {
         if let Err(error) = change(&mut connection, &add).await {
             tracing::warn!(%error, "{MISSING}; run `goqueue migrate`");

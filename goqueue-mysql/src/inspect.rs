@@ -32,7 +32,7 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
-/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Jobs in both states share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -49,6 +49,7 @@ impl Inspect for MysqlDriver {
             let first = answers.iter().flat_map(|answer| &answer.rows).next();
             first.map(|first| row::get(first, "most")).transpose()
         };
+
         let process = shared.settings.max_connections.into();
         let server = shared.call("diagnose", read).await?;
         Ok(server.map(|server| ConnectionLimits::new(process, server)))
@@ -184,6 +185,7 @@ impl Shared {
                 message
             })
             .await?;
+
         // Skip rows with invalid queue names, written by other programs.
         let rows = answers.iter().flat_map(|answer| &answer.rows);
         Ok(rows.filter_map(|row| row::queue(row).ok()).collect())

@@ -37,9 +37,11 @@ impl Shared {
                 retention = retention
             )
         };
+
         let each = queues.iter().zip(self.ask_each(queues, query).await?);
         let needed = each.filter_map(|(queue, needs)| (needs == Some(1)).then_some(queue));
         let queues: Vec<QueueName> = needed.cloned().collect();
+
         self.transact(|| self.maintain_once(&queues)).await
     }
 
@@ -50,17 +52,20 @@ impl Shared {
         };
         let retention = clock::millis(self.retention);
         let mut session = self.pool.session().await?;
+
         let mut message = Message::new();
         message.add(sql!("expired_records", self.settings.prefix, limit = MOST));
         let records = &session.finish(message).await?[0].rows;
         if self.drop_expired(&mut session, RECORDS, records).await? == MOST {
             done.next = Duration::ZERO;
         }
+
         for queue in queues {
             if self.free_lost_places(&mut session, queue).await? {
                 done.promoted += 1;
                 done.next = Duration::ZERO;
             }
+
             let queue = Name(queue);
             let mut message = Message::new();
             let letters = message.add(sql!(
@@ -77,6 +82,7 @@ impl Shared {
                 limit = MOST
             ));
             let answers = session.finish(message).await?;
+
             done.purged += answers[letters].matched;
             let freed = self
                 .drop_expired(&mut session, KEYS, &answers[keys].rows)
@@ -85,6 +91,7 @@ impl Shared {
                 done.next = Duration::ZERO;
             }
         }
+
         Ok(done)
     }
 
@@ -99,6 +106,7 @@ impl Shared {
         if found.is_empty() {
             return Ok(0);
         }
+
         let prefix = &self.settings.prefix;
         let mut message = Message::of(BEGIN);
         let locked = message.add(sql!(
@@ -111,6 +119,7 @@ impl Shared {
             time = time
         ));
         let locked = &session.open(message).await?[locked].rows;
+
         let mut message = Message::new();
         if !locked.is_empty() {
             message.add(sql!(
@@ -124,6 +133,7 @@ impl Shared {
         }
         message.add(COMMIT);
         session.finish(message).await?;
+
         Ok(locked.len() as u64)
     }
 }

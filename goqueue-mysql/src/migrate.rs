@@ -91,11 +91,14 @@ pub(crate) struct Server {
 pub async fn migrate(config: &Config) -> Result<Migrated> {
     let settings = MysqlConfig::of(config)?;
     let target = Target::of(config, &settings)?;
+
     let work = async {
         let mut connection = target.dial(settings.acquire_timeout).await?;
         check_server(&mut connection).await?;
+
         let migrated = bring_up(&mut connection, &settings.prefix).await?;
         id_index::build(&mut connection, &settings.prefix).await?;
+
         if log_index::is_missing(&mut connection, &settings.prefix).await? {
             let all = Vec::from_iter(
                 STEPS
@@ -106,10 +109,12 @@ pub async fn migrate(config: &Config) -> Result<Migrated> {
                 change(&mut connection, build).await?;
             }
         }
+
         // A failure to close cleanly does no harm.
         let _ = connection.close().await;
         Ok(migrated)
     };
+
     let migrated: Result<Migrated, Fault> = work.await;
     migrated.map_err(|fault| fault.during("migrate"))
 }
@@ -130,8 +135,10 @@ pub(crate) async fn prepare(
 ) -> Result<Server, Fault> {
     let mut server = check_server(connection).await?;
     check_engines(connection, &settings.prefix).await?;
+
     let state = state(connection, &settings.prefix).await?;
     refuse_newer(&state, &settings.prefix)?;
+
     if state.version < OURS {
         if !settings.auto_migrate {
             return Err(Error::from(ConfigError::new(
@@ -146,6 +153,7 @@ pub(crate) async fn prepare(
         }
         bring_up(connection, &settings.prefix).await?;
     }
+
     if log_index::is_missing(connection, &settings.prefix).await? {
         tracing::warn!(
             "{}; run `goqueue migrate` at a quiet time",
@@ -153,6 +161,7 @@ pub(crate) async fn prepare(
         );
         server.has_log_index = false;
     }
+
     Ok(server)
 }
 
@@ -168,6 +177,7 @@ fn refuse_newer(state: &State, prefix: &str) -> Result<(), Fault> {
         ))
         .into());
     }
+
     Ok(())
 }
 
@@ -191,6 +201,7 @@ pub(crate) async fn state(connection: &mut MySqlConnection, prefix: &str) -> Res
         }
         Err(fault) => return Err(fault),
     };
+
     match answers.first().and_then(|answer| answer.rows.first()) {
         Some(answer) => Ok(State {
             version: row::get(answer, "version")?,
@@ -206,7 +217,7 @@ pub(crate) async fn state(connection: &mut MySqlConnection, prefix: &str) -> Res
 /// Waits up to this many seconds for a named lock, and returns whether this connection may alter tables.
 ///
 /// Percona XtraDB Cluster and some versions of Galera refuse named locks. There each program goes ahead: the cluster runs
-/// one change of a table at a time, and each statement tolerates its own result.
+/// one change of a table at a time, and each statement is safe to run twice.
 pub(crate) async fn take_turn(
     connection: &mut MySqlConnection,
     lock: &str,
@@ -214,11 +225,13 @@ pub(crate) async fn take_turn(
 ) -> Result<bool, Fault> {
     const PROHIBITED: u16 = 1105;
     const NOT_SUPPORTED: u16 = 1235;
+
     ask(
         connection,
         &format!("SET SESSION lock_wait_timeout = {TABLE_WAIT}"),
     )
     .await?;
+
     match ask(
         connection,
         &format!("SELECT 1 FROM DUAL WHERE GET_LOCK({lock}, {wait})"),
@@ -240,6 +253,7 @@ async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<Migr
             "timed out after {LOCK_WAIT} s: another program is migrating the tables `{prefix}_*`"
         )));
     }
+
     let migrated = apply(connection, prefix).await;
     let _ = ask(connection, "SET SESSION lock_wait_timeout = DEFAULT").await;
     // The lock is released with the connection at the latest.
@@ -255,6 +269,7 @@ pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
         statements.extend(step.statements(prefix));
         statements.push(step.note(prefix));
     }
+
     let index = if from == 0 {
         sql!("add_index", prefix)
     } else {
@@ -298,16 +313,18 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
     change(connection, &table_of_versions(prefix)).await?;
     let state = state(connection, prefix).await?;
     refuse_newer(&state, prefix)?;
+
     let from = state.version;
     for step in STEPS.iter().filter(|step| step.version > from) {
         // Tables cannot be created in a transaction. An interrupted migration starts over, so each
-        // of its statements must tolerate its own result.
+        // of its statements must be safe to run twice.
         for statement in &step.statements(prefix) {
             if log_index::is_built_by(statement)
                 && log_index::would_stop_writes(connection, prefix).await?
             {
                 continue;
             }
+
             let is_of_log = statement.contains(&format!("{prefix}_queue_"));
             match change(connection, statement).await {
                 // A program that does not use the log may have dropped its tables.
@@ -315,9 +332,11 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
                 changed => changed?,
             }
         }
+
         change(connection, &step.note(prefix)).await?;
         tracing::info!(version = step.version, prefix, "migration applied");
     }
+
     Ok(Migrated {
         from,
         to: from.max(OURS),
@@ -331,6 +350,7 @@ pub(crate) async fn change(connection: &mut MySqlConnection, statement: &str) ->
     const TABLE_IN_USE: u16 = 1205;
     // In a cluster, another program's change of a table aborts the statements that use it.
     const DEADLOCK: u16 = 1213;
+
     let until = Instant::now() + Duration::from_secs(LOCK_WAIT.into());
     loop {
         match ask(connection, statement).await {

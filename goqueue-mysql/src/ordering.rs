@@ -5,9 +5,9 @@
 //! `lane_jobs` and takes no lock, so producers never wait for each other or for workers.
 //!
 //! - A push stores a job as blocked if the same transaction stores an earlier one with its key.
-//! - A claim that finds a job with an ordering key takes it if it is the current one, and otherwise
-//!   blocks it. Blocking needs the lock of the key's row, because the next job is chosen under that
-//!   lock. The claim never waits for it: if the row is locked, it skips the jobs, which stay visible
+//! - A claim that finds a job with an ordering key takes the job if it is current, and otherwise
+//!   blocks the job. Blocking needs the lock of the key's row, because the next job is chosen under that
+//!   lock. The claim never waits for the lock: if the row is locked, it skips the jobs, which stay visible
 //!   for the next claim.
 //! - Acking or dead-lettering the current job locks the row, makes the oldest remaining job the
 //!   current one, and makes it visible. If there is none, the row is deleted.
@@ -75,6 +75,7 @@ pub(crate) async fn choose(
     let mut chosen = Vec::new();
     let mut left = Vec::new();
     let mut has_blocked = false;
+
     for _ in 0..MOST_SCANS {
         let ordered = found.jobs.iter().filter_map(|job| {
             let key = job.ordering_key.clone()?;
@@ -87,6 +88,7 @@ pub(crate) async fn choose(
             })
         });
         let ordered: Vec<_> = ordered.collect();
+
         let decided = decide(session, &shared.settings.prefix, &ordered, message).await?;
         if !decided.block.is_empty() {
             has_blocked = true;
@@ -99,6 +101,7 @@ pub(crate) async fn choose(
                 held_from = HELD_FROM
             ));
         }
+
         for job in found.jobs.drain(..) {
             if decided.block.contains(&job.seq) {
                 continue;
@@ -110,9 +113,11 @@ pub(crate) async fn choose(
                 left.push(job.seq);
             }
         }
+
         if chosen.len() == scan.limit || !found.has_more {
             break;
         }
+
         limit = MOST_SCANNED.min(2 * limit).max(scan.limit);
         // A transaction does not skip rows that it has locked itself.
         let seen = chosen.iter().map(|job| job.seq).chain(left.iter().copied());
@@ -120,16 +125,19 @@ pub(crate) async fn choose(
             seen if seen.is_empty() => seen,
             seen => format!("AND seq NOT IN ({seen})"),
         };
+
         let mut next = shared.scan(queue, scan.priority, limit);
         next.reads_sizes = scan.reads_sizes;
         shared.put_scan(message, &mut next, &except);
         let answers = session.open(mem::take(message)).await?;
         found = shared.read_scan(&next, &answers)?;
     }
+
     if !left.is_empty() {
         // The next scan must not start after these jobs.
         shared.scan_starts_of(scan.priority).reset([queue]);
     }
+
     Ok(Found {
         // Without progress, the remaining jobs wait for another transaction.
         has_more: (found.has_more || !left.is_empty()) && (has_blocked || !chosen.is_empty()),
@@ -149,6 +157,7 @@ async fn decide(
     if jobs.is_empty() {
         return Ok(decided);
     }
+
     let keys: BTreeSet<&OrderingKey> = jobs.iter().map(|job| &job.key).collect();
     let mut question = Message::new();
     let read = question.add(sql!(
@@ -163,6 +172,7 @@ async fn decide(
     decided
         .run
         .extend(jobs.iter().filter(is_its_turn).map(|c| c.seq));
+
     let others: Vec<_> = jobs.iter().filter(|c| !is_its_turn(c)).collect();
     if others.is_empty() {
         return Ok(decided);
@@ -174,6 +184,7 @@ async fn decide(
         .filter(|key| !seen.contains_key(key))
         .copied()
         .collect();
+
     let mut question = Message::new();
     if !missing.is_empty() {
         let rows = points(missing.iter().map(|key| (*key, 0)));
@@ -186,6 +197,7 @@ async fn decide(
     } else {
         Some(question.add(first_jobs(prefix, &missing)))
     };
+
     let answers = session.open(question).await?;
     let mut locked = current_jobs(&answers[locked].rows)?;
     let first = match first {
@@ -193,6 +205,7 @@ async fn decide(
         None => BTreeMap::new(),
     };
 
+    // 0 means that a key has no current job yet.
     let mut opened = BTreeMap::new();
     for (key, current) in locked.iter_mut().filter(|(_, current)| **current == 0) {
         *current = first.get(key).copied().unwrap_or_default();
@@ -202,6 +215,7 @@ async fn decide(
         let rows = points(opened.iter().map(|(key, seq)| (key, *seq)));
         message.add(sql!("point_lanes", prefix, rows = rows));
     }
+
     for job in others {
         match locked.get(&job.key) {
             Some(pointer) if *pointer == job.seq => decided.run.insert(job.seq),
@@ -209,6 +223,7 @@ async fn decide(
             None => false,
         };
     }
+
     Ok(decided)
 }
 
@@ -217,7 +232,7 @@ pub(crate) fn join(message: &mut Message, prefix: &str, jobs: &[&NewJob]) {
     join_numbered(message, prefix, &numbered(jobs));
 }
 
-/// Returns the jobs with an ordering key, with their positions among all and their keys.
+/// Returns each job that has an ordering key, with its index in `jobs` and its key.
 pub(crate) fn numbered<'a>(jobs: &[&'a NewJob]) -> Vec<(usize, &'a NewJob, &'a str)> {
     let keyed = |(n, job): (usize, &&'a NewJob)| Some((n, *job, job.ordering_key.as_deref()?));
     jobs.iter().enumerate().filter_map(keyed).collect()
@@ -237,6 +252,7 @@ pub(crate) fn join_numbered(
             "({queue}, {key}, LAST_INSERT_ID() + {n} * @@auto_increment_increment)"
         )
     });
+
     if !rows.is_empty() {
         message.add(sql!("insert_lane_jobs", prefix, rows = rows));
     }
@@ -264,6 +280,7 @@ pub(crate) async fn lock_or_open(
     let read = question.add(sql!("read_lanes", prefix, lanes = where_keys(keys)));
     let there = current_jobs(&session.open(question).await?[read].rows)?;
     let missing: Vec<&OrderingKey> = keys.iter().filter(|key| !there.contains_key(key)).collect();
+
     let mut question = Message::new();
     if !missing.is_empty() {
         let rows = points(missing.into_iter().map(|key| (key, 0)));
@@ -287,6 +304,7 @@ pub(crate) async fn leave(
         let places = queues.entry(&job.key.queue).or_default();
         places.push(job);
     }
+
     let gone: BTreeSet<u64> = ended.iter().map(|job| job.seq).collect();
     let is_free = |pointer: &u64| *pointer == 0 || gone.contains(pointer);
     let moving: Vec<&OrderingKey> = locked
@@ -294,6 +312,7 @@ pub(crate) async fn leave(
         .filter(|(_, pointer)| is_free(pointer))
         .map(|(key, _)| key)
         .collect();
+
     let mut question = Message::new();
     for (queue, places) in queues {
         let places = joined(places, " UNION ALL ", |text, OrderedJob { key, seq }| {
@@ -312,6 +331,7 @@ pub(crate) async fn leave(
     } else {
         Some(question.add(first_jobs(prefix, &moving)))
     };
+
     let answers = session.open(question).await?;
     let Some(first) = first else {
         return Ok(BTreeSet::new());
@@ -325,6 +345,7 @@ pub(crate) async fn leave(
     if !empty.is_empty() {
         message.add(sql!("close_lanes", prefix, lanes = where_keys(empty)));
     }
+
     if !next.is_empty() {
         let rows = points(next.iter().map(|(key, seq)| (key, *seq)));
         message.add(sql!("point_lanes", prefix, rows = rows));
@@ -336,6 +357,7 @@ pub(crate) async fn leave(
             held_from = HELD_FROM
         ));
     }
+
     Ok(next.into_keys().map(|key| key.queue).collect())
 }
 

@@ -13,6 +13,7 @@ fn config() -> ProptestConfig {
         failure_persistence: None,
         ..ProptestConfig::default()
     };
+
     match std::env::var_os("PROPTEST_CASES") {
         Some(_) => default,
         None => ProptestConfig {

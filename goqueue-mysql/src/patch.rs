@@ -23,6 +23,8 @@ impl Shared {
                 Hex(bytes)
             )
         });
+
+        // The new value alternates between unchanged parts and new bytes. `SUBSTRING` counts from 1.
         let starts = patch.changes.iter().map(|(at, bytes)| at + bytes.len());
         let changes = [0].into_iter().chain(starts).zip(&patch.changes);
         let changes = joined(changes, "", |text, (start, (at, bytes))| {
@@ -30,6 +32,7 @@ impl Shared {
             let length = at - start;
             write!(text, "SUBSTRING(value, {from}, {length}), {}, ", Hex(bytes))
         });
+
         let mut message = Message::new();
         message.add(BEGIN);
         let changed = message.add(sql!(
@@ -45,6 +48,7 @@ impl Shared {
             patched = format!("CONCAT({changes}SUBSTRING(value, {}))", patch.end() + 1)
         ));
         message.add(COMMIT);
+
         let answers = self.ask(|| message.clone()).await?;
         let value = |row| row::get::<&[u8]>(row, "value").map(|value| patch.result(value.to_vec()));
         answers[changed + 1].rows.first().map(value).transpose()

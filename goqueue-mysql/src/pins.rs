@@ -1,4 +1,6 @@
-//! The start and the removal of jobs with unique keys. A transaction pins such a job with a lock on the row of its key, which no claim needs.
+//! Starts and removes jobs with unique keys.
+//!
+//! A transaction *pins* such a job by locking the row of its key. A pinned job must not start or be removed. It can still be claimed, since a claim does not lock that row.
 
 use goqueue_core::{JobId, QueueName, driver::KeyHolder};
 use sqlx::mysql::MySqlRow;
@@ -21,6 +23,7 @@ impl Shared {
         if !waits {
             return self.transact(|| self.start_once(jobs, false)).await;
         }
+
         match self.with_timeout(self.start_once(jobs, true)).await {
             Err(fault) if fault.is_contention() => Ok(vec![false; jobs.len()]),
             answer => answer,
@@ -38,15 +41,19 @@ impl Shared {
         for job in jobs {
             keys.push(Some(row::queue(job)?).zip(row::get(job, "unique_key")?));
         }
+
         let all = Vec::from_iter(keys.iter().flatten());
         if all.is_empty() {
             return Ok(Vec::from_iter(jobs));
         }
+
+        // A key is pinned if the plain read finds it and `SKIP LOCKED` does not.
         let mut question = Message::of(&self.known_keys(&all, ""));
         question.add(self.known_keys(&all, "FOR UPDATE SKIP LOCKED"));
         let answers = session.open(question).await?;
         let known = parse(&values(&answers[..1])?).unwrap_or_default();
         let locked = parse(&values(&answers[1..])?).unwrap_or_default();
+
         let is_pinned = |key: &Key| known.contains_key(key) && !locked.contains_key(key);
         let free = jobs
             .iter()
@@ -71,6 +78,7 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(0);
         }
+
         let mut message = Message::of(BEGIN);
         let locked = message.add(sql!(
             "lock_blocked",
@@ -78,6 +86,7 @@ impl Shared {
             seqs = list(seqs)
         ));
         let answers = session.open(message).await?;
+
         let deleted = self
             .delete_and_commit(session, queue, &answers[locked].rows, false)
             .await?;
@@ -91,6 +100,7 @@ impl Shared {
         );
         let prefix = &self.settings.prefix;
         let all = Vec::from_iter(&keys);
+
         let mut session = self.pool.session().await?;
         let mut question = Message::new();
         let lock = if waits && session.may_wait() {
@@ -101,6 +111,7 @@ impl Shared {
         question.add(BEGIN);
         let known = question.add(self.known_keys(&all, ""));
         let locked = question.add(self.known_keys(&all, lock));
+
         let mut freeing = Vec::new();
         for (at, job) in jobs.iter().enumerate().filter(|(_, job)| job.frees_key) {
             let id = job.id.as_uuid();
@@ -118,12 +129,14 @@ impl Shared {
                 )),
             ));
         }
+
         let answers = if freeing.is_empty() {
             question.add(COMMIT);
             session.finish(question).await?
         } else {
             session.open(question).await?
         };
+
         let holders =
             |at: usize| Ok::<_, Fault>(parse(&values(&answers[at..=at])?).unwrap_or_default());
         let known = holders(known)?;
@@ -134,6 +147,7 @@ impl Shared {
         if freeing.is_empty() {
             return Ok(may_start);
         }
+
         let mut message = Message::new();
         for (at, found) in freeing
             .into_iter()
@@ -145,6 +159,7 @@ impl Shared {
                 .rows
                 .first()
                 .map_or(Ok(0), |row| row::get(row, "seq"))?;
+
             let queue = Name(&job.queue);
             let key = Hex(job.key.as_bytes());
             let id = Hex(id.as_bytes());
@@ -157,6 +172,7 @@ impl Shared {
                 id = id
             ));
         }
+
         message.add(COMMIT);
         session.finish(message).await?;
         Ok(may_start)

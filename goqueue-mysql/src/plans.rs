@@ -39,16 +39,19 @@ impl Tables {
         let (scheme, rest) = url.split_once("://").unwrap();
         let server = format!("{scheme}://{}", rest.split('/').next().unwrap());
         let database = format!("goqueue_plans_{}", JobId::new().as_uuid().simple());
+
         let options: MySqlConnectOptions = format!("{server}/mysql").parse().unwrap();
         let mut connection = options.disable_statement_logging().connect().await.unwrap();
         run(&mut connection, &format!("CREATE DATABASE {database}")).await;
         run(&mut connection, &format!("USE {database}")).await;
+
         let config = Config::from_toml(
             "[mysql]\nacquire_timeout = '3m'\nanswer_timeout = '3m'\nidle_timeout = '20m'",
         )
         .unwrap()
         .with_driver(&*format!("{server}/{database}"));
         let driver = MysqlDriver::connect(&config).await.unwrap();
+
         Self {
             connection,
             driver,
@@ -66,6 +69,7 @@ impl Tables {
             "SELECT a.d + 10 * b.d + 100 * c.d + 1000 * d.d AS n \
              FROM {ten} a, {ten} b, {ten} c, {ten} d"
         );
+
         let text = format!(
             "INSERT INTO goqueue_jobs (queue, id, visible_after, body) \
              SELECT 'q', UNHEX(REPLACE(UUID(), '-', '')), {due}, REPEAT('x', 100) FROM ({numbers}) numbers \
@@ -83,6 +87,7 @@ impl Tables {
             let rows = sqlx::raw_sql(AssertSqlSafe(text))
                 .fetch_all(&mut self.connection)
                 .await;
+
             let column = |row: &MySqlRow, name: &str| {
                 let value: Option<String> = row.try_get_unchecked(name).unwrap();
                 value.unwrap_or_default()
@@ -93,6 +98,7 @@ impl Tables {
                     .map(|row| ["table", "type", "key", "Extra"].map(|name| column(row, name))),
             );
         }
+
         plan
     }
 
@@ -118,6 +124,7 @@ fn uses(plan: &[[String; 4]], key: &str) {
         .filter(|[table, ..]| table != "verdict" && table != "ended")
         .collect();
     assert!(!ours.is_empty(), "{plan:?}");
+
     for [table, kind, used, extra] in ours {
         // See `scan.sql`.
         let key = if table == "claimed" { "PRIMARY" } else { key };
@@ -141,6 +148,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     tables.fill(READY, "n").await;
     let far = format!("{} + 86400000 + n", crate::clock::NOW);
     tables.fill(DELAYED, &far).await;
+
     let name = QueueName::new("q").unwrap();
     let queue = Name(&name);
     let seqs = list(1000..1100);
@@ -153,6 +161,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     let keys = lanes.replace("ordering_key", "unique_key");
     let verdicts = "SELECT 1 AS seq, 1 AS token, x'61' AS id, 100 AS delay, x'61' AS error, \
                     'x' AS reason UNION ALL SELECT 2, 1, x'62', 100, x'62', 'x'";
+
     // The optimizer scans small tables, so these need enough rows.
     let never = crate::clock::NEVER;
     for (table, columns, values) in [
@@ -209,6 +218,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "ready",
     );
+
     let from = "AND ((visible_after = 500 AND seq > 9) OR visible_after > 500)";
     uses(
         &tables
@@ -224,11 +234,13 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "ready",
     );
+
     let plan = tables
         .explain(sql!("next_due", PREFIX, queue = queue))
         .await;
     assert_eq!(plan[0][2], "ready", "{plan:?}");
     assert!(!plan[0][3].contains("filesort"), "{plan:?}");
+
     uses(
         &tables
             .explain(sql!("take", PREFIX, lease = 1, seqs = seqs))
@@ -239,6 +251,7 @@ async fn every_statement_uses_its_index(variable: &str) {
         &tables.explain(sql!("fetch", PREFIX, seqs = seqs)).await,
         "PRIMARY",
     );
+
     uses(
         &tables
             .explain(sql!(
@@ -263,6 +276,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+
     uses(
         &tables.explain(sql!("lock_jobs", PREFIX, seqs = seqs)).await,
         "PRIMARY",
@@ -273,6 +287,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+
     let replace = sql!("replace_tokens", PREFIX, leases = leases, step = 1);
     uses(&tables.explain(replace).await, "PRIMARY");
     uses(
@@ -287,6 +302,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+
     uses(
         &tables
             .explain(sql!("retry", PREFIX, verdicts = verdicts))
@@ -304,11 +320,13 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+
     let plan = tables
         .explain(sql!("dead_letter_jobs", PREFIX, verdicts = verdicts))
         .await;
     let jobs: Vec<_> = plan.iter().filter(|row| row[0] == "job").cloned().collect();
     uses(&jobs, "PRIMARY");
+
     uses(
         &tables
             .explain(sql!("key_holders", PREFIX, keys = keys))
@@ -326,6 +344,7 @@ async fn every_statement_uses_its_index(variable: &str) {
         &tables.explain(sql!("free_keys", PREFIX, keys = keys)).await,
         "PRIMARY",
     );
+
     uses(
         &tables
             .explain(sql!("read_lanes", PREFIX, lanes = lanes))
@@ -344,6 +363,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "PRIMARY",
     );
+
     uses(
         &tables
             .explain(sql!(
@@ -362,6 +382,7 @@ async fn every_statement_uses_its_index(variable: &str) {
             .await,
         "taken",
     );
+
     let plan = tables
         .explain(sql!(
             "find_job",
@@ -408,6 +429,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     ] {
         uses(&tables.explain(statement).await, "PRIMARY");
     }
+
     uses(
         &tables
             .explain(sql!("expired_records", PREFIX, limit = 500))
@@ -415,7 +437,7 @@ async fn every_statement_uses_its_index(variable: &str) {
         "expired",
     );
 
-    // The open reservation has locked only the rows it returned: the next one gets others.
+    // The open reservation has locked only the rows it returned: the next reservation gets other rows.
     let before = rows_read(&mut tables.connection).await;
     let mut open = Message::new();
     open.add(BEGIN);
@@ -430,11 +452,13 @@ async fn every_statement_uses_its_index(variable: &str) {
     ));
     let answers = send(&mut tables.connection, open).await.unwrap();
     assert_eq!(answers[place].rows.len(), 10);
+
     let read = rows_read(&mut tables.connection).await - before;
     assert!(
         (10..=20).contains(&read),
         "{read} rows read for 10 of {READY} jobs"
     );
+
     let jobs = claim(&tables.driver, 10).await;
     assert_eq!(jobs.len(), 10, "one reservation must not block another");
     run(&mut tables.connection, "ROLLBACK").await;

@@ -43,11 +43,12 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(target: Target, settings: &MysqlConfig) -> Self {
-        // The server would keep the locks of a frozen or unreachable process for eight hours.
+        // With its default `wait_timeout`, the server would keep the locks of a frozen or unreachable process for eight hours.
         let silence = settings
             .idle_timeout
             .saturating_add(settings.answer_timeout);
         let silence = silence.as_secs().min(24 * 3_600) + 10;
+
         let dialer = Dialer {
             target,
             limit: settings.acquire_timeout,
@@ -77,6 +78,7 @@ impl Pool {
     pub(crate) async fn patient_session(&self, patience: Duration) -> Result<Session<'_>, Fault> {
         let give_up = Instant::now() + patience;
         let mut backoff = TransientBackoff::new();
+
         loop {
             match self.session().await {
                 Err(fault) if fault.is_unconnected() => {
@@ -97,7 +99,7 @@ impl Pool {
         Some(Session::new(connection, self))
     }
 
-    /// Returns whether a new connection may succeed where one has failed like this, because it has another login.
+    /// Returns whether `fault` is a denial that a new connection may avoid, because the credentials can change.
     pub(crate) fn needs_new_login(&self, fault: &Fault) -> bool {
         self.login_may_change && fault.is_denial()
     }

@@ -4,7 +4,7 @@
 //! long text than to store its rows.
 //!
 //! A job for a worker that waits in this process is stored under that worker's lease. That takes one statement and one
-//! commit, where a push and a claim take two. It must not overtake other jobs, so any other push through this driver
+//! commit, where a push and a claim take two. Such a job must not overtake other jobs, so any other push through this driver
 //! withdraws the worker's offer. Queues with jobs from `enqueue_in` have no such pushes, since the driver does not see
 //! those commits.
 
@@ -61,27 +61,32 @@ impl Shared {
             .zip(&refusals)
             .filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<&NewJob> = accepted.map(|(job, _)| job).collect();
+
         let mut outcomes = Vec::new();
         if !accepted.is_empty() {
             let keys = self.acquire_keys(unique_keys(&accepted)).await?;
             outcomes = self
                 .transact(|| self.store(&accepted, attempts, &keys))
                 .await?;
+
             for job in &accepted {
                 self.note_priority(&job.queue, &job.body).await;
             }
             self.join_pushed(&accepted).await;
+
             let mut urgent = Urgent::default();
             for (job, outcome) in accepted.iter().zip(&outcomes) {
                 urgent.add(job, outcome);
             }
             self.raise(&urgent, false).await;
         }
+
         let is_ready = |(job, outcome): &(&&NewJob, &PushOutcome)| {
             job.delay.is_zero() && matches!(outcome, PushOutcome::Stored)
         };
         let ready = accepted.iter().zip(&outcomes).filter(is_ready);
         self.dispatcher.wake(ready.map(|(job, _)| &job.queue));
+
         let mut outcomes = outcomes.into_iter();
         let outcome = |refusal: Option<Error>| match refusal {
             Some(error) => Some(PushOutcome::Refused(error)),
@@ -102,12 +107,14 @@ impl Shared {
             self.known_keys(&Vec::from_iter(&keys), "FOR UPDATE NOWAIT")
         };
         session.keep_keys(keys, try_lock).await?;
+
         let connection = session.connection()?;
         let prefix = &*self.settings.prefix;
         let has_keys = |job: &&NewJob| job.unique.is_some() || job.ordering_key.is_some();
         let is_one_statement = attempts.is_empty()
             && !jobs.iter().any(has_keys)
             && chunks(jobs, MOST_ROWS, size).count() == 1;
+
         let stored = if is_one_statement {
             let stored = insert(connection, prefix, jobs, &mut HashSet::new()).await;
             stored.map(|()| jobs.iter().map(|_| PushOutcome::Stored).collect())
@@ -117,7 +124,7 @@ impl Shared {
         session.end(stored).await
     }
 
-    /// Stores a job that is due now and has no keys under a lease, with a single statement.
+    /// Stores a job under a lease, with a single statement. The job is due now and has no keys.
     ///
     /// Stores it without a lease if it might overtake jobs of the program's own transactions, or if
     /// its queue may be missing in the table of queues, which a claim adds it to.
@@ -134,6 +141,7 @@ impl Shared {
                 _ => Ok(None),
             };
         }
+
         let seq = self.transact(|| self.insert_leased(&job, lease)).await?;
         let delivery = Delivery::first(seq, &job);
         Ok(Some(Reserved {
@@ -159,6 +167,7 @@ impl Shared {
             .bind(clock::millis(lease))
             .execute(session.connection()?)
             .await;
+
         let stored = session.end(stored.map_err(Fault::from)).await?;
         Ok(stored.last_insert_id())
     }
@@ -174,6 +183,7 @@ impl Shared {
                 limit,
             });
         }
+
         let unique = job.unique.as_ref().map(|UniqueKey { key, .. }| key);
         for (what, key) in [
             ("ordering key", job.ordering_key.as_ref()),
@@ -187,6 +197,7 @@ impl Shared {
                 });
             }
         }
+
         None
     }
 }
@@ -233,6 +244,7 @@ pub(crate) async fn store_in(
         }
         None => Holders::new(),
     };
+
     let mut taken = HashSet::new();
     let outcomes: Vec<_> = jobs
         .iter()
@@ -241,6 +253,7 @@ pub(crate) async fn store_in(
     let stored = jobs.iter().zip(&outcomes);
     let stored = stored.filter(|(_, outcome)| matches!(outcome, PushOutcome::Stored));
     let stored: Vec<&NewJob> = stored.map(|(job, _)| *job).collect();
+
     let mut ordering_keys = HashSet::new();
     for some in chunks(&stored, MOST_ROWS, size) {
         if !message.is_empty() {
@@ -248,6 +261,7 @@ pub(crate) async fn store_in(
         }
         insert(connection, prefix, some, &mut ordering_keys).await?;
         ordering::join(&mut message, prefix, some);
+
         for (n, job) in some.iter().enumerate() {
             if let Some(earlier) = attempts.get(&job.id) {
                 let error = earlier.last_error.as_deref().map(shortened);
@@ -263,10 +277,11 @@ pub(crate) async fn store_in(
             }
         }
     }
+
     Ok((outcomes, message))
 }
 
-/// `taken` contains the keys of earlier jobs in the batch.
+/// Returns whether a job is stored or is a duplicate. `taken` contains the keys of earlier jobs in the batch.
 fn outcome<'a>(
     job: &'a NewJob,
     holders: &Holders,
@@ -275,6 +290,7 @@ fn outcome<'a>(
     let Some(UniqueKey { key, .. }) = &job.unique else {
         return PushOutcome::Stored;
     };
+
     match holders.get(&(job.queue.clone(), key.clone().into_bytes())) {
         Some(holder) if !holder.is_new(job.id) => PushOutcome::Duplicate(holder.id),
         // A job that appears twice in a batch is its own duplicate.
@@ -283,7 +299,7 @@ fn outcome<'a>(
     }
 }
 
-/// `ordering_keys` contains those of earlier jobs in the transaction, which block these.
+/// Inserts jobs with one statement. `ordering_keys` has the keys of earlier jobs in the transaction; a job with such a key is stored as blocked.
 async fn insert<'a>(
     connection: &mut MySqlConnection,
     prefix: &str,
@@ -293,6 +309,7 @@ async fn insert<'a>(
     let row = format!("(?, ?, ?, ?, ?, {NOW} + ?)");
     let rows = vec![row; jobs.len()].join(", ");
     let mut query = sqlx::query(AssertSqlSafe(sql!("insert_jobs", prefix, rows = rows)));
+
     for job in jobs {
         let key = job.ordering_key.as_deref();
         let is_blocked = key.is_some_and(|key| !ordering_keys.insert((&job.queue, key)));
@@ -304,6 +321,7 @@ async fn insert<'a>(
             .bind(&job.body[..])
             .bind(routing::visible_in(job) + if is_blocked { clock::HELD } else { 0 });
     }
+
     query.execute(connection).await?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Servers and tables on which the driver's statements would succeed, and still lose jobs or run them twice.
+//! Refuses servers and tables on which the driver's statements would succeed, and still lose jobs or run them twice.
 
 use sqlx::MySqlConnection;
 
@@ -34,7 +34,7 @@ const IMITATIONS: [(&str, &str); 4] = [
 ];
 const UNORDERED: &str =
     "its AUTO_INCREMENT is not consecutive, so ordering keys would point to other jobs";
-/// Such servers that are not known to be unsafe. The first two may have shards.
+/// Other servers with the protocol of MySQL, which are not known to be unsafe. The first two may have shards.
 const UNTESTED: [&str; 5] = ["Vitess", "PlanetScale", "OceanBase", "StarRocks", "Doris"];
 
 /// Refuses servers on which jobs are unsafe. Returns a warning for others that are neither MySQL nor MariaDB.
@@ -43,15 +43,18 @@ pub(crate) async fn check_name(connection: &mut MySqlConnection) -> Result<Optio
     let Some(answer) = answers.first().and_then(|answer| answer.rows.first()) else {
         return Ok(None);
     };
+
     let version: String = row::get(answer, "version")?;
     let comment: String = row::get(answer, "comment")?;
     let text = format!("{version} {comment}").to_ascii_lowercase();
     let is_named = |name: &&str| text.contains(&name.to_ascii_lowercase());
+
     if let Some((name, why)) = IMITATIONS.iter().find(|(name, _)| is_named(name)) {
         return Err(Fault::Unusable(format!(
             "{name} is not supported: {why}; got `{version}`"
         )));
     }
+
     if UNTESTED[..2].iter().any(is_named) {
         let answers = match ask(connection, "SHOW VITESS_SHARDS").await {
             Err(fault) if !fault.is_transient() => Vec::new(),
@@ -61,9 +64,11 @@ pub(crate) async fn check_name(connection: &mut MySqlConnection) -> Result<Optio
         let shards: Vec<String> = rows
             .map(|shard| row::get(shard, "Shards"))
             .collect::<Result<_, _>>()?;
+
         let database: Option<String> = row::get(answer, "db")?;
         check_shards(&database.unwrap_or_default(), &shards)?;
     }
+
     let warning = |name| format!("{name} is untested: {NOT_INNODB}; got `{version}`");
     Ok(UNTESTED.into_iter().find(is_named).map(warning))
 }
@@ -92,6 +97,7 @@ pub(crate) async fn check_engines(
     let Some(table) = answers.first().and_then(|answer| answer.rows.first()) else {
         return Ok(());
     };
+
     let name: String = row::get(table, "name")?;
     let engine: String = row::get(table, "engine")?;
     Err(Fault::Unusable(format!(
@@ -106,16 +112,19 @@ pub(crate) async fn check_server(connection: &mut MySqlConnection) -> Result<Ser
             "the server did not report its version".into(),
         ));
     };
+
     let version: String = row::get(answer, "version")?;
     match check_name(connection).await? {
-        // The number in its version does not show what it supports.
+        // The version number of an untested server does not show what that server supports.
         Some(warning) => tracing::warn!("{warning}"),
         None => check_version(&version)?,
     }
+
     let database: Option<String> = row::get(answer, "db")?;
     if database.is_none() {
         return Err(Fault::Unusable("no database selected".into()));
     }
+
     let max_packet: u64 = row::get(answer, "max_packet")?;
     let max_packet = usize::try_from(max_packet).unwrap_or(usize::MAX);
     Ok(Server {
@@ -137,6 +146,7 @@ pub(crate) fn check_version(version: &str) -> Result<(), Fault> {
         numbers.next().unwrap_or_default(),
         numbers.next().unwrap_or_default(),
     );
+
     let (name, oldest) = if is_mariadb(version) {
         ("MariaDB", OLDEST_MARIADB)
     } else {
@@ -145,6 +155,7 @@ pub(crate) fn check_version(version: &str) -> Result<(), Fault> {
     if found >= oldest {
         return Ok(());
     }
+
     Err(Fault::Unusable(format!(
         "expected {name} {}.{} or later, which has SKIP LOCKED; got `{version}`",
         oldest.0, oldest.1
@@ -174,6 +185,7 @@ mod tests {
         ] {
             assert!(check_version(version).is_ok(), "{version}");
         }
+
         for (version, name) in [
             ("10.5.9-MariaDB", "MariaDB 10.6"),
             ("5.7.44-log", "MySQL 8.0"),

@@ -2,7 +2,7 @@
 //!
 //! While a job with low priority is ready, its `visible_after` is one [`STEP`] lower, and with high priority two. So each
 //! priority has its own range of the index `ready`. The server has no partial index that would find such jobs when they
-//! become due. Instead, workers read each job that becomes due, in the queues that have ever had a priority.
+//! become due. Instead, workers read each job that becomes due, in the queues that have ever had a priority, and *sort* it: they move it into the range of its priority.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -38,7 +38,7 @@ pub(crate) const OFFSET: &str =
     r#"1000000000000000 * FIELD(LEFT(job.body, 11), '{"route":"l', '{"route":"h')"#;
 /// The most jobs that one call reads.
 const MOST: usize = 1_000;
-/// How long after it is due a job may be committed and is still sorted, in milliseconds.
+/// A job is still sorted if it is committed up to this many milliseconds after it became due.
 const SLACK: i64 = 200;
 
 /// The columns `visible_after` and `seq`.
@@ -79,14 +79,14 @@ impl Shared {
         })
     }
 
-    /// Notes a queue if this job has a priority. Pushes and claims both do so, which makes up for a failure.
+    /// Records that a queue uses priorities, if this job has one. Both pushes and claims call this, in case one of the writes fails.
     pub(crate) async fn note_priority(&self, queue: &QueueName, body: &[u8]) {
         if self.is_first_priority(queue, body) {
             self.note_queue(queue).await;
         }
     }
 
-    /// Does the same in a task, so that the caller's transaction waits for no connection.
+    /// Like `note_priority`, but in a task, so that the caller's transaction waits for no connection.
     pub(crate) fn note_priority_soon(self: &Arc<Self>, job: &NewJob) {
         if self.is_first_priority(&job.queue, &job.body) {
             let shared = Arc::clone(self);
@@ -106,6 +106,7 @@ impl Shared {
             queue = Name(queue),
             never = NEVER
         );
+
         if let Err(error) = Box::pin(self.ask(|| Message::of(&note))).await {
             tracing::debug!(%error, %queue, "failed to note that a queue has priorities");
         }
@@ -127,6 +128,7 @@ impl Shared {
             limit = MOST
         );
         let answers = self.ask(|| Message::of(&read)).await?;
+
         let job = |row| {
             let cursor = (row::get(row, "visible_after")?, row::get(row, "seq")?);
             Ok((cursor, Route::of(row::get(row, "route")?)))
@@ -157,8 +159,10 @@ impl Shared {
                 return Ok(ReadyPriorities::new([false; 3], false));
             }
         };
+
         let start = self.priorities.sorted.lock().get(queue).copied();
         let jobs = self.routes(queue, start.unwrap_or((-STEP / 2, 0))).await?;
+
         let mut message = Message::new();
         for priority in [Priority::High, Priority::Low] {
             let own = jobs.iter().filter(|(_, route)| route.priority == priority);
@@ -175,6 +179,7 @@ impl Shared {
                 ));
             }
         }
+
         let found = [Priority::High, Priority::Normal, Priority::Low].map(|priority| {
             message.add(sql!(
                 "any_ready",
@@ -184,6 +189,7 @@ impl Shared {
             ))
         });
         let answers = self.ask(|| message.clone()).await?;
+
         let last = jobs.get(MOST - 1).map(|(cursor, _)| *cursor);
         self.priorities
             .sorted
@@ -201,6 +207,7 @@ impl Shared {
         let queue = Name(queue);
         let key = Hex(key.as_bytes());
         let id = Hex(uuid.as_bytes());
+
         let mut session = self.pool.session().await?;
         let mut question = Message::new();
         let mut message = Message::new();
@@ -216,6 +223,7 @@ impl Shared {
             .rows
             .first()
             .map_or(Ok(0), |row| row::get(row, "seq"))?;
+
         message.add(sql!(
             "free_key",
             prefix,
@@ -255,6 +263,7 @@ impl Routing for MysqlDriver {
             queue = Name(queue),
             key = Hex(key.as_bytes())
         );
+
         let holder = async {
             let answers = shared.ask(|| Message::of(&find)).await?;
             answers[0].rows.first().map(row::id).transpose()
@@ -270,6 +279,7 @@ impl Routing for MysqlDriver {
             queue = Name(search.queue),
             key = Hex(search.ordering_key.as_bytes())
         );
+
         let ids = async {
             let mut ids = Vec::new();
             for row in &shared.ask(|| Message::of(&find)).await?[0].rows {
@@ -296,6 +306,7 @@ impl Routing for MysqlDriver {
             key = Hex(ordering_key.as_bytes()),
             limit = limit
         );
+
         let bodies = async {
             let answers = shared.ask(|| Message::of(&find)).await?;
             answers[0]

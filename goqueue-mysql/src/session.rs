@@ -50,12 +50,11 @@ pub(crate) async fn send(
     Ok(answers)
 }
 
-/// Does the same in the program's own transaction, which may continue after a call is cancelled
+/// Like `send`, but in the program's own transaction, which may continue after a call is cancelled
 /// halfway.
 ///
 /// Every message ends with an error that is read and ignored here. If the call was cancelled,
-/// nothing reads it, and the next statement in the transaction fails with it, even a commit. Its number
-/// tells it from the one of an earlier call. Only text may be sent: sqlx loses track of the results if a
+/// nothing reads it, and the next statement in the transaction fails with it, even a commit. Each message uses another error number, so that the error of an earlier call is not mistaken for its own. Only text may be sent: sqlx loses track of the results if a
 /// prepared statement is cancelled.
 pub(crate) async fn send_in_given(
     connection: &mut MySqlConnection,
@@ -67,11 +66,13 @@ pub(crate) async fn send_in_given(
         packet.push_str(&format!(
             "SIGNAL SQLSTATE '45000' SET MYSQL_ERRNO = {end}, MESSAGE_TEXT = '{MESSAGE}'"
         ));
+
         match collect(connection, packet, &mut answers).await {
             Err(sqlx::Error::Database(error)) if number_of(&*error) == Some(end) => {}
             answer => answer?,
         }
     }
+
     Ok(answers)
 }
 
@@ -88,6 +89,7 @@ async fn collect(
 ) -> Result<(), sqlx::Error> {
     let mut answer = Answer::default();
     let mut stream = sqlx::raw_sql(AssertSqlSafe(packet)).fetch_many(connection);
+
     while let Some(item) = stream.try_next().await? {
         match item {
             Either::Right(row) => answer.rows.push(row),
@@ -98,6 +100,7 @@ async fn collect(
             }
         }
     }
+
     Ok(())
 }
 
@@ -186,11 +189,13 @@ impl<'a> Session<'a> {
         if fault.is_answer() && !fault.is_read_only() {
             self.roll_back().await;
         }
+
         if self.pool.needs_new_login(&fault)
             && let Some(connection) = &mut self.connection
         {
             self.pool.connections.renew(connection);
         }
+
         if !self.is_clean && matches!(fault, Fault::Sql(_)) {
             self.pool.discard_all();
         }
@@ -214,10 +219,12 @@ impl Drop for Session<'_> {
         let Some(connection) = self.connection.take() else {
             return;
         };
+
         if self.is_clean {
             self.pool.connections.release(connection);
             return;
         }
+
         // The call was cancelled or failed. The server first finishes its statement, and only then
         // the permits are released.
         if let Ok(runtime) = Handle::try_current() {

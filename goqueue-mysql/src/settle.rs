@@ -61,11 +61,14 @@ impl Shared {
             })
         });
         let ends: Vec<Option<End<'_>>> = ends.collect();
+
         let known: Vec<End<'_>> = ends.iter().flatten().copied().collect();
         if known.is_empty() {
             return Ok(vec![LeaseOutcome::Lost; settlements.len()]);
         }
+
         let valid = self.transact(|| self.settle_once(&known)).await?;
+
         let mut outcomes = Vec::with_capacity(ends.len());
         for (Settlement { lease, verdict }, end) in settlements.iter().zip(ends) {
             let outcome = outcome(end.map(|end| end.delivery), &valid);
@@ -74,6 +77,7 @@ impl Shared {
             }
             outcomes.push(outcome);
         }
+
         Ok(outcomes)
     }
 
@@ -101,6 +105,7 @@ impl Shared {
         {
             return Ok(valid);
         }
+
         self.settle_any(&mut session, ends).await
     }
 
@@ -122,14 +127,17 @@ impl Shared {
                 valid.then(|| end.delivery.key()).into_iter().collect(),
             ));
         }
+
         message.add(BEGIN);
         let places = self.put_ends(&mut message, ends);
         let answers = session.open(message).await?;
+
         let matched: u64 = places.iter().map(|place| answers[*place].matched).sum();
         if matched != ends.len() as u64 {
             session.roll_back().await;
             return Ok(None);
         }
+
         let mut message = Message::new();
         message.add(COMMIT);
         session.finish(message).await?;
@@ -147,11 +155,13 @@ impl Shared {
         let seqs = list(ends.iter().map(|end| end.delivery.seq));
         let locked = message.add(sql!("lock_jobs", self.settings.prefix, seqs = seqs));
         let answers = session.open(message).await?;
+
         let mut jobs = BTreeMap::new();
         for row in &answers[locked].rows {
             let job = Job::read(row)?;
             jobs.insert(job.seq, job);
         }
+
         let valid: Vec<End<'_>> = ends
             .iter()
             .filter(|End { delivery, .. }| {
@@ -179,6 +189,7 @@ impl Shared {
             );
             keys.extend(job.key.clone());
         }
+
         let ordering_keys: BTreeSet<_> = ordered.iter().map(|job| job.key.clone()).collect();
         let mut unblocked = BTreeSet::new();
         if !ordering_keys.is_empty() {
@@ -192,6 +203,7 @@ impl Shared {
             )
             .await?;
         }
+
         if !keys.is_empty() {
             message.add(sql!(
                 "free_keys",
@@ -199,6 +211,7 @@ impl Shared {
                 keys = unique::rows_of(&keys)
             ));
         }
+
         let mut leaving = Vec::new();
         for End {
             delivery,
@@ -214,9 +227,11 @@ impl Shared {
             }
         }
         self.leave_groups(session, &leaving, &mut message).await?;
+
         self.put_ends(&mut message, &valid);
         message.add(COMMIT);
         session.finish(message).await?;
+
         self.scan_starts.reset(&unblocked);
         unblocked.extend(leaving.into_iter().map(|((queue, _), _)| queue));
         self.dispatcher.wake(&unblocked);
@@ -230,6 +245,7 @@ impl Shared {
         let mut retries = Vec::new();
         let mut releases = Vec::new();
         let mut dead = Vec::new();
+
         for End {
             delivery, verdict, ..
         } in ends
@@ -246,6 +262,7 @@ impl Shared {
                 }
             }
         }
+
         let mut places = Vec::new();
         for dead in chunks(&dead, usize::MAX, |(.., error)| error.len()) {
             let verdicts = joined(dead, UNION, |text, (delivery, reason, error)| {
@@ -263,10 +280,12 @@ impl Shared {
                 verdicts = verdicts
             ));
         }
+
         if !over.is_empty() {
             let leases = leases(&over);
             places.push(message.add(sql!("delete_jobs", self.settings.prefix, leases = leases)));
         }
+
         for retries in chunks(&retries, usize::MAX, |(.., error)| error.len()) {
             let verdicts = joined(retries, UNION, |text, (delivery, delay, error)| {
                 let Delivery { seq, number, .. } = delivery;
@@ -279,6 +298,7 @@ impl Shared {
             });
             places.push(message.add(sql!("retry", self.settings.prefix, verdicts = verdicts)));
         }
+
         if !releases.is_empty() {
             let verdicts = joined(releases, UNION, |text, (delivery, delay)| {
                 let Delivery { seq, number, .. } = delivery;
@@ -295,6 +315,7 @@ impl Shared {
                 verdicts = verdicts
             )));
         }
+
         places
     }
 
@@ -302,7 +323,8 @@ impl Shared {
         let Some(delivery) = Delivery::of(lease) else {
             return Ok(LeaseOutcome::Lost);
         };
-        // A prepared statement, since the body would take twice the room in a text.
+
+        // Use a prepared statement, since a hex literal would double the size of the body.
         let restart = || async move {
             let mut session = self.pool.session().await?;
             let changed = sqlx::query(AssertSqlSafe(sql!("restart", self.settings.prefix)))
@@ -314,6 +336,7 @@ impl Shared {
                 .await;
             session.end(changed.map_err(Fault::from)).await
         };
+
         Ok(match self.transact(restart).await?.rows_affected() {
             0 => LeaseOutcome::Lost,
             _ => LeaseOutcome::Done,
@@ -331,6 +354,7 @@ impl Shared {
         if known.is_empty() {
             return Ok(vec![LeaseOutcome::Lost; leases.len()]);
         }
+
         let valid = self.transact(|| self.extend_once(&known, by)).await?;
         let outcomes = deliveries.into_iter().map(|one| outcome(one, &valid));
         Ok(outcomes.collect())
@@ -353,6 +377,7 @@ impl Shared {
         if !known.is_empty() {
             self.transact(replace).await?;
         }
+
         let mut leases = old.to_vec();
         for lease in &mut leases {
             if let Some(old) = Delivery::of(lease) {
@@ -360,6 +385,7 @@ impl Shared {
                 lease.token = Delivery { number, ..old }.into();
             }
         }
+
         Ok(leases)
     }
 
@@ -368,15 +394,19 @@ impl Shared {
         let mut session = self.pool.session().await?;
         let leases = leases(deliveries);
         let lease = clock::millis(by);
+
         let mut message = Message::new();
         message.add(sql!("extend", prefix, leases = leases, lease = lease));
         let answers = session.finish(message).await?;
         if answers[0].matched == deliveries.len() as u64 {
             return Ok(deliveries.iter().map(Delivery::key).collect());
         }
+
+        // Some leases are lost, and the row count does not show which.
         let mut message = Message::new();
         message.add(sql!("held_leases", prefix, leases = leases));
         let answers = session.finish(message).await?;
+
         let key = |row| {
             Ok((
                 row::get(row, "seq")?,
@@ -408,6 +438,7 @@ fn leases(deliveries: &[Delivery]) -> String {
             .or_default()
             .push(delivery.seq);
     }
+
     let groups = joined(groups, " OR ", |text, (number, seqs)| {
         write!(text, "(token = {number} AND seq IN ({}))", list(seqs))
     });

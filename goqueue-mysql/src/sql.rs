@@ -17,7 +17,7 @@ macro_rules! sql {
     ($name:literal, $prefix:expr $(, $slot:ident = $value:expr)* $(,)?) => {
         $crate::sql::without_comments(format!(
             concat!(
-                // Prints nothing. Not every statement needs both.
+                // Prints nothing. `format!` refuses unused arguments, and not every statement uses `now` and `prefix`.
                 "{now:.0}{prefix:.0}",
                 include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/", $name, ".sql")),
             ),
@@ -44,6 +44,7 @@ pub(crate) fn without_comments(mut text: String) -> String {
     if text.contains('\r') {
         text = text.replace('\r', "");
     }
+
     let comments = text.lines().take_while(|line| line.starts_with("--"));
     let end: usize = comments.map(|line| line.len() + 1).sum();
     text.drain(..end);
@@ -97,6 +98,7 @@ impl Message {
         if self.text.len() <= MOST_BYTES {
             return vec![self.text];
         }
+
         let mut packets = Vec::new();
         let mut start = 0;
         let mut end = 0;
@@ -107,6 +109,7 @@ impl Message {
             }
             end = next;
         }
+
         packets.push(self.text[start..].to_owned());
         packets
     }
@@ -127,6 +130,7 @@ pub(crate) struct Hex<'a>(pub(crate) &'a [u8]);
 impl Display for Hex<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
         f.write_str("x'")?;
         let mut digits = [0; 256];
         for bytes in self.0.chunks(digits.len() / 2) {
@@ -137,6 +141,7 @@ impl Display for Hex<'_> {
             let text = std::str::from_utf8(&digits[..bytes.len() * 2]).map_err(|_| fmt::Error)?;
             f.write_str(text)?;
         }
+
         f.write_str("'")
     }
 }
@@ -151,6 +156,7 @@ pub(crate) fn by_key<'a>(
     for (queue, key) in keys {
         queues.entry(queue).or_default().push(key);
     }
+
     joined(queues, " OR ", |text, (queue, keys)| {
         let keys = joined(keys, ",", |text, key| write!(text, "{}", Hex(key)));
         write!(text, "(queue = {} AND {column} IN ({keys}))", Name(queue))
@@ -169,6 +175,7 @@ pub(crate) fn chunks<T>(
 ) -> impl Iterator<Item = &[T]> {
     let mut count = 0;
     let mut bytes = 0;
+
     rows.chunk_by(move |row, next| {
         count += 1;
         bytes += size(row);
@@ -222,6 +229,7 @@ mod tests {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql");
         let files =
             [folder, &format!("{folder}/log")].map(|folder| std::fs::read_dir(folder).unwrap());
+
         for file in files
             .into_iter()
             .flatten()
@@ -243,6 +251,7 @@ mod tests {
                 .map(<[usize]>::len)
                 .collect()
         };
+
         assert!(split(&[]).is_empty());
         assert_eq!(split(&[1; 250]), [100, 100, 50]);
         assert_eq!(split(&[100_000; 5]), [2, 2, 1]);
@@ -285,6 +294,7 @@ mod tests {
             message.add(statement(MOST_BYTES / 2 - 20));
         }
         message.add(statement(MOST_BYTES * 2));
+
         let packets = message.into_packets();
         let statements = |packet: &String| packet.matches("SELECT").count();
         assert_eq!(

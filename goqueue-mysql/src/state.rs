@@ -99,15 +99,17 @@ impl Shared {
         let mut message = Message::new();
         let all = where_keys(keys);
         message.add(sql!("read_records", self.settings.prefix, keys = all));
+
         let answers = self.ask(|| message.clone()).await?;
         let mut found = by_key(&answers[0].rows, record)?;
         Ok(keys.iter().map(|key| found.remove(&bytes(key))).collect())
     }
 
     async fn write_records(&self, writes: &[RecordWrite]) -> Result<Vec<WriteOutcome>, Fault> {
-        // Always in the same order, to avoid deadlocks.
+        // Always lock the rows in the same order, to avoid deadlocks.
         let mut sorted: Vec<&RecordWrite> = writes.iter().collect();
         sorted.sort_by_key(|write| &write.key);
+
         let mut message = Message::new();
         message.add(BEGIN);
         for alike in sorted.chunk_by(|a, b| are_alike(a, b)) {
@@ -116,15 +118,18 @@ impl Shared {
                 self.put_writes(&mut message, some);
             }
         }
+
         let keys = where_keys(writes.iter().map(|write| &write.key));
         let stored = message.add(sql!("record_versions", self.settings.prefix, keys = keys));
         message.add(COMMIT);
+
         let answers = self.ask(|| message.clone()).await?;
         let stored = by_key(&answers[stored].rows, |row| {
             let is_live = row::get::<i64>(row, "live")? != 0;
             Ok((row::get::<u64>(row, "version")?, is_live))
         })?;
-        // The number of changed rows does not tell: repeating a write changes nothing.
+
+        // Compare the stored versions. The number of changed rows does not show success, since a repeated write changes nothing.
         let outcome = |write: &RecordWrite| {
             let stored = stored.get(&bytes(&write.key));
             let is_done = match (&write.record, write.condition) {
@@ -138,6 +143,7 @@ impl Shared {
                 WriteOutcome::Conflict
             }
         };
+
         Ok(writes.iter().map(outcome).collect())
     }
 
@@ -147,6 +153,7 @@ impl Shared {
         let [write, ..] = writes else { return };
         let kind = Hex(write.key.kind.as_bytes());
         let id = Hex(write.key.id.as_bytes());
+
         match (&write.record, write.condition) {
             (Some(_), WriteCondition::Version(_)) => message.add(sql!(
                 "change_records",
@@ -196,9 +203,11 @@ impl Shared {
             never = NEVER
         ));
         message.add(COMMIT);
+
         let answers = self.ask(|| message.clone()).await?;
         let rows = &answers[taken + 1].rows;
         let now = &answers[taken + 2].rows[0];
+
         let mut next = None;
         let mut found = by_key(rows, |row| {
             let due_in = clock::duration(row::get(row, "due_in")?);
@@ -206,6 +215,7 @@ impl Shared {
             let is_taken = row::get::<i64>(row, "taken")? != 0;
             is_taken.then(|| record(row)).transpose()
         })?;
+
         Ok(DueRecords {
             now: UNIX_EPOCH + clock::duration(row::get(now, "now")?),
             records: keys
@@ -220,6 +230,7 @@ impl Shared {
         let limit = page.limit.clamp(1, MAX_PAGE);
         let after = page.after.clone().unwrap_or_default();
         let (kind, id) = after.split_once('/').unwrap_or_default();
+
         let scan = sql!(
             "scan_records",
             self.settings.prefix,
@@ -229,6 +240,7 @@ impl Shared {
             limit = limit
         );
         let answers = self.ask(|| Message::of(&scan)).await?;
+
         let item = |row| {
             let left =
                 |name| row::get::<Option<i64>>(row, name).map(|left| left.map(clock::duration));
@@ -248,6 +260,7 @@ impl Shared {
             .iter()
             .map(item)
             .collect::<Result<Vec<_>, Fault>>()?;
+
         let last = items.last().filter(|_| items.len() == limit);
         let next = last.map(|last| format!("{}/{}", last.key.kind, last.key.id));
         Ok(Page { items, next })
@@ -269,12 +282,14 @@ impl Shared {
             limit = limit
         ));
         let answers = self.ask(|| message.clone()).await?;
+
         let item = |row| Ok((row::get::<String>(row, "id")?, record(row)?));
         let items: Vec<_> = answers[0]
             .rows
             .iter()
             .map(item)
             .collect::<Result<_, Fault>>()?;
+
         let last = items.last().filter(|_| items.len() == limit);
         let next = last.map(|(id, _)| id.clone());
         Ok(Page { items, next })
@@ -307,6 +322,7 @@ fn per_record<'a, T: Display>(
     let cases = joined(values, " ", |text, (id, value)| {
         write!(text, "WHEN {} THEN {value}", Hex(id.as_bytes()))
     });
+
     if cases.is_empty() {
         // On MySQL, a sum with an untyped NULL is a float, which cannot hold `NEVER`.
         "CAST(NULL AS SIGNED)".into()
@@ -355,6 +371,7 @@ fn where_keys<'a>(keys: impl IntoIterator<Item = &'a RecordKey>) -> String {
     if kinds.is_empty() {
         return "FALSE".into();
     }
+
     joined(kinds, " OR ", |text, (kind, ids)| {
         let ids = joined(ids, ",", |text, id| write!(text, "{}", Hex(id.as_bytes())));
         write!(text, "(kind = {} AND id IN ({ids}))", Hex(kind.as_bytes()))

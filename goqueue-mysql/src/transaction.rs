@@ -38,12 +38,14 @@ impl Shared {
         if let Some(error) = jobs.iter().find_map(|job| self.refusal(job)) {
             return Err(error.into());
         }
+
         self.transaction_queues
             .lock()
             .extend(jobs.iter().map(|job| job.queue.clone()));
         for job in jobs {
             self.note_priority_soon(job);
         }
+
         let busy = self
             .with_timeout(self.busy_keys(connection, jobs))
             .await
@@ -56,6 +58,7 @@ impl Shared {
             }
         });
         let new = Vec::from_iter(new);
+
         let (holders, waiting) = self.committed_holders(&new).await?;
         let outcomes = self
             .with_timeout(async {
@@ -68,16 +71,18 @@ impl Shared {
                 stored.map_err(Fault::in_given)
             })
             .await?;
+
         let mut urgent = Urgent::default();
         for (job, outcome) in jobs.iter().zip(&outcomes) {
             urgent.add(job, outcome);
         }
         let own_jobs = self.raise(&urgent, true).await;
         self.with_timeout(self.run_in(connection, own_jobs)).await?;
+
         Ok(outcomes)
     }
 
-    /// Has no timeout, since it waits for another transaction with the key for as long as the server lets it.
+    /// Inserts a record in the caller's transaction. Has no timeout, since it waits for another transaction with the key for as long as the server lets it.
     pub(crate) async fn insert_record_in(
         &self,
         connection: &mut Connection<'_>,
@@ -88,11 +93,13 @@ impl Shared {
         let kind = Hex(key.kind.as_bytes());
         let id = Hex(key.id.as_bytes());
         let [expires_at, wakes_at] = lifetime.times().map(crate::state::time);
+
         let mut message = Message::new();
-        // Fails if the server has rolled the transaction back. The record would be committed by itself.
+        // `MARK` fails if the server has rolled the transaction back. Without this check, the record would be committed by itself.
         if matches!(connection, Connection::Native(_)) {
             message.add(MARK);
         }
+
         message.add(sql!(
             "insert_record",
             self.settings.prefix,
@@ -109,7 +116,8 @@ impl Shared {
             kind = kind,
             id = id
         ));
-        // Other clients do not tell the number of changed rows.
+
+        // Compare the stored version, since clients other than sqlx do not report the number of changed rows.
         match &self
             .run_in(connection, message)
             .await
@@ -128,11 +136,12 @@ impl Shared {
         waiting: &[Key],
     ) -> Result<Vec<PushOutcome>, Fault> {
         let mut message = Message::new();
-        // Other clients prepare their statements, which MySQL cannot do with savepoints.
+        // Clients other than sqlx prepare their statements, which MySQL cannot do with savepoints.
         let is_prepared = !matches!(connection, Connection::Native(_));
         if !is_prepared {
             message.add(MARK);
         }
+
         if !waiting.is_empty() {
             let waiting = Vec::from_iter(waiting);
             for keys in waiting
@@ -141,11 +150,13 @@ impl Shared {
             {
                 message.add(self.known_keys(keys, "LOCK IN SHARE MODE"));
             }
+
             let rows = self.run_in(connection, mem::take(&mut message)).await?;
             let unexpected = || Statement::unexpected(NAME, "unique keys", &rows);
             holders.extend(waiting.into_iter().map(|key| (key.clone(), None)));
             holders.extend(parse(&rows).ok_or_else(unexpected)?);
         }
+
         let free: Vec<&Key> = holders
             .keys()
             .filter(|key| holders[*key].is_none())
@@ -156,6 +167,7 @@ impl Shared {
                 message.add(self.make_keys(keys));
                 message.add(self.known_keys(keys, "FOR UPDATE"));
             }
+
             let rows = self.run_in(connection, mem::take(&mut message)).await?;
             let locked = parse(&rows).filter(|locked| locked.len() == free.len());
             let unexpected = || Statement::unexpected(NAME, "one row per unique key", &rows);
@@ -176,6 +188,7 @@ impl Shared {
             outcomes.push(PushOutcome::Stored);
             stored.push(job);
         }
+
         let all = chunks(&stored, ROWS[0], |job| 64 + job.body.len());
         for some in all.flat_map(|jobs| fixed(jobs, is_prepared)) {
             self.add_jobs(&mut message, some, is_prepared);
@@ -183,6 +196,7 @@ impl Shared {
         if !stored.is_empty() {
             self.run_in(connection, message).await?;
         }
+
         Ok(outcomes)
     }
 
@@ -195,6 +209,7 @@ impl Shared {
             [_] => (self.server.max_packet / 4).max(1),
             _ => usize::MAX,
         };
+
         let rows = joined(jobs, ", ", |text, job| {
             write!(
                 text,
@@ -212,10 +227,12 @@ impl Shared {
         for part in jobs.iter().flat_map(|job| job.body.chunks(most).skip(1)) {
             message.add(sql!("append_to_body", prefix, part = Hex(part)));
         }
+
         for some in fixed(&ordering::numbered(jobs), is_prepared) {
             ordering::join_numbered(message, prefix, some);
         }
-        // Last, so that a commit after an interrupted call never leaves a key without its job.
+
+        // Take the unique keys last, so that a commit after an interrupted call never leaves a key without its job.
         let keyed = Vec::from_iter(jobs.iter().copied().filter(|job| job.unique.is_some()));
         for some in fixed(&keyed, is_prepared) {
             unique::take_free(message, prefix, some);

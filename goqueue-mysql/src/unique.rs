@@ -19,7 +19,7 @@ pub(crate) type Holders = HashMap<(QueueName, Vec<u8>), Holder>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holder {
     pub(crate) id: JobId,
-    /// Whether it has asked for a key that it had already.
+    /// Whether the job was pushed again while it already held the key.
     is_repeated: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Opt
 
 /// Adds the statement that takes the free keys of `jobs`, if they have keys, and returns its index.
 pub(crate) fn take_free(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Option<usize> {
-    // Always in the same order, to avoid deadlocks. The sort is stable: of two jobs with one key,
+    // Always lock the keys in the same order, to avoid deadlocks. The sort is stable: of two jobs with one key,
     // the first gets it.
     let mut keyed: Vec<_> = jobs
         .iter()
@@ -48,8 +48,10 @@ pub(crate) fn take_free(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -
     if keyed.is_empty() {
         return None;
     }
+
     keyed.sort_by_key(|(job, unique)| (&job.queue, &unique.key));
     keyed.dedup_by_key(|(job, unique)| (&job.queue, &unique.key));
+
     let rows = joined(&keyed, ",", |text, (job, unique)| {
         use std::fmt::Write;
         write!(
@@ -83,6 +85,7 @@ pub(crate) fn holders(
         let Key { queue, key, id } = key;
         holders.insert((queue, key), Holder { id, is_repeated });
     }
+
     if !marked.is_empty() {
         message.add(sql!("unmark_keys", prefix, keys = rows_of(&marked)));
     }
@@ -118,6 +121,7 @@ impl Key {
 /// one key, so no other row matches both lists.
 pub(crate) fn rows_of(keys: &[Key]) -> String {
     use std::fmt::Write;
+
     let ids = joined(keys, ",", |text, Key { id, .. }| {
         write!(text, "{}", Hex(id.as_uuid().as_bytes()))
     });

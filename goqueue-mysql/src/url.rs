@@ -19,10 +19,12 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<MySqlConnectOptions, String> {
     if scheme != NAME {
         return Err(format!("expected {URL_FORM}, got scheme `{scheme}`"));
     }
+
     let url = DatabaseUrl::parse(url)?;
     let [(host, port)] = &*url.hosts else {
         return Err(format!("the URL has several hosts; expected {URL_FORM}"));
     };
+
     let mut options = MySqlConnectOptions::new()
         .port(port.unwrap_or(3306))
         .database(&url.database)
@@ -34,6 +36,7 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<MySqlConnectOptions, String> {
         options = options.password(&url.password);
     }
     options = url.options.iter().try_fold(options, with_option)?;
+
     if !host.is_empty() {
         options = options.host(host);
     } else if options.get_socket().is_none() {
@@ -42,12 +45,13 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<MySqlConnectOptions, String> {
     if url.database.is_empty() {
         return Err(format!("the URL has no database name; expected {URL_FORM}"));
     }
+
     let ca = url.options.iter().rfind(|option| is_ca(option));
     // sqlx ignores the roots unless the mode asks to verify.
     Ok(match (ca, options.get_ssl_mode()) {
         (_, Disabled) | (None, Preferred | Required) => options,
         (None, _) => options.ssl_ca_from_pem(tls::system_roots()),
-        // Anyone can get a certificate from a public authority, so only its name proves something.
+        // Anyone can get a certificate from a public authority, so the host name has to be verified too.
         (Some(ca), _) if ca.is_system() => options
             .ssl_mode(VerifyIdentity)
             .ssl_ca_from_pem(tls::system_roots()),
@@ -66,6 +70,7 @@ fn with_option(
 ) -> Result<MySqlConnectOptions, String> {
     let name = &option.name;
     let value = &option.value;
+
     Ok(match &*option.key() {
         "sslmode" => options.ssl_mode(value.replace('-', "_").parse().map_err(|_| {
             format!(
@@ -79,7 +84,7 @@ fn with_option(
         "socket" | "unixsocket" => options.socket(option.file()?),
         "user" => options.username(value),
         "password" => options.password(value),
-        // These describe the program's sessions. The driver's own always use utf8mb4 and UTC.
+        // These options describe the program's sessions. The driver's own sessions always use utf8mb4 and UTC.
         "charset" | "collation" | "timezone" | "statementcachecapacity" => options,
         _ if is_ca(option) => options,
         _ => {
@@ -115,6 +120,7 @@ mod tests {
                 "{given}"
             );
         }
+
         assert_eq!(
             read("mysql:///d?socket=.&user=u&password=p"),
             read("mysql://u:p@localhost/d?socket=.")

@@ -1,3 +1,5 @@
+//! Decides what a request to the dashboard may do, and checks passwords, hosts and origins.
+
 use std::{fmt, net::IpAddr, sync::Arc};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -45,6 +47,7 @@ impl Access {
                 ..Self::by(|_| Right::Denied)
             };
         }
+
         warn_if_short("the dashboard's password", &password);
         Self::by(move |request| {
             if has_password(request, &password) {
@@ -119,6 +122,7 @@ pub fn has_known_host(request: &Parts, known: &[String]) -> bool {
     let header = request.headers.get(header::HOST);
     let header = header.and_then(|host| host.to_str().ok()?.parse().ok());
     let authority: Option<Authority> = request.uri.authority().cloned().or(header);
+
     authority.is_some_and(|authority| {
         let host = authority.host().trim_matches(['[', ']']);
         host.eq_ignore_ascii_case("localhost")
@@ -134,6 +138,7 @@ fn login(headers: &HeaderMap) -> Option<(String, String)> {
     if !scheme.eq_ignore_ascii_case("basic") {
         return None;
     }
+
     let login = String::from_utf8(BASE64_STANDARD.decode(login.trim()).ok()?).ok()?;
     let (user, password) = login.split_once(':')?;
     Some((user.into(), password.into()))
@@ -147,19 +152,21 @@ pub(crate) fn user(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Returns whether a form was sent by a page of the dashboard and not by another site. Browsers always send
-/// one of these headers with a form.
+/// `Sec-Fetch-Site` or `Origin` with a form.
 #[must_use]
 pub fn is_own_form(request: &Parts) -> bool {
     let text = |name: &str| request.headers.get(name)?.to_str().ok();
     if let Some(site) = text("sec-fetch-site") {
         return site == "same-origin";
     }
+
     let Some(origin) = text("origin") else {
         return true;
     };
+
     let origin = origin.split_once("://").map(|(_, host)| host);
     let authority = request.uri.authority().map(|host| host.as_str());
-    // A proxy may have replaced `Host`. Another site cannot set the header that has the original.
+    // A proxy may have replaced `Host`. `X-Forwarded-Host` has the original, and another site cannot set that header.
     let hosts = [text("host"), text("x-forwarded-host"), authority];
     origin.is_some_and(|origin| hosts.contains(&Some(origin)))
 }
@@ -183,12 +190,14 @@ mod tests {
         let login = |login: &str| format!("Basic {}", BASE64_STANDARD.encode(login));
         let access = Access::password("open: sesame");
         let right = |value: &str| access.right_for(&parts(&[("authorization", value)]));
+
         assert_eq!(right(&login("ann:open: sesame")), Right::Change);
         assert_eq!(right(&login(":open: sesame")), Right::Change);
         for wrong in [login("ann:open"), login("open: sesame"), "Basic %".into()] {
             assert_eq!(right(&wrong), Right::Login, "{wrong}");
         }
         assert_eq!(access.right_for(&parts(&[])), Right::Login);
+
         assert_eq!(
             user(&parts(&[("authorization", &login("ann:x"))]).headers).as_deref(),
             Some("ann")

@@ -19,7 +19,7 @@ impl Archive {
 
     pub(crate) async fn begin(&self) -> Result<Tx, BoxError> {
         let path = self.path;
-        // It may have to wait for another writer.
+        // `BEGIN IMMEDIATE` may have to wait for another writer.
         let begin = tokio::task::spawn_blocking(move || {
             let connection = Connection::open(path)?;
             connection.execute_batch("BEGIN IMMEDIATE")?;

@@ -9,7 +9,7 @@ use crate::archive::Archive;
 
 const REVIEW_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Starts the workflow. A repeated call returns the first one.
+/// Starts the workflow. A repeated call returns the id of the existing workflow.
 pub(crate) async fn start(
     queue: &Queue,
     tenant: &str,
@@ -18,6 +18,7 @@ pub(crate) async fn start(
 ) -> goqueue::Result<BatchId> {
     let tag = format!("document:{document}");
     let mut flow = queue.workflow(&tag).key(&tag).tag(&tag);
+
     let mut counted = Vec::new();
     for (page, text) in text.split('\x0c').enumerate() {
         let tenant = tenant.into();
@@ -25,12 +26,14 @@ pub(crate) async fn start(
         let count = CountWords { tenant, text };
         counted.push(flow.add(format!("page {page}"), count).id());
     }
+
     let pages = counted.len();
     let review = flow.add("review", Review { document, pages });
     let reviewed = counted
         .into_iter()
         .fold(review, |job, page| job.after(page));
     let reviewed = reviewed.id();
+
     flow.add("store", Store { document }).after(reviewed);
     Ok(flow.enqueue().await?.id())
 }
@@ -64,6 +67,7 @@ impl OutputHandler for Review {
             Some(false) => return Err(JobError::discard("rejected")),
             None => return Err(JobError::discard("not reviewed in time")),
         }
+
         let mut words = 0;
         for page in 0..self.pages {
             words += cx
@@ -83,6 +87,7 @@ struct Store {
 impl Handler for Store {
     async fn handle(self, cx: JobContext) -> JobResult {
         let words = cx.output_of::<OutputOf<Review>>("review").await?;
+
         let mut tx = cx.state::<Archive>()?.begin().await?;
         if cx.once_in(&mut tx, "store").await? {
             tx.insert(self.document, words)?;

@@ -49,6 +49,7 @@ async fn main() -> Result<(), BoxError> {
 
     let worker = worker.run_until(shutdown_signal());
     println!("listening on http://{}", listener.local_addr()?);
+
     // The probes answer until the worker has ended.
     let mut result = Ok(());
     let stop = async {

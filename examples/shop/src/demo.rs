@@ -19,6 +19,7 @@ pub async fn run(queue: Queue, services: Services) {
             110..120 => &["mailer"],
             _ => &[],
         });
+
         if let Err(error) = traffic(&queue, second).await {
             tracing::warn!(%error, "failed to enqueue demo jobs");
         }
@@ -31,6 +32,7 @@ async fn traffic(queue: &Queue, second: u64) -> goqueue::Result<()> {
     if second.is_multiple_of(2) {
         order::place(queue, tenant, 1000 + second / 2).await?;
     }
+
     if second.is_multiple_of(45) {
         // Every third list has a row without a price.
         let mut prices = String::from(if second.is_multiple_of(135) {
@@ -41,6 +43,7 @@ async fn traffic(queue: &Queue, second: u64) -> goqueue::Result<()> {
         prices.extend((1..fastrand::u32(100..250)).map(|n| format!("SKU-{n},{n}99\n")));
         import::start(queue, tenant, &prices).await?;
     }
+
     if second.is_multiple_of(100) {
         // One tenant's sale. The webhooks of the others do not wait for it.
         let sale = |n| Webhook {
@@ -49,5 +52,6 @@ async fn traffic(queue: &Queue, second: u64) -> goqueue::Result<()> {
         };
         queue.enqueue_all((1..=150).map(sale)).await?;
     }
+
     Ok(())
 }

@@ -30,6 +30,7 @@ async fn main() -> ExitCode {
         .with(terminal.with_filter(LevelFilter::WARN))
         .with(JobLogs::new().with_filter(LevelFilter::INFO))
         .init();
+
     if let Err(error) = run(Args::parse()).await {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
@@ -54,11 +55,13 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
         .keep
         .get_or_insert(Duration::from_secs(7 * 24 * 3600));
     let queue = Queue::connect(&config).await?;
+
     let services = Services::default();
     let worker = default_stack(Worker::builder(&queue))
         .state(services.clone())
         .build()?;
     let worker = worker.run_until(shutdown_signal());
+
     let server =
         axum::serve(listener, http::routes(&queue)).with_graceful_shutdown(shutdown_signal());
     if !args.no_demo {
@@ -70,6 +73,7 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
         async { worker.await.map_err(Box::<dyn Error>::from) },
         async { Ok(server.await?) },
     )?;
+
     println!(
         "stopped: {} runs finished, {} jobs released",
         report.finished, report.released

@@ -39,11 +39,13 @@ impl Services {
         if self.down.lock().contains(service) {
             return Err(Unavailable(service.to_owned()));
         }
+
         let mut calls = self.calls.lock();
         if calls.len() == KEPT_CALLS {
             calls.pop_front();
         }
         calls.push_back(format!("{service}: {request}"));
+
         Ok(format!("{service}-{idempotency_key}"))
     }
 

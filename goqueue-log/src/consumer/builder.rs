@@ -40,6 +40,7 @@ impl ConsumerBuilder {
     pub(super) fn new(log: Log, topic: String, group: String) -> Self {
         let mut config = SubscriptionConfig::new(process_name(), group);
         config.retry = retries::UNSET;
+
         Self {
             log,
             topic,
@@ -102,7 +103,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets whether the later messages of a key wait while one waits for its retry. Default: true. With false
+    /// Sets whether the later messages of a key wait while a failed message waits for its retry. Default: true. With false
     /// they overtake it, but still run one at a time.
     pub fn hold_key_on_failure(mut self, holds: bool) -> Self {
         self.order = if holds {
@@ -148,6 +149,7 @@ impl ConsumerBuilder {
         // Each running handler keeps its partition, so with fewer partitions slots would stay empty.
         checked.config.max_partitions = checked.config.max_partitions.max(self.concurrency);
         checked.order = self.order;
+
         require(
             self.concurrency > 0,
             "concurrency",
@@ -163,6 +165,7 @@ impl ConsumerBuilder {
                 "more than zero, and at most 365 days",
             )?;
         }
+
         let handlers = self.handlers.len();
         let Some(handler) = self.handlers.pop().filter(|_| handlers == 1) else {
             return Err(Error::InvalidSetting {
@@ -171,6 +174,7 @@ impl ConsumerBuilder {
                 allowed: "one handler, which takes an enum if the topic has several kinds of messages",
             });
         };
+
         let layers = self.layers.into_iter();
         Ok(Consumer {
             log: self.log,
@@ -201,6 +205,7 @@ fn process_name() -> String {
     let valid = host
         .chars()
         .filter(|c| c.is_ascii_alphanumeric() || "_-.".contains(*c));
+
     format!(
         "{}-{}",
         String::from_iter(valid.take(HOST_BYTES)),

@@ -108,7 +108,7 @@ impl Consumer {
     /// backend is unreachable, the consumer retries.
     ///
     /// After the signal, other consumers get the partitions. Running handlers
-    /// [hear of it](MessageContext::stopping), and may continue for the
+    /// [are notified](MessageContext::stopping), and may continue for the
     /// [grace period](ConsumerBuilder::shutdown_grace). Then they are dropped, and their messages are released
     /// without spending an attempt. That happens at once if this future is dropped, or at a second
     /// [`shutdown_signal`](goqueue_core::shutdown_signal).
@@ -138,7 +138,8 @@ impl Consumer {
         let stop = self.stop.clone();
         let abort = self.abort.clone();
         let _stop_on_drop = [stop.clone().drop_guard(), abort.clone().drop_guard()];
-        // In its own task, so that it also releases its messages if this future is dropped.
+
+        // The consumer runs in its own task, so that it also releases its messages if this future is dropped.
         let mut life = self.spawn(mode);
         let stop_on_signals = async {
             signal.await;
@@ -147,6 +148,7 @@ impl Consumer {
             abort.cancel();
             sleep(ABORT_GRACE).await;
         };
+
         select! {
             biased;
             ended = &mut life => match ended.map_err(tokio::task::JoinError::try_into_panic) {
@@ -170,6 +172,7 @@ impl Consumer {
         };
         let mut subscription = subscription?;
         let handle = subscription.handle();
+
         let mut drained = Ok(());
         let shut_down = async {
             select! {
@@ -181,15 +184,18 @@ impl Consumer {
                     handle.begin_close();
                 }
             }
+
             sleep(self.shutdown_grace).await;
             self.abort.cancel();
             std::future::pending::<()>().await;
         };
+
         select! {
             biased;
             () = shut_down => {}
             () = self.serve(&mut subscription) => {}
         }
+
         let report = handle.close().await;
         handle.take_error().map_or(drained.map(|()| report), Err)
     }
@@ -223,6 +229,7 @@ impl Consumer {
         let mut settling = FuturesUnordered::new();
         let mut stopped = std::pin::pin!(self.stop.cancelled());
         let mut is_open = true;
+
         loop {
             let has_slot = is_open && running.len() < self.concurrency;
             select! {

@@ -9,14 +9,14 @@ use goqueue_core::{RetryPolicy, error::Result, retry::DEFAULT_MAX_ATTEMPTS};
 
 use crate::{RetryConfig, SubscriptionConfig, config::Checked};
 
-/// The fields before the program has changed them. Each duration is a valid value for the other one.
+/// The fields before the program has changed them. The two durations are valid together.
 pub(super) const UNSET: RetryConfig = RetryConfig {
     max_attempts: 1_000_003,
     initial_backoff: Duration::new(1, 1),
     max_backoff: Duration::new(29, 999_999_999),
     multiplier: 2.0,
 };
-/// With the attempts of a job, a message that crashes its process would do so 25 times. A job may lose three workers by default.
+/// The limit for consumers that vanish while they have a message: three, the default for jobs. With only the attempt limit of a job, a message that crashes its process would do so 25 times.
 const MAX_LOSSES: u32 = 3;
 
 /// Validates the settings of a consumer. It retries with `of_jobs` if the program has set no field of `retry`. Otherwise the
@@ -36,6 +36,7 @@ pub(super) fn check(
             ..Checked::new(topic, config)?
         });
     }
+
     if set.max_attempts != UNSET.max_attempts {
         retry.max_attempts = set.max_attempts;
     }
@@ -46,5 +47,6 @@ pub(super) fn check(
         retry.max_backoff = set.max_backoff;
     }
     retry.multiplier = set.multiplier;
+
     Checked::new(topic, config)
 }

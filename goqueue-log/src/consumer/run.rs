@@ -48,9 +48,11 @@ impl Consumer {
         let context = MessageContext::new(self, &delivery);
         let mut service = self.service.clone();
         let call = async move { service.call(context).await.map_err(JobError::from) };
-        // In its own task, so that a panic or blocking code does not stop the extensions.
+
+        // The handler runs in its own task, so that a panic or blocking code does not stop the extensions.
         let mut task = tokio::spawn(call.in_current_span());
         let handler = task.abort_handle();
+
         let mut cut_short = None;
         let watch = async {
             let mut visible = std::pin::pin!(self.keep_invisible(&delivery, started));
@@ -60,15 +62,18 @@ impl Consumer {
                 error = self.time_out() => End::Returned(Err(error)),
                 () = &mut visible => End::Lost,
             };
+
             let is_lost = matches!(end, End::Lost);
             cut_short = Some(end);
             handler.abort();
+
             // Blocking code goes on until its next await, and the next message of its key must wait for that.
             if !is_lost {
                 visible.await;
             }
             pending().await
         };
+
         let ended = select! {
             biased;
             ended = &mut task => ended,
@@ -82,6 +87,7 @@ impl Consumer {
             }
             Err(Err(_)) => cut_short.unwrap_or(End::Aborted),
         };
+
         let run = HandlerRun {
             topic: &self.checked.topic,
             group: &self.checked.group,
@@ -89,6 +95,7 @@ impl Consumer {
             elapsed: started.elapsed(),
         };
         self.log.observers().tell(|observer| observer.handled(&run));
+
         (delivery, end)
     }
 
@@ -100,6 +107,7 @@ impl Consumer {
             End::Aborted => return EventKind::Released,
             End::Lost => return EventKind::LeaseLost,
         };
+
         match error.kind() {
             JobErrorKind::Snooze(_) => EventKind::Postponed,
             JobErrorKind::Discard => EventKind::Acked,
@@ -128,15 +136,16 @@ impl Consumer {
 
     /// Extends a delivery. Returns when the message may be delivered again.
     ///
-    /// A handler that hangs stops its key for good. So this warns once it has outlasted its `timeout`, or without one the visibility
-    /// timeout, and again each time its duration has doubled.
+    /// A handler that hangs stops its key for good. So this warns once the handler has outlasted both its `timeout`, if any, and the visibility timeout. It warns again each time the handler's running time has doubled.
     async fn keep_invisible(&self, delivery: &Delivery, started: Instant) {
         let visibility = self.checked.config.visibility_timeout;
         let mut warn_after = self.timeout.unwrap_or_default().max(visibility);
+
         loop {
             let good_until = delivery.good_until();
             let extend_at = good_until.checked_sub(visibility / 2).unwrap_or(good_until);
             sleep_until(extend_at.min(started + warn_after)).await;
+
             let running_for = started.elapsed();
             if running_for >= warn_after {
                 warn_after = running_for * 2;
@@ -149,6 +158,7 @@ impl Consumer {
                     "handler is still running; later messages of its key wait"
                 );
             }
+
             match timeout_at(good_until, delivery.extend(visibility)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(Error::LeaseLost { .. })) | Err(_) => return,
@@ -168,6 +178,7 @@ impl Consumer {
             partition: message.partition.clone(),
             id: message.id.clone(),
         };
+
         let settled = match end {
             End::Returned(Ok(())) => delivery.ack().await,
             End::Returned(Err(error)) => self.settle_error(delivery, &error).await,
@@ -181,6 +192,7 @@ impl Consumer {
                 );
             }
         };
+
         // The subscription logs the other errors.
         if let Err(Error::LeaseLost { .. }) = settled {
             log_message!(
@@ -196,6 +208,7 @@ impl Consumer {
         let message = delivery.message();
         let attempt = delivery.attempt();
         let text = shortened(error.message().into());
+
         let delay = match error.kind() {
             JobErrorKind::Snooze(delay) => {
                 log_message!(debug, self.checked, message, ?delay, "message snoozed");
@@ -207,10 +220,11 @@ impl Consumer {
             }
             // The subscription logs a dead letter when it is stored.
             _ if self.gives_up(&delivery, error) => return delivery.reject(text).await,
-            // Zero would mean the retry schedule.
+            // At least 1 ms, since a delay of zero selects the configured backoff.
             JobErrorKind::RetryIn(delay) => delay.max(Duration::from_millis(1)),
             _ => Duration::ZERO,
         };
+
         log_message!(
             warn, self.checked, message, attempt, error = %text,
             "handler failed; retrying the message"

@@ -48,6 +48,7 @@ impl MessageService {
                         return Err(error.into_boxed());
                     }
                 };
+
                 call.await.into_job_result().map_err(JobError::into_boxed)
             })
         })))

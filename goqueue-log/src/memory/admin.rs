@@ -1,3 +1,5 @@
+//! Administrative calls: delete, purge, requeue and reset.
+
 use crate::{PartitionKey, TopicName, marks, store::GroupPartition};
 
 use super::{partition::copy, reader::Reader, state::State, timeline::Timeline};
@@ -12,13 +14,16 @@ impl State {
         let Some(topic) = self.topics.get_mut(topic) else {
             return false;
         };
+
         let held = topic.partitions.get_mut(partition);
         let is_there = held.and_then(|held| held.remove(offset)).is_some();
+
         for readers in topic.groups.values_mut() {
             if let Some(reader) = readers.get_mut(partition) {
                 reader.take(offset);
             }
         }
+
         topic.set_pending_for_all(partition, self.now);
         is_there
     }
@@ -27,6 +32,7 @@ impl State {
         let Some(topic) = self.topics.get_mut(topic) else {
             return 0;
         };
+
         let mut count = 0;
         for (key, partition) in &mut topic.partitions {
             count += partition.clear(self.now);
@@ -37,11 +43,13 @@ impl State {
                     .skip_to(partition.head);
             }
         }
+
         topic.stored = Timeline::default();
         topic
             .pending
             .values_mut()
             .for_each(|pending| *pending = Timeline::default());
+
         count
     }
 
@@ -60,11 +68,13 @@ impl State {
             let Some((topic, id, metadata)) = marks::requeued(&stored.message) else {
                 continue;
             };
+
             let message = copy(&stored.message, id, metadata);
             self.append(&topic, message, self.at_once());
             self.delete(letters, partition, *offset);
             moved += 1;
         }
+
         moved
     }
 
@@ -72,6 +82,7 @@ impl State {
         let topic = self.topics.get_mut(&at.topic)?;
         let partition = topic.partitions.get(&at.partition)?;
         let readers = topic.groups.get_mut(&at.group)?;
+
         let to = to.clamp(partition.tail, partition.head);
         readers.insert(at.partition.clone(), Reader::at(to));
         topic.set_pending(&at.group, &at.partition, self.now);

@@ -1,3 +1,5 @@
+//! Implements `LogBackend` and `LogTransactions` for the log in memory.
+
 use std::time::Duration;
 
 use crate::{

@@ -1,3 +1,5 @@
+//! Removes acked and expired messages, and the offsets of finished keys. `store/mod.rs` defines the terms for offsets.
+
 use std::{
     collections::{BTreeSet, HashSet},
     time::Duration,
@@ -20,11 +22,13 @@ impl State {
         let Some(topic) = self.topics.get_mut(&request.topic) else {
             return collected;
         };
+
         let kept_for = topic
             .keep_acked
             .min(request.retention.unwrap_or(Duration::MAX));
         let until = now.saturating_sub(kept_for);
         let mut room = request.max;
+
         loop {
             let next = topic
                 .stored
@@ -34,6 +38,7 @@ impl State {
                 topic.collected_to = None;
                 return collected;
             };
+
             topic.collect(&entry.1, request.retention, now, &mut room, &mut collected);
             topic.sweep(&entry.1, request.retention, now, &mut room, &mut collected);
             if collected.has_more {
@@ -44,17 +49,20 @@ impl State {
     }
 
     pub(super) fn forget_keys(&mut self, name: &TopicName, idle_for: Duration) {
+        // A key with dead letters is kept. The name of a dead-letter topic starts with the name of its topic.
         let letters = self.topics.range(name.clone()..).skip(1);
         let letters = letters.take_while(|(other, _)| other.as_str().starts_with(name.as_str()));
         let letters = letters.flat_map(|(_, topic)| &topic.partitions);
         let letters = letters.filter(|(_, partition)| !partition.messages.is_empty());
         let with_letters = HashSet::<_>::from_iter(letters.map(|(key, _)| key.clone()));
+
         let Some(topic) = self.topics.get_mut(name) else {
             return;
         };
         let leases = self.leases.iter();
         let leases = leases.filter(|(at, lease)| at.topic == *name && lease.until > self.now);
         let leased = HashSet::<_>::from_iter(leases.map(|(at, _)| &at.partition));
+
         topic.partitions.retain(|key, partition| {
             let stays = partition.tail < partition.head
                 || partition.emptied_at.saturating_add(idle_for) > self.now
@@ -87,6 +95,7 @@ impl Topic {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
+
         let is_kept = partition.kept > partition.tail
             && partition.kept_since.saturating_add(self.keep_acked) > now;
         let end = match self.keep_acked {
@@ -97,26 +106,31 @@ impl Topic {
         let is_old =
             |visible: &Duration| retention.is_some_and(|r| visible.saturating_add(r) < now);
         let is_acked = |offset, visible: &_| offset <= end || (offset <= floor && is_old(visible));
+
         let (acked, is_done) = take_while(partition, *room, is_acked);
         *room -= acked as usize;
         collected.acked += acked;
         collected.has_more |= !is_done;
+
         if is_done {
-            // Passes the offsets of deleted messages.
+            // Move the tail past the offsets of deleted messages too.
             partition.tail = partition.tail.max(end);
             if !is_kept && floor > partition.tail {
                 (partition.kept, partition.kept_since) = (floor, now);
                 self.stored.set(key, Some(now));
             }
         }
+
         let (messages, is_done) = take_while(partition, *room, |_, visible| is_old(visible));
         *room -= messages as usize;
         collected.has_more |= !is_done;
+
         let tail = partition.tail;
         if tail == partition.head {
             partition.clear(now);
             self.stored.set(key, None);
         }
+
         if messages > 0 {
             let behind = watermarks.into_iter().filter(|(_, mark)| *mark < tail);
             collected.expired.push(Expired {
@@ -124,6 +138,7 @@ impl Topic {
                 messages,
                 groups: behind.map(|(group, _)| group).collect(),
             });
+
             for readers in self.groups.values_mut() {
                 readers.entry(key.clone()).or_default().skip_to(tail);
             }
@@ -131,7 +146,7 @@ impl Topic {
         }
     }
 
-    /// Removes up to `room` acked or expired messages behind one that stays.
+    /// Removes up to `room` acked or expired messages behind a message that has to stay.
     fn sweep(
         &mut self,
         key: &PartitionKey,
@@ -143,6 +158,7 @@ impl Topic {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
+
         let cursors = self
             .groups
             .values()
@@ -152,6 +168,7 @@ impl Topic {
             .filter(|_| self.keep_acked.is_zero())
             .unwrap_or_default();
         let is_old = |time: Duration| retention.is_some_and(|r| time.saturating_add(r) < now);
+
         let mut gone = Vec::new();
         let mut unread_by = BTreeSet::new();
         let mut unread = 0;
@@ -159,6 +176,7 @@ impl Topic {
             if *offset > read && !is_old(stored.published) {
                 break;
             }
+
             let groups = self.groups.iter();
             let behind = groups
                 .filter(|(_, readers)| !readers.get(key).is_some_and(|r| r.has_acked(*offset)));
@@ -171,10 +189,12 @@ impl Topic {
                 collected.has_more = true;
                 break;
             }
+
             gone.push(*offset);
             unread += u64::from(!is_acked);
             unread_by.extend(behind);
         }
+
         for offset in &gone {
             partition.remove(*offset);
             let readers = self
@@ -183,6 +203,7 @@ impl Topic {
                 .filter_map(|readers| readers.get_mut(key));
             readers.for_each(|reader| drop(reader.take(*offset)));
         }
+
         *room -= gone.len();
         collected.acked += gone.len() as u64 - unread;
         if unread > 0 {
@@ -212,9 +233,11 @@ fn take_while(
         if count == room as u64 {
             return (count, false);
         }
+
         partition.remove(offset);
         partition.tail = offset;
         count += 1;
     }
+
     (count, true)
 }

@@ -1,3 +1,5 @@
+//! Reads and changes open messages, which a group has read and not acked.
+
 use std::time::Duration;
 
 use crate::{
@@ -23,6 +25,7 @@ impl State {
             .topics
             .get_mut(topic)
             .and_then(|t| t.groups.get_mut(group));
+
         match readers.and_then(|readers| readers.get_mut(&open.partition)) {
             Some(reader) if reader.is_current(open.offset, open.receipt) => {
                 reader.put(open.offset, now, change);
@@ -56,6 +59,7 @@ impl DeliveryStateStore for MemoryLog {
             let Some(topic) = state.topics.get_mut(topic) else {
                 return 0;
             };
+
             let mut partitions = Vec::new();
             for (key, reader) in topic.groups.get_mut(group).into_iter().flatten() {
                 for offset in reader.waiting_for_retry(now) {
@@ -63,6 +67,7 @@ impl DeliveryStateStore for MemoryLog {
                     partitions.push(key.clone());
                 }
             }
+
             for key in &partitions {
                 topic.set_pending(group, key, now);
             }

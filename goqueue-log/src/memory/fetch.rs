@@ -1,3 +1,5 @@
+//! Finds leased partitions with messages, and fetches from them. `store/mod.rs` defines cursors, open messages and receipts.
+
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -26,7 +28,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// Returns whether a message fits. After one that does not, none does.
+    /// Returns whether a message fits. Once a message does not fit, all later messages are refused too.
     fn spend(&mut self, bytes: usize) -> bool {
         let fits = self.messages > 0 && (bytes <= self.bytes || self.is_untouched);
         self.messages = if fits { self.messages - 1 } else { 0 };
@@ -47,6 +49,7 @@ impl State {
             bytes: request.max_bytes,
             is_untouched: true,
         };
+
         let mut results = Vec::new();
         for wanted in &request.partitions {
             let single = request.single(wanted);
@@ -57,6 +60,7 @@ impl State {
             }
             results.push(fetched);
         }
+
         results
     }
 
@@ -74,11 +78,13 @@ impl State {
             fetched.is_lease_lost = true;
             return Some(fetched);
         }
+
         let topic = self.topics.get_mut(&at.topic)?;
         let partition = topic.partitions.get(&at.partition)?;
         let readers = topic.groups.get_mut(&at.group)?;
         let reader = readers.entry(at.partition.clone()).or_default();
         reader.promote(now);
+
         let offsets = if reader.is_held() || (is_takeover && reader.has_in_flight()) {
             Vec::new()
         } else if request.is_serial {
@@ -91,6 +97,7 @@ impl State {
             topic.set_pending(&at.group, &at.partition, next);
             return None;
         }
+
         for offset in offsets {
             let message = &partition.messages[&offset].message;
             if !budget.spend(message.size()) {
@@ -98,23 +105,27 @@ impl State {
                 reader.put(offset, now, |_| {});
                 continue;
             }
+
             reader.put(offset, now, |open| {
                 open.timeouts = open.timeouts.saturating_add(open.receipt.is_some().into());
                 fetched.timeouts.push(open.timeouts);
                 fetched
                     .interrupted
                     .push(open.receipt.is_some() && !open.is_unconfirmed);
+
                 open.attempt = open.spent().saturating_add(1);
                 open.until = now.saturating_add(request.visibility);
                 open.receipt = Some(request.receipt);
                 open.is_unconfirmed = counting == Counting::WhenConfirmed;
                 open.is_holding = false;
+
                 fetched.messages.push(Delivered {
                     message: message.clone(),
                     attempt: open.attempt,
                 });
             });
         }
+
         fetched.has_more = reader.is_ready(partition.head, now, false);
         Some(fetched)
     }
@@ -128,6 +139,7 @@ impl State {
         let Some(readers) = topic.groups.get_mut(&request.group) else {
             return Vec::new();
         };
+
         let mut is_ready = |at: &GroupPartition| {
             let partition = topic.partitions.get(&at.partition);
             partition.is_some_and(|partition| match readers.get_mut(&at.partition) {
@@ -135,6 +147,7 @@ impl State {
                 None => partition.head > 0,
             })
         };
+
         let mine = leases.iter().filter(|(at, lease)| {
             at.topic == request.topic
                 && at.group == request.group
@@ -161,6 +174,7 @@ fn choose(
     counting: Counting,
 ) -> Vec<u64> {
     let mut chosen = due(reader, partition, |reader| reader.due(max));
+
     // A message whose delivery timed out may have crashed its consumer, so it is fetched alone.
     if counting == Counting::AtOnce
         && let Some(before) = chosen.iter().position(|offset| reader.is_lost(*offset))
@@ -168,6 +182,7 @@ fn choose(
         chosen.truncate(before.max(1));
         return chosen;
     }
+
     chosen.extend(read_on(reader, partition, now, max - chosen.len()));
     chosen
 }
@@ -198,6 +213,7 @@ fn due(reader: &mut Reader, partition: &Partition, find: impl Fn(&Reader) -> Vec
             }
             is_there
         });
+
         if due.len() == before {
             return due;
         }
@@ -211,6 +227,7 @@ fn read_on(reader: &mut Reader, partition: &Partition, now: Duration, max: usize
     if max == 0 {
         return read;
     }
+
     let behind = (Bound::Excluded(reader.cursor), Bound::Unbounded);
     for (offset, stored) in partition.messages.range(behind) {
         reader.cursor = *offset;
@@ -218,11 +235,13 @@ fn read_on(reader: &mut Reader, partition: &Partition, now: Duration, max: usize
             reader.put(*offset, now, |open| open.until = stored.visible);
             continue;
         }
+
         read.push(*offset);
         if read.len() == max {
             return read;
         }
     }
+
     reader.cursor = partition.head;
     read
 }

@@ -20,17 +20,20 @@ impl State {
             group: group.clone(),
             partition: partition.clone(),
         };
+
         let is_free = |key: &&PartitionKey| {
             let lease = self.leases.get(&at(key));
             lease.is_none_or(|lease| lease.until <= self.now)
         };
         let due = pending.between(None, self.now).map(|(_, key)| key);
+
         let leases = self.leases.range(at(&PartitionKey::from_stored(""))..);
         let others = leases
             .take_while(|(at, _)| at.topic == *topic && at.group == *group)
             .filter(|(_, lease)| lease.until > self.now && lease.subscriber != *subscriber);
         let is_busy =
             |at: &GroupPartition| pending.time(&at.partition).is_some_and(|t| t <= self.now);
+
         Some(Discovered {
             waiting: due.filter(is_free).take(limit).cloned().collect(),
             busy_at_others: others.clone().filter(|(at, _)| is_busy(at)).count(),
@@ -55,12 +58,14 @@ impl State {
         let partition = topic.partitions.get(key)?;
         let reader = topic.groups.get(group)?.get(key);
         let cursor = reader.map_or(0, |reader| reader.cursor).max(partition.tail);
+
         let open = || {
             reader
                 .into_iter()
                 .flat_map(|reader| reader.unacked(self.now))
         };
         let lag = partition.head - cursor + open().count() as u64;
+
         let first = open().next().unwrap_or(cursor + 1);
         let since = partition.messages.range(first..).next().map(|(_, stored)| {
             if stored.visible <= self.now {
@@ -69,6 +74,7 @@ impl State {
                 stored.published
             }
         });
+
         Some(GroupLag {
             lag,
             partitions: u64::from(lag > 0),
@@ -81,6 +87,7 @@ impl State {
             .retain(|at, _| at.topic != *topic || at.group != *group);
         self.heartbeats
             .retain(|(t, g, _), _| t != topic || g != group);
+
         self.topics.get_mut(topic).is_some_and(|topic| {
             topic.pending.remove(group);
             topic.groups.remove(group).is_some()

@@ -1,3 +1,5 @@
+//! Lists, finds and measures stored messages.
+
 use std::{
     ops::{Bound, Range},
     time::Duration,
@@ -30,6 +32,7 @@ impl Place {
                 partition: PartitionKey::new(partition).ok()?,
             })
         });
+
         place.ok_or_else(|| Error::Invalid {
             what: "page",
             given: text.into(),
@@ -53,12 +56,14 @@ impl State {
         let mut items = Vec::new();
         let partitions = self.topics.get(topic).map(|topic| &topic.partitions);
         let partitions = partitions.into_iter().flatten();
+
         for (key, partition) in partitions.filter(|(key, _)| only.is_none_or(|o| o == *key)) {
             let behind = match after {
                 Some(place) if *key < place.partition => continue,
                 Some(place) if *key == place.partition => place.offset,
                 _ => 0,
             };
+
             let range = (Bound::Excluded(behind), Bound::Unbounded);
             for stored in partition.messages.range(range).map(|(_, stored)| stored) {
                 if items.len() == limit {
@@ -68,6 +73,7 @@ impl State {
                 items.push(stored.message.clone());
             }
         }
+
         Page { items, next: None }
     }
 
@@ -83,6 +89,7 @@ impl State {
                 size.oldest = Some(size.oldest.unwrap_or_default().max(age));
             }
         }
+
         size
     }
 
@@ -90,6 +97,7 @@ impl State {
         let Some(topic) = self.topics.get(topic) else {
             return Vec::new();
         };
+
         let range = |key: &PartitionKey| {
             let partition = topic.partitions.get(key)?;
             let mut messages = partition.messages.values().map(|stored| &stored.message);

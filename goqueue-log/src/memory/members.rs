@@ -18,7 +18,7 @@ use super::{
 };
 
 impl State {
-    /// Acquires or renews the leases for which `may` returns true, given the current one.
+    /// Acquires or renews the leases for which `may` returns true, given the partition's current lease.
     fn lease(
         &mut self,
         request: &LeaseRequest,
@@ -26,6 +26,7 @@ impl State {
     ) -> Vec<PartitionKey> {
         let until = self.now.saturating_add(request.duration);
         let mut leased = Vec::new();
+
         for partition in &request.partitions {
             let at = GroupPartition {
                 topic: request.topic.clone(),
@@ -38,6 +39,7 @@ impl State {
                 leased.push(partition.clone());
             }
         }
+
         leased
     }
 }
@@ -84,6 +86,7 @@ impl PartitionLeaseStore for MemoryLog {
                     state.leases.remove(&at);
                 }
             }
+
             (before - state.leases.len()) as u64
         })
     }
@@ -98,6 +101,7 @@ impl PartitionLeaseStore for MemoryLog {
                 topic.is_none_or(|t| at.topic == *t) && group.is_none_or(|g| at.group == *g)
             };
             let leases = state.leases.iter().filter(|(at, _)| is_wanted(at));
+
             let info = leases.map(|(at, lease)| LeaseInfo {
                 at: at.clone(),
                 subscriber: lease.subscriber.clone(),
@@ -170,6 +174,7 @@ impl SubscriberHeartbeatStore for MemoryLog {
                 }
                 !is_dead
             });
+
             purged
         })
     }

@@ -91,11 +91,12 @@ impl MemoryLog {
 
     /// Runs a call on the log, unless the connection is closed.
     fn call<T>(&self, call: impl FnOnce(&mut State) -> T) -> Result<T> {
-        // After a panic at most one message is misplaced, which is better than losing the log.
+        // A panic does not poison this mutex. At most one message is then misplaced, which is better than losing the log.
         let mut state = self.state.lock();
         if self.closed.is_cancelled() {
             return Err(Error::Closed { driver: NAME });
         }
+
         state.tick();
         Ok(call(&mut state))
     }
@@ -144,6 +145,7 @@ fn shared(name: &str) -> Arc<Mutex<State>> {
     if let Some(log) = named.get(name).and_then(Weak::upgrade) {
         return log;
     }
+
     let log = Arc::new(Mutex::new(State::new()));
     named.insert(name.to_owned(), Arc::downgrade(&log));
     log

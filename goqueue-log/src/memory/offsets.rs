@@ -1,3 +1,5 @@
+//! Registers groups, and reads their offsets and the settings of topics.
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -19,6 +21,7 @@ impl State {
         if topic.groups.contains_key(group) {
             return false;
         }
+
         let readers = match start_from {
             StartFrom::Beginning => BTreeMap::new(),
             StartFrom::End => {
@@ -29,12 +32,14 @@ impl State {
             }
         };
         topic.groups.insert(group.clone(), readers);
+
         topic.pending.insert(group.clone(), Timeline::default());
         for key in Vec::from_iter(topic.stored.keys().cloned()) {
             let first = topic.partitions[&key].messages.values().next();
             let since = first.map_or(now, |stored| stored.published);
             topic.set_pending(group, &key, since);
         }
+
         true
     }
 

@@ -1,3 +1,5 @@
+//! The stored messages of one partition.
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -39,6 +41,7 @@ impl Partition {
         if let Some(offset) = self.ids.get(&message.id) {
             return Published::Duplicate { offset: *offset };
         }
+
         let Outgoing {
             id,
             partition,
@@ -48,6 +51,7 @@ impl Partition {
         self.head += 1;
         let offset = self.head;
         self.ids.insert(id.clone(), offset);
+
         let message = Message {
             id,
             partition,
@@ -62,6 +66,7 @@ impl Partition {
             visible: times.visible,
         };
         self.messages.insert(offset, stored);
+
         Published::Stored { offset }
     }
 

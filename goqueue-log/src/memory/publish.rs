@@ -1,3 +1,5 @@
+//! Appends messages to their partitions.
+
 use crate::{Outgoing, Published, TopicName, store::PublishRequest};
 
 use super::{partition::Times, state::State};
@@ -26,12 +28,14 @@ impl State {
         let key = message.partition.clone();
         let partition = topic.partitions.entry(key.clone()).or_default();
         let published = partition.append(message, times);
+
         if !published.is_duplicate() {
             topic.stored.lower(&key, partition.kept_since);
             for pending in topic.pending.values_mut() {
                 pending.lower(&key, times.now);
             }
         }
+
         published
     }
 }

@@ -1,3 +1,5 @@
+//! The cursor of a group in one partition, and its *open* messages: those that it has read and not acked.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -10,13 +12,13 @@ pub(super) struct Reader {
     pub(super) cursor: u64,
     /// Messages read and not acked.
     open: BTreeMap<u64, Open>,
-    /// The invisible ones, by the time they become visible.
+    /// The open messages that are invisible, by the time they become visible.
     waiting: BTreeSet<(Duration, u64)>,
-    /// The visible ones.
+    /// The open messages that are visible.
     visible: BTreeSet<u64>,
-    /// Those delivered before, which must not be overtaken in a serial partition.
+    /// The open messages that were delivered before, and so must not be overtaken in a serial partition.
     begun: BTreeSet<u64>,
-    /// Those of `waiting` that block the partition.
+    /// The messages in `waiting` that block the partition.
     holding: BTreeSet<u64>,
 }
 
@@ -89,6 +91,7 @@ impl Reader {
             if until > now {
                 break;
             }
+
             self.waiting.pop_first();
             self.holding.remove(&offset);
             self.visible.insert(offset);
@@ -136,7 +139,7 @@ impl Reader {
         self.visible.iter().copied().take(max).collect()
     }
 
-    /// Does the same, but leaves out delayed messages that were never fetched.
+    /// Like `due`, but leaves out delayed messages that were never fetched.
     pub(super) fn due_again(&self, max: usize) -> Vec<u64> {
         let is_known =
             |offset: &u64| self.begun.contains(offset) || self.open[offset].until.is_zero();
@@ -183,6 +186,7 @@ impl Reader {
             last_error: None,
         });
         change(&mut open);
+
         if open.until > now {
             self.waiting.insert((open.until, offset));
             if open.is_holding {
@@ -194,6 +198,7 @@ impl Reader {
         if open.attempt > 0 || open.is_holding {
             self.begun.insert(offset);
         }
+
         self.open.insert(offset, open);
     }
 
@@ -216,6 +221,7 @@ impl Reader {
             }
             self.take(lowest);
         }
+
         self.cursor = self.cursor.max(offset);
     }
 }

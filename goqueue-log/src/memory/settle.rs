@@ -1,3 +1,5 @@
+//! Applies the verdicts of deliveries: ack, retry, postpone, release or dead-letter.
+
 use std::time::Duration;
 
 use crate::{
@@ -23,6 +25,7 @@ impl State {
         let Some(reader) = self.current_reader(topic, group, item) else {
             return Settled::Lost;
         };
+
         match &item.verdict {
             Verdict::Ack => {
                 reader.take(item.offset);
@@ -48,14 +51,16 @@ impl State {
                 self.dead_letter(topic, group, &item.partition, item.offset, dead);
             }
         }
+
         let topic = self.topic(topic);
         match topic.pending.get_mut(group) {
-            // The partition has not been served, so it keeps its place in the line.
+            // The partition has not been served, so it keeps its place among the partitions that wait for a reader.
             Some(pending) if item.verdict == Verdict::Release => {
                 pending.lower(&item.partition, now);
             }
             _ => topic.set_pending(group, &item.partition, now),
         }
+
         Settled::Done
     }
 
@@ -85,6 +90,7 @@ impl State {
             .and_then(|p| p.messages.get(&offset));
         // The message was deleted while it was in flight: there is nothing to keep.
         let Some(stored) = stored else { return };
+
         let Dead {
             attempts, error, ..
         } = dead;

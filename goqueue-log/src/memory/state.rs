@@ -1,3 +1,5 @@
+//! All data of a log in memory: topics, leases and heartbeats.
+
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -95,6 +97,7 @@ impl Topic {
     ) -> Option<PartitionOffsets> {
         let partition = self.partitions.get(key)?;
         let reader = self.groups.get(group).and_then(|readers| readers.get(key));
+
         Some(PartitionOffsets {
             partition: key.clone(),
             head: partition.head,
@@ -112,7 +115,7 @@ impl Topic {
         }
     }
 
-    /// Does the same for every group.
+    /// Calls `set_pending` for every group.
     pub(super) fn set_pending_for_all(&mut self, key: &PartitionKey, time: Duration) {
         for group in Vec::from_iter(self.groups.keys().cloned()) {
             self.set_pending(&group, key, time);

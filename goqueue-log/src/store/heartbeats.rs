@@ -1,3 +1,5 @@
+//! The interface of the store for the heartbeats of subscribers.
+
 use std::time::Duration;
 
 use async_trait::async_trait;

@@ -1,3 +1,5 @@
+//! The interface of the store for messages.
+
 use std::{ops::Range, time::Duration};
 
 use async_trait::async_trait;
@@ -56,13 +58,14 @@ pub trait MessageStore: Send + Sync {
         Err(unsupported::<Self>("finding messages by time"))
     }
 
-    /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`. Those of one time are in descending order of
+    /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`. Messages with the same time are in descending order of
     /// partition and offset. May scan the whole topic, so it is for administration only.
     ///
     /// The default reads all pages of [`list`](Self::list).
     async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {
         let mut newest = Vec::new();
         let mut page = PageRequest::first(crate::admin::STEP);
+
         loop {
             let found = self.list(topic, None, page.clone()).await?;
             newest.extend(found.items);
@@ -74,6 +77,7 @@ pub trait MessageStore: Send + Sync {
                 ))
             });
             newest.truncate(skip.saturating_add(limit));
+
             page.after = found.next;
             if page.after.is_none() {
                 return Ok(newest.into_iter().skip(skip).collect());

@@ -1,3 +1,5 @@
+//! The interface of the store for offsets. `mod.rs` defines head, tail, cursor and watermark.
+
 use std::{collections::HashSet, time::Duration};
 
 use async_trait::async_trait;
@@ -56,7 +58,7 @@ pub trait OffsetStore: Send + Sync {
         Err(unsupported::<Self>("keeping acked messages"))
     }
 
-    /// Returns that time, or zero if none was stored.
+    /// Returns how long a topic keeps acked messages, or zero if no time was stored.
     async fn keep_acked(&self, topic: &TopicName) -> Result<Duration> {
         let _ = topic;
         Ok(Duration::ZERO)

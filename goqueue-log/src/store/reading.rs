@@ -104,11 +104,13 @@ impl Prefetched {
             Fetch::Taken(messages) => messages,
             Fetch::LeaseLost => Vec::new(),
         };
-        // A fetch returns a message that has timed out alone.
+
+        // `fetch` returns a timed-out message on its own. So a single message with earlier attempts is assumed to have timed out.
         let timeouts = match &messages[..] {
             [one] if one.attempt > 1 => vec![one.attempt - 1],
             _ => Vec::new(),
         };
+
         Self {
             has_more: messages.len() >= max || !timeouts.is_empty(),
             messages,

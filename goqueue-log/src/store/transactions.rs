@@ -1,3 +1,5 @@
+//! The atomic operations across stores, with their requests and results. `mod.rs` defines the terms.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -64,6 +66,7 @@ pub trait LogTransactions: Send + Sync {
         let Some(first) = request.partitions.first() else {
             return Ok(Vec::new());
         };
+
         let mut first = request.single(first);
         first.max = first.most();
         Ok(vec![Prefetched::of(self.fetch(&first).await?, first.max)])
@@ -183,7 +186,7 @@ pub trait LogTransactions: Send + Sync {
     /// apart from those that retention expires. Acked messages stay for the time that
     /// [`set_keep_acked`](super::OffsetStore::set_keep_acked) has stored.
     ///
-    /// A message that stays does not keep later ones: those go when they have expired, or when they are
+    /// A message that stays does not hold back later messages: they are removed when they have expired, or when they are
     /// acked and the topic keeps no acked messages. That leaves gaps in the offsets.
     async fn collect(&self, request: &CollectRequest) -> Result<Collected>;
 

@@ -78,7 +78,7 @@ pub(super) struct GivenUp {
 #[derive(Clone, Debug)]
 pub(super) struct Answers(mpsc::UnboundedSender<Answer>);
 
-/// The same queue for the buffer, which the acker owns and which must not keep the acker running.
+/// A weak sender to the queue of settlements, for the buffer. The acker owns the buffer, so a strong sender there would keep the acker running.
 #[derive(Debug)]
 pub(super) struct WeakAnswers(mpsc::WeakUnboundedSender<Answer>);
 
@@ -124,6 +124,7 @@ impl Answers {
             good_until,
             reply: Some(reply),
         });
+
         async { answered.await.unwrap_or_else(|_| Err(gone())) }
     }
 
@@ -165,6 +166,7 @@ impl Acker {
         let mut backoff = TransientBackoff::new();
         let until = Instant::now() + self.checked.config.visibility_timeout;
         let mut is_repeated = false;
+
         loop {
             match self.call(&settlements).await {
                 Ok(outcomes) => return self.confirm(group, &outcomes, is_repeated),
@@ -215,15 +217,16 @@ impl Acker {
         let mut counts = BTreeMap::<(PartitionKey, &'static str), (EventKind, u64)>::new();
         let mut replies = Vec::with_capacity(group.len());
         let mut stored = Vec::with_capacity(group.len());
+
         for (answer, outcome) in group.iter_mut().zip(outcomes) {
-            // A first attempt whose reply was lost may have taken effect; the message was still
-            // ours then.
+            // An earlier call whose reply was lost may have taken effect. Before `good_until`, no other consumer can have the message, so `Lost` then counts as success.
             let acted_before = is_repeated && now < answer.good_until;
             let is_done = *outcome == Settled::Done || acted_before;
             stored.push(is_done);
             if is_done && let Some(given_up) = &answer.given_up {
                 self.log_given_up(&answer.settlement, given_up);
             }
+
             let kind = if is_done {
                 answer.kind
             } else {
@@ -231,6 +234,7 @@ impl Acker {
             };
             let key = (answer.settlement.partition.clone(), kind.as_str());
             counts.entry(key).or_insert((kind, 0)).1 += 1;
+
             let outcome = if is_done {
                 Ok(())
             } else {
@@ -240,15 +244,18 @@ impl Acker {
                 replies.push((reply, outcome));
             }
         }
+
         for ((partition, _), (kind, count)) in counts {
             self.counts.add(kind, count);
             let Checked { topic, group, .. } = &*self.checked;
             self.backend
                 .happened(topic, Some(group), &partition, kind, count);
         }
+
         self.resume(group, stored);
         group.clear();
-        // Last, so that the caller's delivery is already counted.
+
+        // Reply last, so that a caller's delivery is already counted when its call returns.
         for (reply, outcome) in replies {
             // The caller may have gone.
             let _ = reply.send(outcome);
@@ -271,6 +278,7 @@ impl Acker {
             error,
             span,
         } = given_up;
+
         let _entered = span.enter();
         match dead_letters {
             Some(letters) => tracing::error!(
@@ -296,7 +304,7 @@ impl Acker {
         }
     }
 
-    /// Resumes what has waited for these settlements. `stored` says of each whether it took effect.
+    /// Reports settlements to the buffer, so that their partitions resume. `stored` says of each whether it took effect.
     fn resume(&self, group: &[Answer], stored: impl IntoIterator<Item = bool>) {
         let mut buffer = self.buffer.lock();
         for (answer, is_stored) in group.iter().zip(stored) {
@@ -311,6 +319,7 @@ impl Acker {
             group.len(),
             "failed to settle deliveries; they will be redelivered",
         );
+
         let error = Arc::new(error);
         for answer in group.drain(..) {
             if let Some(reply) = answer.reply {
@@ -326,6 +335,7 @@ impl Acker {
             subscriber,
             ..
         } = &*self.checked;
+
         tracing::warn!(
             target: SUBSCRIBER,
             %topic, consumer_group = %group, subscriber_name = %subscriber, deliveries, %error,

@@ -21,11 +21,13 @@ pub(super) async fn confirm_before(shared: Arc<Shared>) {
         let Some(open) = shared.buffer.lock().to_confirm_first() else {
             return Ok(());
         };
+
         let outcome = confirm(&shared, std::slice::from_ref(&open)).await?.pop();
         let outcome = outcome.unwrap_or(Settled::Lost);
         shared.buffer.lock().confirmed_first(&open, outcome);
         Ok(())
     };
+
     on_each(&shared, &shared.wakers.confirm_now, confirm_first).await;
 }
 
@@ -34,12 +36,14 @@ pub(super) async fn confirm_after(shared: Arc<Shared>) {
     let confirm_later = || async {
         sleep(GRACE).await;
         confirm_delivered(&shared).await?;
-        // Last attempts beside other deliveries are confirmed later.
+
+        // Deliveries on trial are not confirmed yet (see `buffer/last_attempts.rs`), so run again.
         if shared.buffer.lock().has_unconfirmed() {
             shared.wakers.confirm_soon.notify_one();
         }
         Ok(())
     };
+
     on_each(&shared, &shared.wakers.confirm_soon, confirm_later).await;
 }
 
@@ -51,6 +55,7 @@ pub(super) async fn confirm_delivered(shared: &Shared) -> Result<()> {
             confirm(shared, &open).await?;
             shared.buffer.lock().confirmed(&numbers);
         }
+
         if open.len() < PARTITIONS_AT_ONCE {
             return Ok(());
         }
@@ -65,6 +70,7 @@ async fn on_each<F: Future<Output = Result<()>>>(
 ) {
     loop {
         notify.notified().await;
+
         let mut backoff = TransientBackoff::new();
         while let Err(error) = work().await {
             shared.warn("count attempts", &error);
@@ -76,6 +82,7 @@ async fn on_each<F: Future<Output = Result<()>>>(
 async fn confirm(shared: &Shared, open: &[OpenMessage]) -> Result<Vec<Settled>> {
     let backend = &shared.backend;
     let checked = &shared.checked;
+
     let call = backend
         .inner
         .transactions()

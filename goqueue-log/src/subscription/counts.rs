@@ -1,3 +1,5 @@
+//! Counts what has happened to the messages of a subscription.
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::observe::EventKind;

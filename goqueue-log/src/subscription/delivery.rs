@@ -1,3 +1,5 @@
+//! A delivered message, and the calls that settle it.
+
 use std::{
     fmt,
     sync::Arc,
@@ -155,7 +157,7 @@ impl Delivery {
     }
 
     async fn give_back(self, verdict: Verdict, kind: EventKind) -> Result<()> {
-        // Until the settlement is stored; the acker resumes the partition. The buffered messages are
+        // Pause the partition until the settlement is stored; the acker then resumes it. The buffered messages are
         // released first, so that all of them are visible by then.
         self.shared.buffer.lock().hold(&self.open.partition);
         self.settle(verdict, kind, None).await
@@ -193,12 +195,14 @@ impl Delivery {
         let Shared {
             backend, checked, ..
         } = &*self.shared;
+
         let open = std::slice::from_ref(&self.open);
         let store = backend.inner.deliveries();
         let call = store.extend(&checked.topic, &checked.group, open, by);
         let answers = backend
             .timed(StoreKind::DeliveryState, "extend", call)
             .await?;
+
         match answers.first() {
             Some(Settled::Done) => {
                 self.shared.buffer.lock().extend(self.number, until);
@@ -215,6 +219,7 @@ impl Delivery {
             let error = error.unwrap_or_else(|| format!("failed {} times", self.attempt));
             return self.reject(error).await;
         }
+
         let delay = match delay {
             Duration::ZERO => {
                 let backoff = self.shared.checked.backoff;
@@ -222,6 +227,7 @@ impl Delivery {
             }
             delay => delay,
         };
+
         self.settle(Verdict::Retry { delay, error }, EventKind::Nacked, None)
             .await
     }
@@ -235,6 +241,7 @@ impl Delivery {
     ) -> impl Future<Output = Result<()>> + Send + use<> {
         let good_until = self.shared.buffer.lock().settling(self.number);
         let good_until = good_until.unwrap_or_else(Instant::now);
+
         let settlement = Settlement {
             partition: self.open.partition.clone(),
             offset: self.open.offset,

@@ -10,7 +10,8 @@ impl SubscriptionHandle {
     /// Waits until the program has settled all its deliveries, and the backend has no message that it could deliver now.
     pub(crate) async fn drained(&self) -> Result<()> {
         let shared = &self.shared;
-        // A check first asks for partitions without a lease, and then for those that this subscriber has leased. It misses one whose
+
+        // A check first asks for partitions without a lease, and then for those that this subscriber has leased. It misses a partition whose
         // lease is released in between, so two checks in a row have to agree.
         let mut previous = None;
         loop {
@@ -31,11 +32,13 @@ impl Shared {
         if !self.buffer.lock().is_idle() {
             return Ok(None);
         }
+
         let (found, _) = self.discover().await?;
         if found.is_partial || !found.waiting.is_empty() {
             self.wakers.supervisor.notify_one();
             return Ok(None);
         }
+
         let request = self.ready_request();
         let call = self.backend.inner.transactions().ready(&request);
         let ready = self.backend.timed(StoreKind::Transactions, "ready", call);

@@ -37,11 +37,13 @@ async fn fetch(shared: Arc<Shared>, request: PrefetchRequest) {
     let good_until = Instant::now() + request.visibility;
     let backend = &shared.backend;
     let call = backend.inner.transactions().prefetch(&request);
+
     match backend.timed(StoreKind::Transactions, "fetch", call).await {
         Ok(results) => accept(&shared, &request, results, good_until),
         Err(error) => {
             shared.warn("fetch messages", &error);
             shared.buffer.lock().unreserve([].iter());
+
             let _ = timeout(RETRY_AFTER, shared.stopping.cancelled()).await;
             shared
                 .buffer
@@ -60,10 +62,12 @@ fn accept(
     let receipt = request.receipt;
     let mut fetched = Vec::new();
     let mut lost = Vec::new();
+
     for (wanted, result) in request.partitions.iter().zip(results) {
         if result.is_lease_lost {
             lost.push(wanted.partition.clone());
         }
+
         let mut timeouts = result.timeouts.into_iter();
         let mut interrupted = result.interrupted.into_iter();
         let ready = result.messages.into_iter().map(|delivered| Ready {
@@ -76,6 +80,7 @@ fn accept(
         let ready: Vec<_> = ready.filter_map(|ready| sort_out(shared, ready)).collect();
         fetched.push((&wanted.partition, ready, result.has_more));
     }
+
     if !lost.is_empty() {
         tracing::info!(
             target: SUBSCRIBER,
@@ -84,6 +89,7 @@ fn accept(
             "partition lease lost"
         );
     }
+
     let mut buffer = shared.buffer.lock();
     shared.release(buffer.leave(&lost));
     buffer.unreserve(fetched.iter().flat_map(|(_, ready, _)| ready));
@@ -96,8 +102,9 @@ fn accept(
 /// Prepares a message for the program, or settles it if it must not be delivered.
 fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
     let checked = &shared.checked;
-    // Its last delivery was protected from the crashes of others, so that crash was its own.
+    // The last delivery was protected from the crashes of other messages, so this message caused the crash.
     let is_culprit = ready.was_interrupted && ready.losses() >= checked.max_losses;
+
     let Delivered { message, attempt } = &mut ready.delivered;
     let only_for = marks::only_for(&message.metadata);
     let is_for_others = only_for.is_some_and(|group| group != checked.group.as_str());
@@ -105,6 +112,7 @@ fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
         // A requeued message is stored under a new id, but handlers use the id to recognize what they have done already.
         message.id = message.original_id();
     }
+
     let (verdict, kind, given_up) = if is_for_others {
         (Verdict::Ack, EventKind::Acked, None)
     } else if *attempt > checked.config.retry.max_attempts {
@@ -117,6 +125,7 @@ fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
     } else {
         return Some(ready);
     };
+
     shared.settle_undelivered(&ready, verdict, kind, given_up);
     None
 }

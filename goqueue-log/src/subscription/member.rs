@@ -20,11 +20,13 @@ impl Shared {
         let checked = &self.checked;
         let topic = &checked.topic;
         let group = &checked.group;
+
         let store = backend.inner.heartbeats();
         let call = store.list(topic, group);
         let listed = backend
             .timed(StoreKind::SubscriberHeartbeats, "list", call)
             .await?;
+
         if listed.iter().any(|heartbeat| !heartbeat.is_alive) {
             self.release_leases_of_the_dead(&listed).await?;
             let call = store.purge(topic, group, checked.config.lease_duration);
@@ -39,6 +41,7 @@ impl Shared {
                 );
             }
         }
+
         let mut alive: Vec<_> = listed
             .into_iter()
             .filter_map(|heartbeat| heartbeat.is_alive.then_some(heartbeat.subscriber))
@@ -54,11 +57,13 @@ impl Shared {
         let checked = &self.checked;
         let topic = &checked.topic;
         let group = &checked.group;
+
         let store = backend.inner.leases();
         let call = store.list(Some(topic), Some(group));
         let leases = backend
             .timed(StoreKind::PartitionLeases, "list", call)
             .await?;
+
         for heartbeat in listed.iter().filter(|heartbeat| !heartbeat.is_alive) {
             let left =
                 |lease: &&LeaseInfo| !lease.is_held() && lease.subscriber == heartbeat.subscriber;
@@ -67,6 +72,7 @@ impl Shared {
             self.release_leases(&heartbeat.subscriber, &partitions)
                 .await?;
         }
+
         Ok(())
     }
 
@@ -77,6 +83,7 @@ impl Shared {
         let valid_for = config
             .lease_duration
             .max(config.partition_discovery_interval * 3);
+
         let store = backend.inner.heartbeats();
         let call = store.beat(&checked.topic, &checked.group, &self.me, valid_for);
         backend
@@ -99,6 +106,7 @@ impl Shared {
         let group = &self.checked.group;
         let backend = &self.backend;
         let limit = self.checked.config.max_partitions + 1;
+
         let call = async {
             match backend
                 .inner
@@ -110,13 +118,15 @@ impl Shared {
                 found => Ok(found?.map(|found| (found, true))),
             }
         };
+
         if let Some(found) = backend
             .timed(StoreKind::Transactions, "active", call)
             .await?
         {
             return Ok(found);
         }
-        // Starting at the end would skip what was published since the group was lost.
+
+        // The group is not registered any more. Starting at the end would skip what was published since the group was lost.
         let call = backend
             .inner
             .offsets()
@@ -127,27 +137,32 @@ impl Shared {
             %topic, consumer_group = %group, subscriber_name = %self.me.name,
             "consumer group was missing from the log; registered it again at the oldest message"
         );
+
         Ok((Discovered::default(), false))
     }
 
-    /// Does the same on a backend that can only list partitions and leases.
+    /// Finds waiting partitions on a backend that can only list partitions and leases.
     async fn scan(&self, limit: usize) -> Result<Discovered> {
         let backend = &self.backend.inner;
         let topic = &self.checked.topic;
         let group = &self.checked.group;
+
         let mut partitions = match backend.transactions().active(topic, group).await {
             Err(Error::Unsupported { .. }) => backend.offsets().partitions(topic, group).await?,
             active => active?,
         };
+
         let mut leases = backend.leases().list(Some(topic), Some(group)).await?;
         leases.retain(LeaseInfo::is_held);
         let leased: HashSet<_> = leases.iter().map(|lease| &lease.at.partition).collect();
         partitions.retain(|offsets| offsets.lag() > 0 && !leased.contains(&offsets.partition));
+
         if partitions.len() > limit {
-            // The list is by key, so its end would starve.
+            // Start at a random position. The list is sorted by key, so its last partitions would otherwise starve.
             let start = random() as usize % partitions.len();
             partitions.rotate_left(start);
         }
+
         Ok(Discovered {
             waiting: partitions
                 .into_iter()
@@ -177,6 +192,7 @@ impl Shared {
         let backend = &self.backend;
         let topic = &self.checked.topic;
         let group = &self.checked.group;
+
         for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
             let call = backend
                 .inner
@@ -186,6 +202,7 @@ impl Shared {
                 .timed(StoreKind::PartitionLeases, "release", call)
                 .await?;
         }
+
         Ok(())
     }
 }

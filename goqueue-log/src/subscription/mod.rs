@@ -1,7 +1,9 @@
 //! Subscriptions to a topic.
 //!
 //! The supervisor of a subscription shares the partitions with the group's other subscribers. Further
-//! tasks poll, fetch, count attempts and settle, each for all partitions. They meet in the buffer.
+//! tasks poll, fetch, count attempts and settle, each for all partitions. They share their state in the buffer.
+//!
+//! *The program* is the user's code that reads the stream of deliveries. `store/mod.rs` defines the terms for offsets and receipts.
 
 mod acker;
 mod attempts;
@@ -83,6 +85,7 @@ impl Subscriber {
             subscriber_name = %checked.subscriber, is_new_group = is_new,
             "subscribing"
         );
+
         let me = SubscriberId {
             name: checked.subscriber.clone(),
             instance: random(),
@@ -93,6 +96,7 @@ impl Subscriber {
         let buffer = Buffer::new(Arc::clone(&checked), Arc::clone(&wakers), answers.weak());
         let buffer = Arc::new(Mutex::new(buffer));
         let stopping = CancellationToken::new();
+
         let acker = Acker {
             backend: backend.clone(),
             checked: Arc::clone(&checked),
@@ -101,6 +105,7 @@ impl Subscriber {
             stopping: stopping.clone(),
         };
         acker.start(to_settle);
+
         let shared = Arc::new(Shared {
             answers,
             backend,
@@ -142,6 +147,7 @@ impl Subscription {
         let (end, ended) = watch::channel(false);
         let supervisor = Supervisor::new(Arc::clone(&shared));
         let told = Arc::clone(&shared);
+
         tokio::spawn(async move {
             let error = supervisor.run().await;
             let report = told.counts.report();
@@ -151,9 +157,11 @@ impl Subscription {
                 subscriber_name = %told.me.name, ?report, failed = error.is_some(),
                 "subscription closed"
             );
+
             *told.error.lock() = error;
             end.send_replace(true);
         });
+
         let handle = SubscriptionHandle {
             shared: Arc::clone(&shared),
             ended,
@@ -220,6 +228,7 @@ impl Stream for Subscription {
         next.map(|next| {
             let (ready, number) = next?;
             let delivery = Delivery::new(Arc::clone(&self.shared), ready, number);
+
             self.shared.counts.add(EventKind::Delivered, 1);
             let checked = &self.shared.checked;
             let partition = &delivery.message().partition;
@@ -227,6 +236,7 @@ impl Stream for Subscription {
             let group = Some(&checked.group);
             let backend = &self.shared.backend;
             backend.happened(topic, group, partition, EventKind::Delivered, 1);
+
             Some(delivery)
         })
     }

@@ -27,12 +27,14 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
     let request = shared.ready_request();
     let mut backoff = TransientBackoff::new();
     let mut pause = checked.config.poll_interval;
+
     while shared.goes_on_after(pause).await {
         pause = checked.config.poll_interval;
-        // While many others wait, a partition without known messages is released instead.
+        // While many partitions wait for a reader, a leased partition without known messages is released instead of polled.
         if shared.is_crowded.load(Ordering::Relaxed) || !shared.buffer.lock().needs_poll() {
             continue;
         }
+
         let asked = Instant::now();
         let backend = &shared.backend;
         let call = async {
@@ -41,6 +43,7 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
                 ready => ready,
             }
         };
+
         match backend.timed(StoreKind::Transactions, "ready", call).await {
             Ok(partitions) => {
                 backoff.reset();
@@ -61,6 +64,7 @@ pub(super) async fn watch_revision(shared: Arc<Shared>) {
     let backend = &shared.backend;
     let checked = &shared.checked;
     let mut known = None;
+
     loop {
         let mut pause = checked.config.poll_interval;
         if known.is_none() || shared.buffer.lock().is_filled() {
@@ -79,6 +83,7 @@ pub(super) async fn watch_revision(shared: Arc<Shared>) {
                 }
             }
         }
+
         sleep(pause).await;
     }
 }
@@ -102,6 +107,7 @@ async fn extend(shared: &Shared, by: Duration) -> Result<()> {
     let topic = &shared.checked.topic;
     let group = &shared.checked.group;
     let backend = &shared.backend;
+
     let waiting = shared.buffer.lock().waiting();
     for waiting in waiting.chunks(EXTENDED_AT_ONCE) {
         let until = Instant::now() + by;
@@ -111,6 +117,7 @@ async fn extend(shared: &Shared, by: Duration) -> Result<()> {
             .await?;
         shared.buffer.lock().extended(waiting, &still, until);
     }
+
     Ok(())
 }
 

@@ -77,7 +77,7 @@ pub(super) struct Plan {
 pub(super) struct Sharer {
     /// Since when partitions have waited for a reader.
     waiting: HashMap<PartitionKey, Instant>,
-    /// Claimed beyond the cap.
+    /// The partitions that were claimed beyond the cap, and when.
     adopted: HashMap<PartitionKey, Instant>,
     roster: Vec<SubscriberId>,
 }
@@ -94,31 +94,36 @@ impl Sharer {
         let Some(rank) = view.roster.iter().position(|s| s == view.me) else {
             return plan;
         };
+
         let mut free = self.remember(view, config, now);
         let mut kept = keep(view, config, now, &mut plan);
         let mut wanted = free.len();
         if view.found.waiting.len() <= config.max_partitions {
             let subscribers = view.roster.len();
             let all = view.found.leased_by_others + view.mine.len() - plan.leave.len() + free.len();
-            // Another subscriber gains nothing from the last partition of one that is still working on it.
+            // Keep at least one partition while the program works on it. Another subscriber would gain nothing by taking it over.
             let is_working = kept.iter().any(|leased| leased.held > 0);
             let cap = cap(all, subscribers, rank).max(is_working.into());
+
+            // Give up the partitions beyond the cap, starting with those whose turn is over.
             let mut finishing: Vec<_> = view.mine.iter().filter(|l| l.is_finishing).collect();
             finishing.sort_unstable_by_key(|leased| (leased.held, &leased.key));
             let excess = (kept.len() + finishing.len()).saturating_sub(cap + self.adopted.len());
             plan.leave
                 .extend(finishing.iter().take(excess).map(|l| l.key.clone()));
+
             let excess = kept.len().saturating_sub(cap + self.adopted.len());
             let shared = kept.extract_if(.., |leased| !self.adopted.contains_key(&leased.key));
             plan.leave
                 .extend(shared.take(excess).map(|l| l.key.clone()));
 
             // Partitions that have waited for a lease duration are claimed first, and regardless of
-            // the cap: only a part of them, since other subscribers do the same.
+            // the cap. This subscriber claims only its part of them, since other subscribers do the same.
             let is_orphan = |key: &&PartitionKey| self.waiting[*key] + config.lease_duration <= now;
             // Each rank starts at another position, so that concurrent claims seldom collide.
             free.rotate_left(rank * wanted / subscribers);
             free.sort_by_key(|key| !is_orphan(key));
+
             let room = cap
                 .saturating_sub(kept.len() + finishing.len())
                 .min(free.len());
@@ -132,16 +137,19 @@ impl Sharer {
         let going =
             view.mine.iter().filter(is_busy).count() - kept.iter().copied().filter(is_busy).count();
         let lacking = (kept.len() + going + wanted).saturating_sub(config.max_partitions);
+
         let idle = kept
             .partition_point(|l| l.idle_since.is_some())
             .min(lacking);
         plan.leave.extend(kept.drain(..idle).map(|l| l.key.clone()));
         let lacking = lacking - idle;
+
         let turn = config.partition_discovery_interval;
         kept.retain(|leased| leased.served_at.is_some_and(|at| at + turn <= now));
         kept.sort_by_key(|leased| leased.served_at);
         kept.truncate(lacking.saturating_sub(going));
         plan.finish = kept.iter().map(|leased| leased.key.clone()).collect();
+
         free.truncate(wanted.saturating_sub(lacking));
         plan.claim = free.into_iter().cloned().collect();
         plan.is_full = lacking > 0;
@@ -159,10 +167,12 @@ impl Sharer {
             self.roster = view.roster.to_vec();
             self.adopted.clear();
         }
+
         let mine: HashSet<_> = view.mine.iter().map(|leased| &leased.key).collect();
         let longest = config.lease_duration * ADOPTED_FOR;
         self.adopted
             .retain(|key, since| mine.contains(key) && now < *since + longest);
+
         let free: Vec<_> = view
             .found
             .waiting
@@ -197,9 +207,11 @@ fn keep<'v>(
             &l.key,
         )
     });
+
     let used_once = kept.partition_point(|l| l.idle_since.is_some() && !l.is_recurring);
     let surplus = kept.drain(..used_once.saturating_sub(MOST_USED_ONCE));
     plan.leave.extend(surplus.map(|leased| leased.key.clone()));
+
     let is_idle_for = |leased: &Leased, time| leased.idle_since.is_some_and(|at| at + time <= now);
     let is_drained = |leased: &Leased| {
         if leased.is_recurring {
@@ -208,6 +220,7 @@ fn keep<'v>(
             leased.idle_since.is_some()
         }
     };
+
     // Drained partitions count towards a share. They are given up if the other subscribers have, on average, more busy
     // partitions than this one would have with one more.
     let busy = view
@@ -216,6 +229,7 @@ fn keep<'v>(
         .filter(|leased| !is_drained(leased))
         .count();
     let has_less = view.found.busy_at_others > (view.roster.len() - 1) * (busy + 1);
+
     let old = kept.extract_if(.., |leased| {
         (has_less && is_drained(leased)) || is_idle_for(leased, config.lease_duration * IDLE_AFTER)
     });

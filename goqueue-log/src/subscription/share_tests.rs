@@ -1,3 +1,5 @@
+//! Tests how partitions are shared, with a model of a consumer group.
+
 use std::time::Duration;
 
 use super::*;
@@ -66,6 +68,7 @@ impl Group {
             if stuck.iter().any(|n| roster[index] == subscriber(*n)) {
                 continue;
             }
+
             let leases = self.leases();
             let (me, sharer, mine) = &mut self.subscribers[index];
             let free = self.busy.iter().filter(|key| !leases.contains(key));
@@ -80,6 +83,7 @@ impl Group {
                 me,
                 mine,
             };
+
             let plan = sharer.plan(&view, &self.config, self.now);
             mine.retain(|l| !plan.leave.contains(&l.key) && !plan.finish.contains(&l.key));
             self.busy.sort_by_key(|key| plan.finish.contains(key));
@@ -94,6 +98,7 @@ impl Group {
             }));
             assert!(mine.len() <= self.config.max_partitions);
         }
+
         self.now += Duration::from_secs(1);
     }
 
@@ -117,11 +122,13 @@ fn the_caps_sum_to_the_partitions() {
                 .map(|r| cap(partitions, subscribers, r))
                 .collect();
             assert_eq!(caps.iter().sum::<usize>(), partitions);
+
             let most = caps.iter().max().unwrap();
             let least = caps.iter().min().unwrap();
             assert!(most - least <= 1, "{caps:?}");
         }
     }
+
     assert_eq!(cap(12, 0, 0), 0);
 }
 
@@ -137,9 +144,11 @@ fn shares_settle_even_odd_and_few() {
         let mut group = Group::new(partitions, 1);
         group.passes(1);
         assert_eq!(group.shares(), [partitions]);
+
         (1..subscribers).for_each(|n| group.join(n));
         group.passes(3);
         assert_eq!(group.shares(), expected);
+
         let before = group.leases();
         group.passes(3);
         assert_eq!(
@@ -155,6 +164,7 @@ fn what_a_subscriber_leaves_is_taken() {
     let mut group = Group::new(12, 3);
     group.passes(3);
     assert_eq!(group.shares(), [4, 4, 4]);
+
     group.leave(1);
     group.passes(2);
     assert_eq!(group.shares(), [6, 6]);
@@ -163,11 +173,12 @@ fn what_a_subscriber_leaves_is_taken() {
 #[test]
 fn what_nobody_comes_for_is_swept() {
     let mut group = Group::new(6, 3);
-    // One has a heartbeat and claims nothing.
+    // Subscriber 2 has a heartbeat and claims nothing.
     for _ in 0..3 {
         group.pass(&[2]);
     }
     assert_eq!(group.shares(), [2, 2, 0]);
+
     group.now += LEASE;
     for _ in 0..3 {
         group.pass(&[2]);
@@ -178,6 +189,7 @@ fn what_nobody_comes_for_is_swept() {
         "{:?}",
         group.shares()
     );
+
     for _ in 0..5 {
         group.pass(&[2]);
     }
@@ -186,7 +198,8 @@ fn what_nobody_comes_for_is_swept() {
         6,
         "orphans are kept after they are claimed"
     );
-    // When it returns, the partitions are rebalanced.
+
+    // When subscriber 2 works again, the partitions are rebalanced.
     group.now += LEASE * (ADOPTED_FOR + 1);
     group.passes(3);
     assert_eq!(group.shares(), [2, 2, 2]);
@@ -196,16 +209,20 @@ fn what_nobody_comes_for_is_swept() {
 fn a_drained_partition_is_given_up_and_not_taken_again() {
     let mut group = Group::new(4, 2);
     group.passes(3);
+
     group.drain();
     group.now += LEASE * IDLE_AFTER - Duration::from_secs(5);
     group.passes(1);
     assert_eq!(group.shares(), [2, 2]);
+
     group.now += Duration::from_secs(10);
     group.passes(1);
     assert_eq!(group.shares(), [0, 0]);
+
     group.now += LEASE * 3;
     group.passes(2);
     assert_eq!(group.shares(), [0, 0]);
+
     group.busy.push(key(1));
     group.passes(1);
     assert_eq!(group.shares().iter().sum::<usize>(), 1);
@@ -218,8 +235,10 @@ fn drained_partitions_that_are_still_warm_are_shared_out() {
     group.join(1);
     group.passes(1);
     group.drain();
+
     group.join(0);
     group.passes(3);
+
     group.busy = (0..8).map(key).collect();
     group.passes(1);
     assert_eq!(group.shares(), [4, 4]);
@@ -230,11 +249,13 @@ fn partitions_beyond_the_bound_take_turns() {
     for (partitions, subscribers) in [(5, 1), (9, 2), (40, 1), (40, 3)] {
         let mut group = Group::new(partitions, subscribers);
         group.config.max_partitions = 4;
+
         let mut read = HashSet::new();
         for _ in 0..20 {
             group.passes(1);
             read.extend(group.leases());
         }
+
         assert_eq!(read.len(), partitions);
     }
 }
@@ -246,6 +267,7 @@ fn few_partitions_that_were_used_once_stay_leased() {
     for leased in &mut group.subscribers[0].2[..200] {
         leased.is_recurring = true;
     }
+
     group.drain();
     group.passes(1);
     assert_eq!(group.shares(), [200 + MOST_USED_ONCE]);

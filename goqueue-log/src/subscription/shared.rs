@@ -1,3 +1,5 @@
+//! The state that the tasks of a subscription share, and the logging of their failures.
+
 use std::{
     collections::HashMap,
     mem,
@@ -35,7 +37,7 @@ pub(super) struct Shared {
     pub(super) me: SubscriberId,
     pub(super) buffer: Arc<Mutex<Buffer>>,
     pub(super) wakers: Arc<Wakers>,
-    /// Whether this subscription has registered its group, which has then acked nothing before.
+    /// Whether this subscription has registered its group. If so, the group has no earlier acks.
     pub(super) is_new_group: bool,
     /// Whether this is the first subscriber of its group, which does the upkeep.
     pub(super) is_first: AtomicBool,
@@ -58,6 +60,7 @@ impl Failures {
     fn note(&self, doing: &'static str) -> Option<u64> {
         let mut kinds = self.0.lock();
         let now = Instant::now();
+
         match kinds.get_mut(doing) {
             Some((logged, since)) if now.duration_since(*logged) < QUIET_FOR => {
                 *since += 1;
@@ -89,6 +92,7 @@ impl Shared {
             error: error.clone(),
             span: tracing::Span::current(),
         }));
+
         let Some(letters) = &self.checked.dead_letters else {
             return (Verdict::Ack, EventKind::Dropped, given_up);
         };
@@ -121,6 +125,7 @@ impl Shared {
         let Some(not_logged) = self.failures.note(doing) else {
             return;
         };
+
         let Checked { topic, group, .. } = &*self.checked;
         tracing::warn!(
             target: SUBSCRIBER,

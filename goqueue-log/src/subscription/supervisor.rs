@@ -60,6 +60,7 @@ impl Supervisor {
         let mut renew = interval(config.lease_renewal_interval);
         discover.set_missed_tick_behavior(MissedTickBehavior::Delay);
         renew.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         self.spawn(|shared| fetcher::run(shared, self.tracker.clone()));
         self.spawn(attempts::confirm_before);
         self.spawn(attempts::confirm_after);
@@ -69,6 +70,7 @@ impl Supervisor {
             .spawn(upkeep::collect_regularly(Arc::clone(&shared)));
         self.spawn(poll::watch_revision);
         self.spawn(upkeep::report_regularly);
+
         let error = loop {
             let (doing, done) = select! {
                 biased;
@@ -79,6 +81,7 @@ impl Supervisor {
                     ("rebalance partitions", self.rebalance().await)
                 }
             };
+
             if let Err(error) = done {
                 if error.is_fatal() {
                     self.end_aloud(&error);
@@ -87,6 +90,7 @@ impl Supervisor {
                 self.shared.warn(doing, &error);
             }
         };
+
         self.wind_down().await;
         error
     }
@@ -113,10 +117,12 @@ impl Supervisor {
         let shared = Arc::clone(&self.shared);
         self.check_progress();
         self.release_left().await?;
+
         let mut roster = shared.roster().await?;
         self.is_away = self.is_stalled && roster.iter().any(|other| *other != shared.me);
         let is_first = !self.is_away && roster.first() == Some(&shared.me);
         shared.is_first.store(is_first, Ordering::Relaxed);
+
         if self.is_away {
             self.leave_all();
             self.release_left().await?;
@@ -125,10 +131,12 @@ impl Supervisor {
             }
             return Ok(());
         }
+
         if let Err(rank) = roster.binary_search(&shared.me) {
             shared.beat().await?;
             roster.insert(rank, shared.me.clone());
         }
+
         let (found, is_exact) = shared.discover().await?;
         let plan = {
             let mut buffer = shared.buffer.lock();
@@ -141,24 +149,29 @@ impl Supervisor {
             let plan = self
                 .sharer
                 .plan(&view, &shared.checked.config, Instant::now());
+
             shared.release(buffer.leave(&plan.leave));
             buffer.finish(&plan.finish);
             plan
         };
         self.say(&plan);
+
         self.release_left().await?;
         let has_all = self.claim(&plan.claim).await?;
+
         // With an inexact list, further passes might claim the same idle partitions without end.
         let wants_more = plan.is_full && is_exact;
         let is_crowded = found.waiting.len() > shared.checked.config.max_partitions;
         shared
             .is_crowded
             .store(wants_more && is_crowded, Ordering::Relaxed);
+
         if found.is_partial || (wants_more && !has_all) {
             shared.wakers.supervisor.notify_one();
         } else if wants_more {
             shared.buffer.lock().ask_for_refill();
         }
+
         Ok(())
     }
 
@@ -166,10 +179,11 @@ impl Supervisor {
     fn check_progress(&mut self) {
         let is_stalled = {
             let mut buffer = self.shared.buffer.lock();
-            // A message may wait for the end of a time, which wakes no task.
+            // A message may be waiting for a time limit to pass, and no timer wakes the program for that.
             buffer.wake_program();
             buffer.is_stalled()
         };
+
         if is_stalled && !self.is_stalled {
             let checked = &self.shared.checked;
             tracing::warn!(
@@ -180,6 +194,7 @@ impl Supervisor {
                 "consumer makes no progress; other subscribers take over its partitions"
             );
         }
+
         self.is_stalled = is_stalled;
     }
 
@@ -193,14 +208,17 @@ impl Supervisor {
             let acquired = backend
                 .timed(StoreKind::PartitionLeases, "acquire", call)
                 .await;
+
             // A call that failed may have taken effect.
             let acquired = acquired.inspect_err(|_| self.to_release.extend_from_slice(claim))?;
             has_all &= acquired.len() == claim.len();
-            // In the order of the claim, so that the partition that has waited longest is served first.
+
+            // Add the partitions in the order of the claim, so that the partition that has waited longest is served first.
             let acquired = HashSet::<_>::from_iter(acquired);
             let in_order = claim.iter().filter(|key| acquired.contains(*key));
             self.shared.buffer.lock().add(in_order);
         }
+
         Ok(has_all)
     }
 
@@ -222,6 +240,7 @@ impl Supervisor {
         if self.is_away {
             return Ok(());
         }
+
         self.shared.beat().await?;
         self.renew_leases().await
     }
@@ -236,10 +255,12 @@ impl Supervisor {
             let renewed = backend
                 .timed(StoreKind::PartitionLeases, "renew", call)
                 .await?;
+
             let renewed: HashSet<_> = renewed.iter().collect();
             let gone = partitions.iter().filter(|p| !renewed.contains(p));
             lost.extend(gone.cloned());
         }
+
         if !lost.is_empty() {
             tracing::warn!(
                 target: SUBSCRIBER,
@@ -247,12 +268,14 @@ impl Supervisor {
                 subscriber_name = %self.shared.me.name, partitions = lost.len(),
                 "partition leases lost"
             );
-            // They may be claimed again at once, even if a call hangs.
+
+            // Remove the partitions now, so that they can be claimed again at once, even if a call hangs.
             let mut buffer = self.shared.buffer.lock();
             self.shared.release(buffer.leave(&lost));
             buffer.remove(&lost);
             self.shared.wakers.supervisor.notify_one();
         }
+
         Ok(())
     }
 
@@ -274,6 +297,7 @@ impl Supervisor {
                 "calls did not return in time; releasing their partitions"
             );
         }
+
         self.to_release.extend(left);
         shared.release_leases(&shared.me, &self.to_release).await?;
         self.to_release.clear();
@@ -285,6 +309,7 @@ impl Supervisor {
     async fn wind_down(mut self) {
         let shared = Arc::clone(&self.shared);
         self.leave_all();
+
         let returned = async {
             while shared.buffer.lock().is_leaving() {
                 shared.wakers.supervisor.notified().await;
@@ -296,9 +321,11 @@ impl Supervisor {
             attempts::confirm_delivered(&shared),
         );
         let _ = tokio::join!(timeout(STOP_WAIT, returned), counted);
+
         let mut has_handlers = shared.buffer.lock().has_handlers();
         farewell(&shared, "release leases", self.release_left()).await;
         farewell(&shared, "remove the heartbeat", shared.remove_heartbeat()).await;
+
         while has_handlers {
             farewell(&shared, "renew leases", self.renew_leases()).await;
             let pause = shared.checked.config.lease_renewal_interval;
@@ -306,6 +333,7 @@ impl Supervisor {
             has_handlers = shared.buffer.lock().has_handlers();
             farewell(&shared, "release leases", self.release_left()).await;
         }
+
         self.tracker.close();
         self.tracker.wait().await;
         upkeep::collect_last(&shared).await;

@@ -19,7 +19,7 @@ use goqueue_core::error::Result;
 
 /// How many discovery intervals there are between two collections, and between two reports.
 const EVERY: u32 = 10;
-/// The time between two collections while a backlog of keys waits. Each reads all those keys, and
+/// The time between two collections while a backlog of keys waits. Each collection reads all those keys, and
 /// would slow down their delivery.
 const BEHIND_BACKLOG: Duration = Duration::from_secs(120);
 /// About how many messages to remove per call.
@@ -34,8 +34,8 @@ const REST: u32 = 10;
 /// Collects messages at the start, and then whenever this is the first subscriber of its group.
 pub(super) async fn collect_regularly(shared: Arc<Shared>) {
     let config = &shared.checked.config;
-    // Earlier subscribers may have been killed before they collected, and may still count as the
-    // first. Retention waits a moment, so that this one can read old messages.
+
+    // Earlier subscribers may have been killed before they collected, and may still count as the group's first subscriber. The retention is applied a moment later, so that this subscriber can read old messages.
     if !shared.is_new_group {
         collect(&shared, None).await;
         let has_retention = config.retention.or(config.key_retention).is_some();
@@ -48,6 +48,7 @@ pub(super) async fn collect_regularly(shared: Arc<Shared>) {
             forget_keys(&shared).await;
         }
     }
+
     let pause = config.partition_discovery_interval * EVERY;
     let mut collected_at = Instant::now();
     while shared.goes_on_after(pause).await {
@@ -56,6 +57,7 @@ pub(super) async fn collect_regularly(shared: Arc<Shared>) {
         if yields || !shared.is_first.load(Ordering::Relaxed) {
             continue;
         }
+
         collect(&shared, config.retention).await;
         forget_keys(&shared).await;
         collected_at = Instant::now();
@@ -69,6 +71,7 @@ async fn forget_keys(shared: &Shared) {
     let Some(idle_for) = checked.config.key_retention else {
         return;
     };
+
     while !shared.stopping.is_cancelled() {
         let transactions = backend.inner.transactions();
         let call = transactions.forget_keys(&checked.topic, idle_for);
@@ -89,11 +92,13 @@ pub(super) async fn collect_last(shared: &Shared) {
     if shared.is_new_group {
         return;
     }
+
     let retention = shared.checked.config.retention;
     let all = async {
         while collect_some(shared, retention).await?.has_more {}
         Result::<()>::Ok(())
     };
+
     let outcome = timeout(WHILE_CLOSING, all).await;
     if !matches!(outcome, Ok(Ok(()))) {
         tracing::debug!(
@@ -109,6 +114,7 @@ async fn collect(shared: &Shared, retention: Option<Duration>) {
             Ok(collected) => collected,
             Err(error) => return shared.warn("collect messages", &error),
         };
+
         if !collected.has_more {
             break;
         }
@@ -124,11 +130,13 @@ async fn collect_some(shared: &Shared, retention: Option<Duration>) -> Result<Co
         retention,
         max: COLLECT_AT_ONCE,
     };
+
     let backend = &shared.backend;
     let call = backend.inner.transactions().collect(&request);
     let collected = backend
         .timed(StoreKind::Transactions, "collect", call)
         .await?;
+
     say(shared, &collected);
     Ok(collected)
 }
@@ -141,6 +149,7 @@ fn say(shared: &Shared, collected: &Collected) {
             %topic, messages = collected.acked, "collected acked messages"
         );
     }
+
     if let Some(first) = collected.expired.first() {
         let messages: u64 = collected.expired.iter().map(|e| e.messages).sum();
         let groups: BTreeSet<_> = collected.expired.iter().flat_map(|e| &e.groups).collect();
@@ -152,6 +161,7 @@ fn say(shared: &Shared, collected: &Collected) {
             "removed messages past their retention"
         );
     }
+
     for expired in &collected.expired {
         let partition = &expired.partition;
         let backend = &shared.backend;
@@ -167,6 +177,7 @@ pub(super) async fn report_regularly(shared: Arc<Shared>) {
         partitions: Vec::new(),
         has_group: false,
     };
+
     let mut pause = interval;
     while !shared.backend.observers.is_empty() {
         sleep(pause).await;
@@ -183,7 +194,7 @@ pub(super) async fn report_regularly(shared: Arc<Shared>) {
 /// when another subscriber takes over.
 struct Reporter<'a> {
     shared: &'a Shared,
-    /// By key.
+    /// The partitions that are reported, sorted by key.
     partitions: Vec<PartitionKey>,
     has_group: bool,
 }
@@ -195,8 +206,10 @@ impl Reporter<'_> {
         } = self.shared;
         let topic = &checked.topic;
         let group = &checked.group;
+
         let partitions = self.shared.buffer.lock().partitions();
         self.switch_to(partitions, self.shared.is_first.load(Ordering::Relaxed));
+
         for keys in self.partitions.chunks(PARTITIONS_AT_ONCE) {
             let call = backend
                 .inner
@@ -209,6 +222,7 @@ impl Reporter<'_> {
                 self.tell(&offsets.partition, lag.lag, lag.age);
             }
         }
+
         if self.has_group {
             self.tell_group(&backend.group_lag(topic, group).await?);
         }
@@ -222,9 +236,11 @@ impl Reporter<'_> {
                 self.tell(key, 0, Duration::ZERO);
             }
         }
+
         if self.has_group && !has_group {
             self.tell_group(&GroupLag::default());
         }
+
         (self.partitions, self.has_group) = (partitions, has_group);
     }
 

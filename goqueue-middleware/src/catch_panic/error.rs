@@ -1,3 +1,5 @@
+//! The error of a job that panicked.
+
 use std::{backtrace::Backtrace, fmt};
 
 use super::place::Place;

@@ -14,6 +14,7 @@ pub(super) fn of_job(backtrace: &str) -> String {
         .position(has(MACHINERY))
         .map_or(0, |at| at + 1);
     let end = frames.iter().position(has(LAYER)).unwrap_or(frames.len());
+
     frames.get(start..end).unwrap_or(&frames).concat()
 }
 
@@ -43,6 +44,7 @@ mod tests {
                      5: tokio::runtime::task::harness::poll_future\n";
         let expected = "   2: core::panicking::panic_fmt\n   \
                         3: <app::Mail as Handler>::handle\n             at ./src/main.rs:16\n";
+
         assert_eq!(of_job(whole), expected);
     }
 

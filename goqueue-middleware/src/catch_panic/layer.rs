@@ -1,3 +1,5 @@
+//! The layer that catches panics.
+
 use super::place;
 
 /// Turns panics of the job into failures with the error [`Panicked`](super::Panicked), which has the

@@ -44,6 +44,7 @@ impl CatchPanicLayer {
         let id = request.id();
         let name = request.name().to_owned();
         let started = catch(AssertUnwindSafe(|| run(request)));
+
         answer(async move {
             match started {
                 Ok(work) => match (Caught {
@@ -100,5 +101,6 @@ fn report(id: JobId, name: &str, panicked: Panicked) -> JobError {
         }
         _ => tracing::error!(job = %id, name, error = %panicked, "job panicked"),
     }
+
     panicked.into()
 }

@@ -24,6 +24,7 @@ thread_local! {
 /// Installs a panic hook that calls the previous one.
 pub(super) fn install() {
     static INSTALLED: Once = Once::new();
+
     INSTALLED.call_once(|| {
         let before = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
@@ -35,11 +36,13 @@ pub(super) fn install() {
                     Some(no) if no == "0" => Backtrace::disabled(),
                     _ => Backtrace::force_capture(),
                 };
+
                 LAST.set(Some(Place {
                     location,
                     backtrace,
                 }));
             }
+
             before(info);
         }));
     });

@@ -1,3 +1,5 @@
+//! The state machine of one circuit: closed, open or on trial.
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -93,6 +95,7 @@ impl Circuit {
                 if *failures < rule.failures {
                     return Change::None;
                 }
+
                 let until = now + rule.open_for;
                 *self = Circuit::Open { until };
                 Change::Opened
@@ -123,10 +126,12 @@ mod tests {
     fn a_success_in_between_keeps_it_closed() {
         let mut circuit = Circuit::Closed { failures: 0 };
         let now = Instant::now();
+
         for sign in [Sign::Bad, Sign::Good, Sign::Bad, Sign::None] {
             assert_eq!(circuit.saw(sign, now, &RULE), Change::None);
             assert_eq!(circuit.admit(now, &RULE), Admission::Run);
         }
+
         assert_eq!(circuit.saw(Sign::Bad, now, &RULE), Change::Opened);
     }
 
@@ -141,9 +146,11 @@ mod tests {
             let mut circuit = opened(now);
             let late = now + 4 * SECOND;
             assert_eq!(circuit.admit(late, &RULE), Admission::Wait(6 * SECOND));
+
             let due = now + 10 * SECOND;
             assert_eq!(circuit.admit(due, &RULE), Admission::Run);
             assert_eq!(circuit.admit(due, &RULE), Admission::Wait(SECOND));
+
             assert_eq!(circuit.saw(sign, due, &RULE), change);
             assert_eq!(circuit.admit(due, &RULE), then);
         }
@@ -153,13 +160,16 @@ mod tests {
     fn a_trial_without_an_end_is_followed_by_another() {
         let now = Instant::now();
         let mut circuit = opened(now);
+
         for trial in 1..4 {
             let due = now + 10 * SECOND * trial;
             assert_eq!(circuit.admit(due, &RULE), Admission::Run);
             assert_eq!(circuit.admit(due, &RULE), Admission::Wait(SECOND));
+
             let late = due + 10 * SECOND - SECOND / 2;
             assert_eq!(circuit.admit(late, &RULE), Admission::Wait(SECOND / 2));
         }
+
         assert_eq!(circuit.saw(Sign::Good, now, &RULE), Change::Closed);
     }
 }

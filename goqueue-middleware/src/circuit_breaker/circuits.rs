@@ -1,3 +1,5 @@
+//! Keeps a circuit per key, and reports the result of each run to it.
+
 use std::time::Duration;
 
 use goqueue_core::JobContext;
@@ -20,7 +22,7 @@ struct Known {
     ended: Option<Instant>,
     /// Runs in progress.
     runs: usize,
-    /// How often the circuit has opened. Results of runs that started before the last time are ignored.
+    /// How often the circuit has opened. Results of runs that started before it last opened are ignored.
     opened: u64,
 }
 
@@ -47,9 +49,11 @@ impl Circuits {
         let mut circuits = self.by_key.lock();
         let known = circuits.entry(key, |known| known.is_over(now, &self.rule));
         let known = known.or_default();
+
         if let Admission::Wait(wait) = known.circuit.admit(now, &self.rule) {
             return Err(wait);
         }
+
         known.runs += 1;
         Ok(Watch {
             circuits: self.clone(),
@@ -65,6 +69,7 @@ impl Circuits {
         let Some(known) = circuits.get_mut(key) else {
             return;
         };
+
         known.runs -= 1;
         known.ended = Some(now);
         let change = if known.opened == opened {
@@ -74,6 +79,7 @@ impl Circuits {
         };
         known.opened += u64::from(change == Change::Opened);
         drop(circuits);
+
         match change {
             Change::Opened => {
                 let open_for = self.rule.open_for;
@@ -86,7 +92,7 @@ impl Circuits {
 }
 
 impl Known {
-    /// Whether it can be forgotten. An open circuit would admit a trial by now.
+    /// Returns whether the key can be forgotten. After twice `open_for` without a run, even an open circuit would admit a trial.
     fn is_over(&self, now: Instant, rule: &Rule) -> bool {
         let is_long_ago = self
             .ended
@@ -107,6 +113,7 @@ impl Watch {
             Sign::Bad if self.context.is_cancelled() => Sign::None,
             sign => sign,
         };
+
         self.circuits
             .saw(&self.key, self.opened, sign, clock::now(&self.context));
     }
@@ -115,7 +122,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         if !self.is_told {
-            // After a panic or a timeout.
+            // The run was dropped without a result, as after a panic or a timeout.
             self.tell(Sign::Bad);
         }
     }

@@ -1,3 +1,5 @@
+//! The circuit breaker's layer and its settings.
+
 use std::time::Duration;
 
 use super::{circuit::Rule, circuits::Circuits};

@@ -33,6 +33,7 @@ impl CircuitBreakerLayer {
         let Some(key) = self.key.of(&request) else {
             return answer(run(request));
         };
+
         let admitted = self.circuits.admit(&key, request.context());
         let watch = match admitted {
             Ok(watch) => watch,
@@ -44,6 +45,7 @@ impl CircuitBreakerLayer {
             }
         };
         drop(key);
+
         let work = run(request);
         answer(async move {
             let answer = work.await;

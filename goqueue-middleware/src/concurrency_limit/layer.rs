@@ -1,3 +1,5 @@
+//! The concurrency limit's layer and its settings.
+
 use std::{sync::Arc, time::Duration};
 
 use goqueue_core::middleware::JobRequest;
@@ -14,7 +16,7 @@ const SOON: Duration = Duration::from_millis(100);
 /// worker, for at most a tenth of its timeout. The others are snoozed, so they occupy no worker slot and use no attempt.
 ///
 /// By default the key is the job name. Only the jobs of this worker are counted; a
-/// [`Limit`](goqueue_core::limit::Limit) counts those of all. To run the jobs of a key one at a time and in order
+/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. To run the jobs of a key one at a time and in order
 /// across all workers, enqueue them with an ordering key.
 ///
 /// Add it outside of [`RateLimitLayer`](crate::rate_limit::RateLimitLayer) and
@@ -70,6 +72,7 @@ impl ConcurrencyLimitLayer {
         let backend = request.context().queue_handle().capabilities();
         // The wait counts towards the timeout of the job.
         let timeout = request.context().timeout().unwrap_or(Duration::MAX);
+
         Patience {
             here: backend.delay.granularity.max(SOON).min(timeout / 10),
             away: self.snooze,

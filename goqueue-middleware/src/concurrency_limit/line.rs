@@ -1,4 +1,6 @@
 //! The slots of a key: which jobs run, which wait in the worker, and how long the others are snoozed.
+//!
+//! A snoozed job *returns* when its snooze ends. The *pace* is the average time between two freed slots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -42,9 +44,9 @@ struct State {
 /// How long jobs without a free slot wait.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// In the worker, at most.
+    /// The longest wait in the worker.
     pub(super) here: Duration,
-    /// In the queue, at most. `None` backs off.
+    /// The longest snooze. With `None`, the limit grows with the age of the backlog.
     pub(super) away: Option<Duration>,
 }
 
@@ -90,12 +92,15 @@ impl Line {
                 None => None,
             },
         };
+
         let Some(permit) = permit else {
             return Err(self.lock().come_back(Instant::now(), patience));
         };
+
         if self.is_full() {
             self.lock().since = Instant::now();
         }
+
         Ok(Place {
             line: self,
             _permit: permit,
@@ -112,7 +117,7 @@ impl Line {
         })
     }
 
-    /// Whether it can be forgotten.
+    /// Returns whether the key can be forgotten, since none of its jobs runs, waits or is snoozed.
     pub(super) fn is_over(self: &Arc<Self>, now: Instant) -> bool {
         Arc::strong_count(self) == 1 && self.lock().last_return <= now
     }
@@ -146,6 +151,7 @@ impl State {
                 )
             }
         };
+
         let pace = pace.min(away);
         let first = now + patience.here.min(away);
         let next = self.last_return.max(first) + pace;
@@ -155,6 +161,7 @@ impl State {
         } else {
             first.max(now + pace)
         };
+
         self.backlog.snoozed_until(self.last_return);
         self.last_return - now
     }

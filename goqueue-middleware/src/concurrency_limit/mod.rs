@@ -60,9 +60,11 @@ where
         let key = self.layer.key.of(&request);
         let line = key.map(|key| self.layer.line_of(&key));
         let patience = self.layer.patience(&request);
-        // Only this service has been polled ready, so the clone takes its place.
+
+        // Only `self.inner` has been polled ready, so the future takes it and leaves the clone behind.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
+
         answer(async move {
             let throttle = |wait| {
                 request.context().note_throttling();
@@ -72,6 +74,7 @@ where
                 Some(line) => Some(line.take(patience).await.map_err(throttle)?),
                 None => None,
             };
+
             // Called only now, so that inner layers see the job when it starts.
             inner.call(request).await.map_err(Into::into)
         })

@@ -1,3 +1,5 @@
+//! Sets the expiry time of jobs when they are enqueued.
+
 use std::time::{Duration, SystemTime};
 
 use goqueue_core::{
@@ -80,6 +82,7 @@ impl EnqueueHook for ExpiryHook {
             job.headers_mut().insert(EXPIRES_AT.into(), written(time));
             job.mark_expiry_as_relative();
         }
+
         Ok(())
     }
 }
@@ -108,8 +111,10 @@ mod tests {
     fn times_are_written_in_milliseconds() {
         let time = SystemTime::UNIX_EPOCH + Duration::from_micros(1_500_999);
         assert_eq!(written(time), "1500");
+
         let before = SystemTime::UNIX_EPOCH - Duration::from_secs(5);
         assert_eq!(written(before), "0");
+
         let forever: u128 = written(after(time, Duration::MAX)).parse().unwrap();
         assert!(forever > u128::from(MAX_MILLIS));
     }

@@ -1,3 +1,5 @@
+//! The layer that refuses expired jobs, and its settings.
+
 /// Does not run jobs whose header [`EXPIRES_AT`](super::EXPIRES_AT) is in the past, by this worker's clock.
 /// Expired jobs are logged at level `WARN` and discarded or dead-lettered. A job with an invalid header is
 /// dead-lettered.

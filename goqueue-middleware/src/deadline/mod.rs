@@ -41,6 +41,7 @@ impl DeadlineLayer {
         }
     }
 
+    /// Returns the error that replaces the run, if the job has expired or its header is invalid.
     fn instead(&self, request: &JobRequest, header: &str) -> Option<JobError> {
         let Some(expires_at) = read(header) else {
             let error = format!(
@@ -49,15 +50,18 @@ impl DeadlineLayer {
             );
             return Some(JobError::permanent(error));
         };
+
         let late = request.context().now().duration_since(expires_at).ok()?;
         if late.is_zero() {
             return None;
         }
+
         let reason = format!("expired {late:?} ago");
         tracing::warn!(
             job = %request.id(), name = request.name(), queue = request.queue(), ?late,
             dead_letter = self.keeps, "job expired before it could run"
         );
+
         Some(if self.keeps {
             JobError::permanent(reason)
         } else {

@@ -1,3 +1,5 @@
+//! The logging layer and its settings.
+
 use std::time::Duration;
 
 /// Logs every run through `tracing`. The [module](super) lists the lines.

@@ -52,6 +52,7 @@ impl LogLayer {
     {
         let entry = Entry::start(*self, request.context().clone());
         let work = run(request);
+
         answer(async move {
             let answer = work.await;
             entry.end(&answer);
@@ -86,6 +87,7 @@ impl Entry {
             is_in_span: Span::current().has_field(field::ID),
             is_told: false,
         };
+
         let (job, name, queue, attempt) = entry.subject();
         tracing::debug!(job, name, queue, attempt, "job started");
         entry
@@ -95,6 +97,7 @@ impl Entry {
         if self.is_in_span {
             return (None, None, None, None);
         }
+
         let cx = &self.cx;
         (
             Some(display(cx.id())),
@@ -106,10 +109,12 @@ impl Entry {
 
     fn end(mut self, answer: &JobResult) {
         self.is_told = true;
+
         let (job, name, queue, attempt) = self.subject();
         let took = self.started.elapsed();
         let outcome = outcome_of(answer, self.cx.is_last_attempt());
         let reason = answer.as_ref().err().map(|error| error.message());
+
         // The level of a `tracing` event is static, so each level needs its own call.
         match outcome {
             JobOutcome::Succeeded if took < self.layer.quiet_below => {
@@ -152,6 +157,7 @@ impl Drop for Entry {
         if self.is_told {
             return;
         }
+
         let (job, name, queue, attempt) = self.subject();
         let took = self.started.elapsed();
         if std::thread::panicking() {

@@ -1,3 +1,5 @@
+//! The metrics of enqueued jobs and of ended batches.
+
 use goqueue_core::{
     EnqueueHook, Enqueued, Result,
     batch::BatchEnd,
@@ -35,6 +37,7 @@ impl EnqueueHook for MetricsHook {
             Ok(Enqueued::Duplicate(_)) => DUPLICATES,
             Err(_) => ENQUEUE_ERRORS,
         };
+
         let labels = labels(job.queue.as_str(), &job.name);
         zeros::of_enqueues(&labels);
         counter!(counted, &labels).increment(1);

@@ -1,3 +1,5 @@
+//! The layer that counts runs.
+
 /// Counts started runs and runs in progress. [`record`](super::record) counts their results;
 /// [`with_metrics`](super::with_metrics) adds both.
 ///

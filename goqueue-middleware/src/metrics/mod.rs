@@ -90,6 +90,7 @@ impl MetricsLayer {
         zeros::of_runs(&labels);
         counter!(STARTED, &labels).increment(1);
         let running = InFlight::start(gauge!(IN_FLIGHT, &labels));
+
         let work = run(request);
         answer(async move {
             let _running = running;

@@ -1,3 +1,5 @@
+//! The metrics of finished runs.
+
 use goqueue_core::{
     JobMetrics,
     telemetry::metric::{ATTEMPTS, DURATION, FINISHED, OUTCOME_LABEL, UNKNOWN, WAIT},
@@ -13,11 +15,13 @@ pub fn record(run: &JobMetrics) {
     let name = run.name.as_deref().filter(|_| run.has_handler);
     let name = name.unwrap_or(UNKNOWN);
     let labels = labels(run.queue.as_str(), name);
+
     histogram!(DURATION, &labels).record(run.duration);
     histogram!(WAIT, &labels).record(run.wait);
     if run.outcome.is_final() {
         histogram!(ATTEMPTS, &labels).record(run.attempt);
     }
+
     let [queue, name] = labels;
     let labels = [queue, name, (OUTCOME_LABEL, run.outcome.as_str().into())];
     counter!(FINISHED, &labels).increment(1);

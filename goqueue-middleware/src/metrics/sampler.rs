@@ -1,3 +1,5 @@
+//! Periodically sets the gauges of queues, schedules, problems and a worker.
+
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use goqueue_core::{
@@ -84,7 +86,7 @@ impl Sampler {
         self
     }
 
-    /// Looks for problems in this message log, in place of that of the queue's backend.
+    /// Looks for problems in this message log, instead of the log on the queue's backend.
     pub fn with_log(mut self, log: &Log) -> Self {
         self.log = Some(log.clone());
         self
@@ -107,8 +109,10 @@ impl Sampler {
     /// last values until the next interval.
     pub async fn run(self) {
         counter!(SAMPLE_ERRORS).increment(0);
+
         let mut ticks = interval(self.every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             ticks.tick().await;
             if let Err(error) = self.sample().await {
@@ -124,7 +128,7 @@ impl Sampler {
     /// Returns an error if the backend is unavailable or does not support counts.
     pub async fn sample(&self) -> Result<()> {
         self.sample_worker();
-        // First, since it also reports a backend that fails.
+        // Sample the problems before any call that can fail, since a failing backend is reported as a problem.
         self.sample_problems(PROBLEMS_TIMEOUT).await;
 
         let inspect = self.queue.inspect()?;
@@ -136,6 +140,7 @@ impl Sampler {
                 &all
             }
         };
+
         let count = async |name| {
             let counts = if self.is_exact {
                 QuickStats::exact(inspect.stats(name).await?)
@@ -143,6 +148,7 @@ impl Sampler {
                 inspect.quick_stats(name).await?
             };
             Self::set_counts(name, &counts);
+
             let most = if self.is_exact {
                 u64::MAX
             } else {
@@ -153,6 +159,7 @@ impl Sampler {
             }
             Ok(())
         };
+
         few_at_a_time(Vec::from_iter(names.iter().map(count))).await?;
         self.sample_state(names).await
     }
@@ -169,6 +176,7 @@ impl Sampler {
         let label = (QUEUE_LABEL, queue.to_string());
         let labels = [label.clone(), (STATE_LABEL, State::Retrying.to_string())];
         gauge!(ESTIMATED, &labels).set(u8::from(retries.is_partial));
+
         let labels = [label];
         gauge!(RETRYING, &labels).set(retries.jobs as f64);
         gauge!(RETRYING_AGE, &labels).set(Duration::from_millis(retries.oldest_ms));
@@ -182,7 +190,7 @@ impl Sampler {
         }
     }
 
-    /// Sets the gauge of the problems. A search that fails or takes longer than `limit` is one.
+    /// Sets the gauge of the problems. A search that fails or takes longer than `limit` counts as a problem itself.
     #[doc(hidden)]
     pub async fn sample_problems(&self, limit: Duration) {
         let names = self.names.as_deref();
@@ -206,12 +214,13 @@ impl Sampler {
         if self.queue.state_store().is_none() {
             return Ok(());
         }
+
         for (name, pause) in names.iter().zip(self.queue.pauses(names).await?) {
             let is_paused = pause.is_some();
             gauge!(PAUSED, QUEUE_LABEL => name.to_string()).set(u8::from(is_paused));
         }
 
-        // Those that are set at run time would be too many labels.
+        // Only declared schedules get gauges. Schedules that are set at run time would create too many labels.
         let schedules = self.queue.declared_schedules().await?;
         for schedule in &schedules {
             let label = [(SCHEDULE_LABEL, schedule.name.clone())];
@@ -237,6 +246,7 @@ fn tell(queue: &QueueName, counts: &QuickStats) {
         ];
         gauge!(ESTIMATED, &labels).set(u8::from(counts.estimated.contains(&state)));
     }
+
     let stats = &counts.stats;
     let depth = |state: String, jobs: u64| {
         let labels = [(QUEUE_LABEL, queue.to_string()), (STATE_LABEL, state)];
@@ -250,7 +260,7 @@ fn tell(queue: &QueueName, counts: &QuickStats) {
 
     let oldest = match stats.oldest_ready {
         Some(age) => age.as_secs_f64(),
-        // SQS does not tell, and 0 would mean that no job waits.
+        // SQS does not report the age, and 0 would mean that no job waits.
         None if stats.ready > 0 => f64::NAN,
         None => 0.0,
     };
@@ -260,6 +270,7 @@ fn tell(queue: &QueueName, counts: &QuickStats) {
 fn sample_worker(worker: &WorkerHandle) {
     let stats = worker.stats();
     gauge!(SATURATION).set(stats.saturation);
+
     for (name, latency) in [
         (RESERVE_LATENCY, stats.reserve_latency),
         (SETTLE_LATENCY, stats.settle_latency),

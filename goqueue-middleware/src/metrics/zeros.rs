@@ -38,6 +38,7 @@ pub(super) fn of_runs(labels: &Labels) {
     if !is_new(FINISHED, labels) {
         return;
     }
+
     for outcome in [
         JobOutcome::Succeeded,
         JobOutcome::Retried(Duration::ZERO),
@@ -52,6 +53,7 @@ pub(super) fn of_runs(labels: &Labels) {
         let labels = [queue, name, (OUTCOME_LABEL, outcome.as_str().into())];
         counter!(FINISHED, &labels).increment(0);
     }
+
     of_batches();
 }
 
@@ -67,6 +69,7 @@ pub(super) fn of_enqueues(labels: &Labels) {
 
 fn of_batches() {
     use BatchState::{Cancelled, Expired, Failed, Succeeded};
+
     for kind in ["batch", "workflow"] {
         for state in [Succeeded, Failed, Cancelled, Expired] {
             let labels = [(KIND_LABEL, kind), (OUTCOME_LABEL, state.as_str())];

@@ -1,3 +1,5 @@
+//! The rate limit's layer and its settings.
+
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -13,7 +15,7 @@ pub const MAX_SNOOZE: Duration = Duration::from_secs(600);
 /// customer. Jobs over the limit are snoozed, so they occupy no worker slot and use no attempt.
 ///
 /// By default the key is the job name. Only the jobs of this worker are counted; a
-/// [`Limit`](goqueue_core::limit::Limit) counts those of all. The order of snoozed jobs is not defined.
+/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. The order of snoozed jobs is not defined.
 ///
 /// With the rate limit of the `tower` crate, in contrast, waiting jobs occupy worker slots.
 ///

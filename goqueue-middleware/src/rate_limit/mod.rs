@@ -32,6 +32,7 @@ impl RateLimitLayer {
             .key
             .of(&request)
             .and_then(|key| self.take(&key, crate::clock::now(request.context())).err());
+
         match wait {
             Some(wait) => {
                 request.context().note_throttling();

@@ -1,3 +1,5 @@
+//! The sliding window of one key, which decides whether a job starts or is snoozed.
+
 use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
@@ -26,10 +28,12 @@ impl Window {
         while self.starts.front().is_some_and(|start| *start + per <= now) {
             self.starts.pop_front();
         }
+
         let Some(first) = self.starts.front().filter(|_| self.starts.len() >= most) else {
             self.starts.push_back(now);
             return Ok(());
         };
+
         let room = *first + per;
         let pace = per / u32::try_from(most).unwrap_or(u32::MAX);
         let latest = now + self.backlog.longest_snooze(now, MAX_SNOOZE, 16);
@@ -37,12 +41,13 @@ impl Window {
             Some(last) if last >= room && last + pace <= latest => last + pace,
             _ => room.min(latest),
         };
+
         self.last_return = Some(back);
         self.backlog.snoozed_until(back);
         Err(whole_millis(back - now))
     }
 
-    /// Whether it can be forgotten.
+    /// Returns whether the key can be forgotten, since it has no recent start and no snoozed job.
     pub(super) fn is_over(&self, now: Instant, per: Duration) -> bool {
         let is_past = |time: Option<Instant>| time.is_none_or(|time| time <= now);
         is_past(self.starts.back().map(|start| *start + per)) && is_past(self.last_return)
@@ -65,6 +70,7 @@ mod tests {
     fn no_stretch_of_the_period_has_more_than_allowed() {
         let mut window = Window::default();
         let start = Instant::now();
+
         let mut started = Vec::new();
         for tenths in 0..100u32 {
             let now = start + SECOND * tenths / 10;
@@ -72,6 +78,7 @@ mod tests {
                 started.push(tenths);
             }
         }
+
         assert_eq!(started.len(), 30);
         assert!(started.windows(4).all(|four| four[3] - four[0] >= 10));
     }
@@ -81,6 +88,7 @@ mod tests {
         let mut window = Window::default();
         let now = Instant::now();
         let waits: Vec<_> = (0..7).map(|_| window.take(now, 2, SECOND)).collect();
+
         let later = |millis| Err(Duration::from_millis(millis));
         assert_eq!(
             waits,
@@ -101,6 +109,7 @@ mod tests {
         let mut window = Window::default();
         let now = Instant::now();
         assert_eq!(window.take(now, 1, SECOND), Ok(()));
+
         let waits = (0..1500).map(|_| window.take(now, 1, SECOND).unwrap_err());
         let seconds: Vec<_> = waits.map(|wait| wait.as_secs()).collect();
         assert_eq!(seconds[..600], (1..=600).collect::<Vec<_>>());

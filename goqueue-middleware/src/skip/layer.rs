@@ -1,3 +1,5 @@
+//! The layer that skips jobs, and its condition.
+
 use std::{fmt, sync::Arc};
 
 use goqueue_core::{JobError, middleware::JobRequest};

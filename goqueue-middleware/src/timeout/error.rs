@@ -1,3 +1,5 @@
+//! The error of a run that timed out.
+
 use std::{fmt, time::Duration};
 
 /// The error of a run that exceeded the limit of its [`TimeoutLayer`](super::TimeoutLayer). It counts as a

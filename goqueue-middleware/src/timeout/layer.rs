@@ -1,3 +1,5 @@
+//! The timeout layer and its limits.
+
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use goqueue_core::JobContext;

@@ -31,6 +31,7 @@ impl TimeoutLayer {
         let limit = self.limit_of(request.context());
         let context = request.context().clone();
         let work = run(request);
+
         answer(async move {
             let mut work = pin!(work);
             match tokio::time::timeout(limit, &mut work).await {

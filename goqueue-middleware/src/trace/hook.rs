@@ -1,3 +1,5 @@
+//! The span of an enqueued job.
+
 use goqueue_core::{
     BoxError, EnqueueHook,
     queue::IncomingJob,
@@ -36,6 +38,7 @@ impl EnqueueHook for TraceHook {
             otel.name = super::otel_name("enqueue", job.queue().as_str()),
             otel.kind = super::otel_kind("producer"),
         );
+
         #[cfg(feature = "opentelemetry")]
         super::otel::inject(&span, job.headers_mut());
         drop(span);

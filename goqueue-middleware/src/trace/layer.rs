@@ -1,3 +1,5 @@
+//! The tracing layer and its settings.
+
 /// Opens a tracing span for every run. The [module](super) lists its fields.
 ///
 /// Add it as the outermost layer: then the log lines of other layers belong to the job's span, and the

@@ -24,6 +24,7 @@ impl PublishHook for TraceHook {
             otel.name = otel_name("create", topic.as_str()),
             otel.kind = otel_kind("producer"),
         );
+
         #[cfg(feature = "opentelemetry")]
         super::otel::inject(&_span, _metadata);
     }
@@ -67,11 +68,13 @@ where
         );
         #[cfg(feature = "opentelemetry")]
         super::otel::continue_from(&message.metadata, &span, self.layer.links);
+
         let run = Run {
             span: span.clone(),
             is_last_attempt: request.is_last_attempt(),
             is_ended: false,
         };
+
         let work = span.in_scope(|| self.inner.call(request));
         let traced = async move {
             let answer = work.await.map_err(Into::into);

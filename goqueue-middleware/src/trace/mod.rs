@@ -52,7 +52,7 @@
 //!
 //! # The message log
 //!
-//! Both also work for the log. Add [`TraceHook`] with `Log::with_hook`, and [`TraceLayer`] to a `Consumer`. The spans are
+//! The hook and the layer also work for the log. Add [`TraceHook`] with `Log::with_hook`, and [`TraceLayer`] to a `Consumer`. The spans are
 //! `goqueue.log.create` for each message and `goqueue.log.process` for each attempt. The context travels in the metadata.
 
 mod hook;
@@ -89,11 +89,13 @@ pub fn outgoing_context(of_job: &Headers) -> Headers {
     let mut headers = Headers::new();
     #[cfg(feature = "opentelemetry")]
     otel::inject(&Span::current(), &mut headers);
+
     if headers.is_empty() {
         let found = [TRACEPARENT, TRACESTATE].map(|name| of_job.get_key_value(name));
         let found = found.into_iter().flatten();
         headers.extend(found.map(|(name, value)| (name.clone(), value.clone())));
     }
+
     headers
 }
 
@@ -107,6 +109,7 @@ impl TraceLayer {
         let watch = self.start(&request);
         let span = watch.span.clone();
         let work = span.in_scope(|| run(request));
+
         let traced = async move {
             let answer = work.await;
             watch.end(&answer);
@@ -135,6 +138,7 @@ impl TraceLayer {
         );
         #[cfg(feature = "opentelemetry")]
         otel::continue_from(request.headers(), &span, self.links);
+
         Run {
             span,
             is_last_attempt: context.is_last_attempt(),
@@ -164,6 +168,7 @@ impl Run {
         self.is_ended = true;
         let outcome = outcome_of(answer, self.is_last_attempt);
         self.span.record(field::OUTCOME, outcome.as_str());
+
         let Err(error) = answer else { return };
         let error_type = match error.kind() {
             JobErrorKind::Snooze(_) => return,
@@ -172,6 +177,7 @@ impl Run {
             JobErrorKind::Undecodable => Some("undecodable"),
             _ => Some("retry"),
         };
+
         self.span.record(field::ERROR, error.message());
         if let Some(error_type) = error_type {
             self.failed(error_type, error.message());

@@ -1,5 +1,5 @@
 //! The trace context in the headers of jobs: in the format of the program's propagator, and as W3C Trace Context for
-//! workers that have none.
+//! workers that have no propagator.
 
 use goqueue_core::job::{Headers, MAX_HEADER_NAME, TRACEPARENT};
 use opentelemetry::{
@@ -47,12 +47,15 @@ pub(super) fn inject(span: &Span, headers: &mut Headers) {
     if headers.contains_key(TRACEPARENT) {
         return;
     }
+
     let context = span.context();
     get_text_map_propagator(|own| own.inject_context(&context, &mut Carrier(&mut *headers)));
+
     let context = context.span().span_context().clone();
     if !context.is_valid() || headers.contains_key(TRACEPARENT) {
         return;
     }
+
     headers.insert(TRACEPARENT.into(), written(&context));
     let state = context.trace_state().header();
     if !state.is_empty() {
@@ -64,17 +67,20 @@ pub(super) fn inject(span: &Span, headers: &mut Headers) {
 pub(super) fn continue_from(headers: &Headers, span: &Span, links: bool) {
     let mut context = extract(headers);
     let sent = context.span().span_context().clone();
+
     if links || !sent.is_valid() {
         span.add_link(sent);
         if context.baggage().is_empty() {
             return;
         }
+
         let baggage = context
             .baggage()
             .iter()
             .map(|(key, value)| (key.clone(), value.clone()));
         context = Context::current_with_baggage(baggage.collect::<Baggage>());
     }
+
     if let Err(error) = span.set_parent(context) {
         // Expected if the subscriber has no OpenTelemetry layer.
         tracing::trace!(%error, "failed to set the enqueuer's span as parent");
@@ -85,6 +91,7 @@ pub(super) fn continue_from(headers: &Headers, span: &Span, links: bool) {
 fn extract(headers: &Headers) -> Context {
     let context =
         get_text_map_propagator(|own| own.extract_with_context(&Context::new(), &Carrier(headers)));
+
     if !context.span().span_context().is_valid()
         && let Some(parent) = headers.get(TRACEPARENT)
     {
@@ -93,6 +100,7 @@ fn extract(headers: &Headers) -> Context {
             None => tracing::debug!(traceparent = parent, "ignored invalid W3C trace context"),
         }
     }
+
     context
 }
 
@@ -115,10 +123,12 @@ fn read(parent: &str, state: &str) -> Option<SpanContext> {
     let trace = next(32)?;
     let span = next(16)?;
     let flags = next(2)?;
+
     let has_more = parts.next().is_some();
     if version == "ff" || (version == "00" && has_more) {
         return None;
     }
+
     let flags = TraceFlags::new(u8::from_str_radix(flags, 16).ok()?) & TraceFlags::SAMPLED;
     let context = SpanContext::new(
         TraceId::from_hex(trace).ok()?,

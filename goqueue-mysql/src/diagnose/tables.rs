@@ -47,7 +47,7 @@ const OF_RECORDS: Tables = Tables {
     engine: "state table",
     rights: "state permissions",
 };
-/// The schema version with this table.
+/// The schema version that added the table of the state store.
 const RECORDS_SINCE: u32 = 8;
 
 const OF_GROUPS: Tables = Tables {
@@ -74,11 +74,13 @@ pub(super) async fn look(
         Err(fault) if fault.is_answer() => return Ok(vec![forbidden(fault, settings)]),
         Err(fault) => return Err(fault),
     };
+
     let mut findings = vec![version(&state, settings)];
     if state.version > 0 {
         findings.push(engine(connection, settings, &OF_JOBS).await?);
         findings.push(rights(connection, settings, &OF_JOBS).await?);
         findings.push(plan_of_jobs(connection, settings).await?);
+
         if let Ok((false, _)) = id_index::state(connection, &settings.prefix).await {
             findings.push(Finding::warning(
                 "index",
@@ -94,6 +96,7 @@ pub(super) async fn look(
             ));
         }
     }
+
     // Finished jobs are optional, so a user need not see their tables.
     let sees_finished =
         state.version > 0 && !kept(connection, settings, &OF_FINISHED).await?.is_empty();
@@ -107,9 +110,11 @@ pub(super) async fn look(
             findings.push(rights(connection, settings, tables).await?);
         }
     }
+
     if state.version >= log::SINCE {
         findings.extend(log::look(connection, settings).await?);
     }
+
     Ok(findings)
 }
 
@@ -127,6 +132,7 @@ fn version(state: &State, settings: &MysqlConfig) -> Finding {
     const CHECK: &str = "schema version";
     let prefix = &settings.prefix;
     let version = state.version;
+
     if state.understood_from > OURS {
         return Finding::problem(
             CHECK,
@@ -136,9 +142,11 @@ fn version(state: &State, settings: &MysqlConfig) -> Finding {
             "upgrade this program",
         );
     }
+
     if version >= OURS {
         return Finding::good(CHECK, format!("{version}, with the prefix `{prefix}`"));
     }
+
     let found = match version {
         0 => format!("the tables `{prefix}_*` do not exist yet"),
         _ => format!("the tables `{prefix}_*` have version {version}, this program needs {OURS}"),
@@ -152,6 +160,7 @@ fn version(state: &State, settings: &MysqlConfig) -> Finding {
         )
         .before_migration();
     }
+
     Finding::problem(CHECK, found, fix)
 }
 
@@ -163,6 +172,7 @@ pub(super) async fn engine(
     let prefix = &settings.prefix;
     let check = tables.engine;
     let found = kept(connection, settings, tables).await?;
+
     let has = |table: &&&str| {
         found
             .iter()
@@ -179,6 +189,7 @@ pub(super) async fn engine(
             ),
         ));
     }
+
     let foreign = found
         .iter()
         .find(|(_, engine)| !engine.eq_ignore_ascii_case("InnoDB"));
@@ -202,9 +213,11 @@ pub(super) async fn kept(
     let names = joined(tables.names, ", ", |text, table| {
         std::fmt::Write::write_fmt(text, format_args!("'{prefix}_{table}'"))
     });
+
     let mut message = Message::new();
     message.add(sql!("diagnose_tables", prefix, tables = names));
     let answers = send(connection, message).await?;
+
     let rows = answers.iter().flat_map(|answer| &answer.rows);
     rows.map(|row| Ok((row::get(row, "name")?, row::get(row, "engine")?)))
         .collect()
@@ -219,6 +232,7 @@ pub(super) async fn rights(
     let check = tables.rights;
     let mut refused = Vec::new();
     let mut why = String::new();
+
     for table in tables.names {
         let text = sql!(
             "diagnose_rights",
@@ -230,6 +244,7 @@ pub(super) async fn rights(
             .split(';')
             .map(str::trim)
             .filter(|text| !text.is_empty());
+
         for statement in statements {
             match send(connection, Message::of(statement))
                 .await
@@ -245,9 +260,11 @@ pub(super) async fn rights(
             }
         }
     }
+
     if refused.is_empty() {
         return Ok(Finding::good(check, format!("{RIGHTS} on every table")));
     }
+
     let fix = format!("`GRANT {RIGHTS} ON DATABASE.* TO USER`");
     Ok(Finding::problem(
         check,
@@ -270,6 +287,7 @@ async fn plan_of_jobs(
         size = "LENGTH(claimed.body)",
         limit = 100
     );
+
     let plan = Plan {
         check: "index plan",
         table: "jobs",
@@ -299,6 +317,7 @@ impl Plan {
         let rows = sqlx::raw_sql(AssertSqlSafe(text))
             .fetch_all(&mut *connection)
             .await;
+
         let fix = format!(
             "run `ANALYZE TABLE` on `{}` (with the prefix); if that does not help, drop indexes \
              that were added manually",
@@ -319,6 +338,7 @@ impl Plan {
             }
             Err(fault) => return Err(fault),
         };
+
         let column = |row: &MySqlRow, name: &str| {
             let value: Result<Option<String>, _> = row.try_get_unchecked(name);
             value.ok().flatten().unwrap_or_default()
@@ -330,11 +350,13 @@ impl Plan {
                 fix,
             ));
         };
+
         let key = column(row, "key");
         let extra = column(row, "Extra");
         if key == self.index && !extra.contains("filesort") && !extra.contains("temporary") {
             return Ok(Finding::good(self.check, self.good));
         }
+
         let key = if key.is_empty() { "none".into() } else { key };
         Ok(Finding::problem(
             self.check,

@@ -1,4 +1,4 @@
-//! Checks that the server stores new jobs. One with a full disk still answers reads.
+//! Checks that the server stores new jobs. A server with a full disk still answers reads.
 
 use goqueue_core::driver::Finding;
 use sqlx::MySqlConnection;
@@ -17,6 +17,7 @@ pub(super) async fn look(
          VALUES ('goqueue-doctor', 0, REPEAT('x', 16), REPEAT('x', 131072))",
         settings.prefix
     );
+
     send(connection, Message::of("START TRANSACTION")).await?;
     let written = send(connection, Message::of(&insert)).await;
     send(connection, Message::of("ROLLBACK")).await?;

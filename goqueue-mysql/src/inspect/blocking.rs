@@ -41,6 +41,7 @@ impl Shared {
             held_from = HELD_FROM
         );
         let answers = self.ask(|| Message::of(&count)).await?;
+
         let [free, held, blocked, by_group] = ["free", "held", "blocked", "by_group"]
             .map(|name| row::get::<u64>(&answers[0].rows[0], name));
         let blocked = blocked?;
@@ -59,9 +60,11 @@ impl Shared {
             held_from = HELD_FROM
         );
         let answers = self.ask(|| Message::of(&find)).await?;
+
         let Some(row) = answers[0].rows.first() else {
             return Ok(None);
         };
+
         let is = |name| row::get::<u64>(row, name).map(|number| number > 0);
         Ok(Some(match (is("is_blocked")?, is("has_joined")?) {
             (false, false) => Standing::Free,
@@ -87,16 +90,20 @@ impl Shared {
                 most = most
             );
             let answers = self.ask(|| Message::of(&find)).await?;
+
             let mut jobs = 0;
             for row in &answers[0].rows {
                 let id: &[u8] = row::get(row, "group_id")?;
                 ids.extend(GroupId::parse(&hex::encode(id)));
                 jobs += row::get::<u64>(row, "jobs")?;
             }
+
+            // The query has reached neither limit, so the list is complete.
             if has_place && ids.len() < most && jobs < SCANNED {
                 return Ok((ids, true));
             }
         }
+
         Ok((ids, false))
     }
 
@@ -118,6 +125,7 @@ impl Shared {
             ));
         }
         let answers = self.ask(|| message.clone()).await?;
+
         let mut counts = Vec::new();
         for [places, blocked] in answers.as_chunks().0 {
             let [places, blocked] = [places, blocked].map(|one| row::get(&one.rows[0], "jobs"));
@@ -136,6 +144,7 @@ impl Shared {
         for id in groups {
             message.add(sql!("group_job", prefix, queue = Name(queue), id = id));
         }
+
         let answers = self.ask(|| message.clone()).await?;
         let firsts = answers.iter().map(|answer| answer.rows.first());
         firsts.map(|row| row.map(super::body).transpose()).collect()
@@ -150,6 +159,7 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(());
         }
+
         let wake = sql!(
             "wake_placed",
             prefix,
@@ -157,7 +167,8 @@ impl Shared {
             held_from = HELD_FROM
         );
         self.ask(|| Message::of(&wake)).await?;
-        // Within a millisecond, scans may have passed these row numbers.
+
+        // A scan in the same millisecond may already have moved the scan start past these rows.
         self.scan_starts.reset([queue]);
         self.dispatcher.wake([queue]);
         Ok(())

@@ -22,6 +22,7 @@ impl Shared {
     pub(super) async fn estimate(&self, queue: &QueueName) -> Result<Option<QuickStats>, Fault> {
         let prefix = &self.settings.prefix;
         let queue = Name(queue);
+
         let count = sql!(
             "limited_stats",
             prefix,
@@ -34,12 +35,14 @@ impl Shared {
         if counted.is_exact() {
             return Ok(Some(counted));
         }
+
         let range = self
             .ask(|| Message::of(&sql!("sample_range", prefix)))
             .await?;
         let Some(range) = range[0].rows.first() else {
             return Ok(None);
         };
+
         let low = row::get(range, "low")?;
         let (weight, seqs) = StateSample::rows(low, row::get(range, "high")?);
         let read = sql!(
@@ -52,6 +55,7 @@ impl Shared {
             held = HELD,
             held_from = HELD_FROM
         );
+
         let mut sample = Vec::new();
         for row in &self.ask(|| Message::of(&read)).await?[0].rows {
             let state = row::get::<String>(row, "state")?.parse()?;
@@ -61,6 +65,7 @@ impl Shared {
                 row::get(row, "hits")?,
             ));
         }
+
         Ok(counted.with_sample(&sample))
     }
 }

@@ -39,10 +39,11 @@ impl Shared {
                 message
             })
             .await?;
+
         stats_of(&answers)
     }
 
-    /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
+    /// Returns a page of jobs. A page of running jobs ends early once the query has skipped about `window` scheduled jobs.
     pub(super) async fn peek(
         &self,
         queue: &QueueName,
@@ -63,6 +64,7 @@ impl Shared {
                 format!("visible_after > {NOW} AND visible_after < {HELD_FROM} AND leased = 1")
             }
         };
+
         let after = match &page.after {
             None => String::new(),
             Some(after) => {
@@ -73,6 +75,7 @@ impl Shared {
                 )
             }
         };
+
         let mut end = None;
         if let (JobState::Running, Some(window)) = (state, window) {
             let find = sql!(
@@ -89,6 +92,7 @@ impl Shared {
                 end = Some(format!("{until}.{}", i64::MAX));
             }
         }
+
         let answers = self
             .ask(|| {
                 let mut message = Message::new();
@@ -105,6 +109,7 @@ impl Shared {
                 message
             })
             .await?;
+
         let rows = answers
             .first()
             .map(|answer| &answer.rows[..])
@@ -113,6 +118,7 @@ impl Shared {
         for row in rows {
             items.push(job_info(row, state)?);
         }
+
         let next = match rows.last() {
             Some(row) if rows.len() == limit => {
                 let visible_after: i64 = row::get(row, "visible_after")?;
@@ -132,6 +138,7 @@ impl Shared {
                 message
             })
             .await?;
+
         let job = answers[0].rows.first();
         job.map(|row| job_info(row, state_of(row)?)).transpose()
     }
@@ -199,6 +206,7 @@ impl Shared {
         let found = message.add(self.find_job(queue, id, "FOR UPDATE"));
         let copies = message.add(self.find_seqs(queue, &[id]));
         let answers = session.open(message).await?;
+
         let rows = &answers[found].rows;
         let Some(row) = rows.first() else {
             session.roll_back().await;
@@ -208,23 +216,27 @@ impl Shared {
             session.roll_back().await;
             return Ok(Some((Removal::Running, 0)));
         }
+
         let body = body(row)?;
         let unpinned = self.unpinned(&mut session, rows).await?;
         let deleted = self
             .delete_and_commit(session, queue, unpinned, keeps_hold)
             .await?;
+
         self.scan_starts.reset(&deleted.unblocked);
         self.dispatcher.wake(&deleted.unblocked);
+
         let others = answers[copies].rows.len().saturating_sub(1);
         Ok((deleted.count > 0).then_some((Removal::Removed(body), others)))
     }
 
-    /// Repeats its pass until no job from before the call is left. A pass skips locked rows, and even
+    /// Deletes the jobs of a queue, in repeated passes, until no job from before the call is left. A pass skips locked rows, and even
     /// a claim that finds nothing may lock the first row after the ready ones.
     pub(super) async fn purge(&self, queue: &QueueName) -> Result<u64, Fault> {
         let prefix = &self.settings.prefix;
         let last = self.seq(&sql!("last_job", prefix)).await?.unwrap_or(0);
         let left = sql!("purge_left", prefix, queue = Name(queue), last = last);
+
         let mut purged = 0;
         let mut first_pass_ended = None;
         loop {
@@ -237,9 +249,11 @@ impl Shared {
                     break;
                 }
             }
+
             if self.seq(&left).await?.is_none() {
                 return Ok(purged);
             }
+
             let waited = first_pass_ended.get_or_insert_with(Instant::now).elapsed();
             if waited >= self.settings.answer_timeout {
                 return Err(Fault::PartlyPurged(purged));
@@ -270,6 +284,7 @@ impl Shared {
                  AND (visible_after > {visible_after} OR seq > {seq})"
             )
         });
+
         let mut message = Message::new();
         message.add(BEGIN);
         let found = message.add(sql!(
@@ -280,15 +295,18 @@ impl Shared {
             limit = CHUNK
         ));
         let answers = session.open(message).await?;
+
         let rows = &answers[found].rows;
         let last = match rows.last() {
             Some(row) => Some((row::get(row, "visible_after")?, row::get(row, "seq")?)),
             None => None,
         };
+
         let unpinned = self.unpinned(&mut session, rows).await?;
         let deleted = self
             .delete_and_commit(session, queue, unpinned, false)
             .await?;
+
         Ok(Purged {
             purged: deleted.count,
             last,
@@ -310,7 +328,7 @@ impl Shared {
         Ok(deleted)
     }
 
-    /// Does the same without the commit. Also returns the statements that are left to send.
+    /// Like `delete_and_commit`, but does not commit. Also returns the statements that are left to send.
     pub(super) async fn delete(
         &self,
         session: &mut Session<'_>,
@@ -321,6 +339,7 @@ impl Shared {
         let mut seqs = Vec::new();
         let mut keys = Vec::new();
         let mut ordered = Vec::new();
+
         for row in rows {
             let seq: u64 = row::get(row, "seq")?;
             let key: Option<Vec<u8>> = row::get(row, "unique_key")?;
@@ -332,6 +351,7 @@ impl Shared {
                 }),
                 None => None,
             };
+
             match ordering::ordering_key(row)? {
                 Some(ordering_key) => {
                     let job = OrderedJob {
@@ -346,6 +366,7 @@ impl Shared {
                 }
             }
         }
+
         let mut message = Message::new();
         let mut unblocked = BTreeSet::new();
         if !ordered.is_empty() {
@@ -354,17 +375,20 @@ impl Shared {
             // Another transaction that has locked an ordering key may wait for one of our rows: do
             // not wait for it.
             let locked = ordering::lock_or_open(session, &self.settings.prefix, &keys_of).await?;
+
             let is_ours = |(job, _): &&(OrderedJob, _)| locked.contains_key(&job.key);
             let ours: Vec<_> = ordered.iter().filter(is_ours).cloned().collect();
             seqs.extend(ours.iter().map(|(job, _)| job.seq));
             keys.extend(ours.iter().filter_map(|(_, key)| key.clone()));
             let ours: Vec<OrderedJob> = ours.into_iter().map(|(job, _)| job).collect();
+
             if !ours.is_empty() {
                 unblocked =
                     ordering::leave(session, &self.settings.prefix, &ours, &locked, &mut message)
                         .await?;
             }
         }
+
         if !keys.is_empty() {
             let prefix = &self.settings.prefix;
             let keys = unique::rows_of(&keys);
@@ -374,6 +398,7 @@ impl Shared {
                 sql!("drop_keys", prefix, keys = keys)
             });
         }
+
         if !seqs.is_empty() {
             let seqs = list(seqs.iter().copied());
             if self.leave_any_groups(session, &seqs, &mut message).await? {
@@ -386,11 +411,13 @@ impl Shared {
                 queue = Name(queue)
             ));
         }
+
         message.add(sql!(
             "remember_queue",
             self.settings.prefix,
             queue = Name(queue)
         ));
+
         let count = seqs.len() as u64;
         Ok((
             Deleted {
@@ -411,7 +438,7 @@ struct Purged {
 
 pub(crate) struct Deleted {
     pub(crate) count: u64,
-    /// Their rows.
+    /// The row numbers of the deleted jobs.
     pub(super) seqs: Vec<u64>,
     /// Queues with jobs that were blocked by a deleted one.
     unblocked: BTreeSet<QueueName>,
@@ -428,6 +455,7 @@ pub(super) fn stats_of(answers: &[Answer]) -> Result<QueueStats, Fault> {
         stats.oldest_ready = stats.oldest_ready.max(waited.map(clock::duration));
         stats.dead += count(row, "dead")?;
     }
+
     Ok(stats)
 }
 

@@ -42,6 +42,7 @@ impl Shared {
         } else {
             (condition(">", after), "ASC")
         };
+
         let items = self.some_letters(queue, &which, order, limit).await?;
         let next = (items.len() == limit)
             .then(|| items.last().map(|l| l.id.to_string()))
@@ -79,6 +80,7 @@ impl Shared {
                 message
             })
             .await?;
+
         let letter = |row: &MySqlRow| {
             Ok(DeadLetterInfo {
                 id: row::id(row)?,
@@ -118,6 +120,7 @@ impl Shared {
                         message
                     })
                     .await?;
+
                 let matched = answers
                     .first()
                     .map(|answer| answer.matched)
@@ -128,13 +131,14 @@ impl Shared {
                 }
             }
         }
+
         Ok(deleted)
     }
 
     pub(super) async fn requeue(&self, queue: &QueueName, which: &Selection) -> Result<u64, Fault> {
         let mut moved = 0;
         for which in chunks(which) {
-            // Letters whose key is taken stay: continue after them.
+            // A dead letter stays if its unique key is taken, so each chunk has to start after the previous chunk.
             let mut after = None;
             loop {
                 let which = format!("{which} {}", condition(">", after));
@@ -146,6 +150,7 @@ impl Shared {
                 }
             }
         }
+
         if moved > 0 {
             self.dispatcher.wake([queue]);
         }
@@ -164,11 +169,13 @@ impl Shared {
             limit = CHUNK
         ));
         let answers = session.open(message).await?;
+
         let letters: Vec<Letter> = answers[found]
             .rows
             .iter()
             .map(Letter::read)
             .collect::<Result<_, Fault>>()?;
+
         let kept_back = self.retake_keys(&mut session, queue, &letters).await?;
         let moving: Vec<&Letter> = letters
             .iter()
@@ -186,12 +193,14 @@ impl Shared {
                 queue = Name(queue),
                 ids = ids(&run_ids)
             ));
+
             let first = run.first().and_then(|letter| letter.ordering_key.as_ref());
             if let Some(OrderingKey { key, .. }) = first {
                 let row = format!("({}, {}, LAST_INSERT_ID())", Name(queue), Hex(key));
                 message.add(sql!("insert_lane_jobs", self.settings.prefix, rows = row));
             }
         }
+
         if !moving.is_empty() {
             let moved: Vec<JobId> = moving.iter().map(|letter| letter.id).collect();
             let which = format!("AND id IN ({})", ids(&moved));
@@ -203,8 +212,10 @@ impl Shared {
                 limit = CHUNK
             ));
         }
+
         message.add(COMMIT);
         session.finish(message).await?;
+
         Ok(Requeued {
             moved: moving.len() as u64,
             last: letters.last().map(|letter| letter.id),
@@ -219,7 +230,7 @@ impl Shared {
         queue: &QueueName,
         letters: &[Letter],
     ) -> Result<BTreeSet<JobId>, Fault> {
-        // Always in the same order, to avoid deadlocks. Of two letters with one key, the older is
+        // The keys are always locked in sorted order, to avoid deadlocks. Of two letters with one key, the older is
         // requeued.
         let mut keys: BTreeMap<&[u8], JobId> = BTreeMap::new();
         let mut kept_back = BTreeSet::new();
@@ -235,6 +246,7 @@ impl Shared {
         if keys.is_empty() {
             return Ok(kept_back);
         }
+
         let rows = joined(&keys, ",", |text, (key, id)| {
             let id = id.as_uuid();
             write!(
@@ -246,6 +258,7 @@ impl Shared {
             )
         });
         let where_keys = by_key("unique_key", keys.keys().map(|key| (queue, *key)));
+
         let mut message = Message::new();
         message.add(sql!(
             "retake_keys",
@@ -255,17 +268,20 @@ impl Shared {
         ));
         let found = message.add(sql!("key_holders", self.settings.prefix, keys = where_keys));
         let answers = session.open(message).await?;
+
         let mut message = Message::new();
         let holders = unique::holders(&answers[found].rows, &self.settings.prefix, &mut message)?;
         if !message.is_empty() {
             session.open(message).await?;
         }
+
         for (key, id) in keys {
             let holder = holders.get(&(queue.clone(), key.to_vec()));
             if !holder.is_some_and(|holder| holder.is_new(id)) {
                 kept_back.insert(id);
             }
         }
+
         Ok(kept_back)
     }
 }
@@ -330,6 +346,7 @@ mod tests {
         let one = JobId::new();
         assert_eq!(chunks(&Selection::Ids(vec![one, one])).len(), 1);
         assert!(chunks(&Selection::Ids(Vec::new())).is_empty());
+
         let many = (0..CHUNK + 1).map(|_| JobId::new()).collect();
         assert_eq!(chunks(&Selection::Ids(many)).len(), 2);
         assert_eq!(chunks(&Selection::All), [""]);

@@ -34,6 +34,7 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(jobs.is_empty());
         }
+
         let transaction = async {
             let mut session = self.pool.session().await?;
             let moved = self.move_rows(&mut session, [from, to], &jobs, &seqs).await;
@@ -42,6 +43,7 @@ impl Shared {
             }
             moved
         };
+
         let moved = match self.with_timeout(transaction).await {
             Ok(Some(moved)) => moved,
             Ok(None) => return Ok(false),
@@ -49,11 +51,13 @@ impl Shared {
             Err(fault) if fault.is_contention() => return Ok(false),
             Err(fault) => return Err(fault),
         };
+
         for job in &moved {
             self.note_priority(to, &job.body).await;
         }
         self.join_pushed(&Vec::from_iter(&moved)).await;
-        // In the source, other jobs may have got the places of their groups.
+
+        // In the source queue, other jobs may have taken the places that the moved jobs had in their groups.
         self.scan_starts.reset([from]);
         self.dispatcher.wake([from, to]);
         Ok(true)
@@ -78,6 +82,7 @@ impl Shared {
             held_from = HELD_FROM
         ));
         let rows = &session.open(message).await?[locked].rows;
+
         let mut moved = Vec::new();
         let mut attempts = AttemptsById::new();
         for row in self.unpinned(session, rows).await? {
@@ -90,23 +95,27 @@ impl Shared {
                 return Ok(None);
             };
             job.body = body.into();
-            // Without a row, the job has lost its key.
+
+            // If the unique key has no row, the job has lost that key.
             let hold = row::get::<Option<i64>>(row, "hold")?.map(clock::duration);
             job.unique = job.unique.zip(hold).map(|(mut unique, hold)| {
                 unique.hold = hold;
                 unique
             });
+
             if stored.has_attempts {
                 attempts.insert(job.id, stored.attempts);
             }
             moved.push(job);
         }
+
         let has_all = moved.len() == seqs.len()
             && BTreeSet::from_iter(moved.iter().map(|job| job.id)).len() == jobs.len();
         if !has_all || !self.has_whole_keys(session, from, &moved).await? {
             return Ok(None);
         }
-        // First, since this may wait for a unique key, and the deletion takes locks that workers need.
+
+        // Insert before deleting, since the insert may wait for a unique key, and the deletion takes locks that workers need.
         let all = Vec::from_iter(&moved);
         let (outcomes, mut message) = store_in(
             session.connection()?,
@@ -122,18 +131,21 @@ impl Shared {
         {
             return Ok(None);
         }
+
         message.add(sql!("remember_queue", prefix, queue = Name(to)));
         session.open(message).await?;
+
         let (deleted, mut message) = self.delete(session, from, rows, false).await?;
         if deleted.count < rows.len() as u64 {
             return Ok(None);
         }
+
         message.add(COMMIT);
         session.finish(message).await?;
         Ok(Some(moved))
     }
 
-    /// Returns whether the queue has no further job with one of the ordering keys of these.
+    /// Returns whether the queue has no other job that shares an ordering key with `jobs`.
     async fn has_whole_keys(
         &self,
         session: &mut Session<'_>,
@@ -144,6 +156,7 @@ impl Shared {
         if keys.is_empty() {
             return Ok(true);
         }
+
         let distinct = BTreeSet::from_iter(&keys).into_iter();
         let count = sql!(
             "count_in_lanes",
@@ -152,6 +165,7 @@ impl Shared {
             limit = keys.len() + 1
         );
         let answers = session.open(Message::of(&count)).await?;
+
         let count = |row: &MySqlRow| row::get::<i64>(row, "jobs");
         Ok(answers[0].rows.first().map(count).transpose()? <= Some(keys.len() as i64))
     }
@@ -167,6 +181,7 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(0);
         }
+
         self.note_queue(queue).await;
         let mut message = Message::of(&sql!(
             "set_priority",
@@ -183,8 +198,10 @@ impl Shared {
             seqs = seqs,
             offset = routing::OFFSET
         ));
+
         let changed = self.ask(|| message.clone()).await?[0].matched;
         self.scan_starts.reset([queue]);
+
         // A job may be stored twice.
         Ok(changed.min(ids.len() as u64))
     }
@@ -193,6 +210,7 @@ impl Shared {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
+
         let find = self.find_seqs(queue, ids);
         let answers = self.ask(|| Message::of(&find)).await?;
         answers[0]

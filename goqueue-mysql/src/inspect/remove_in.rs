@@ -1,8 +1,8 @@
 //! Removes a job in the caller's own transaction.
 //!
 //! Above READ COMMITTED, a transaction keeps the lock of each row that it has tried to change, or of the
-//! gap in which that row was. The first would block the acknowledgement of a running job, and the
-//! second may block all new jobs. So the transaction must only touch a job that is sure to be waiting.
+//! gap in which that row was. A row lock would block the acknowledgement of a running job, and a
+//! gap lock may block all new jobs. So the transaction must only touch a job that is sure to be waiting.
 //!
 //! A connection of the driver makes sure of that, with a shared lock that claims skip. It holds the lock
 //! until the caller's transaction has one too.
@@ -106,7 +106,7 @@ impl Shared {
             return Ok(None);
         }
 
-        // The key comes first, so that a commit after an interrupted call leaves none without its job.
+        // Free the unique key first, so that a commit after an interrupted call leaves no key without its job.
         let prefix = &self.settings.prefix;
         let mut delete = Message::new();
         if let Some(key) = row::get::<Option<&[u8]>>(job, "unique_key")? {
@@ -118,6 +118,7 @@ impl Shared {
                 id = Hex(id.as_uuid().as_bytes())
             ));
         }
+
         for seq in &rows.latest {
             delete.add(sql!(
                 "delete_jobs",
@@ -144,7 +145,7 @@ impl Shared {
             return Ok(false);
         }
 
-        // Fails if the server has rolled the transaction back. The removal would be committed by itself.
+        // `MARK` fails if the server has rolled the transaction back. Without this check, the removal would be committed by itself.
         let mut lock = Message::new();
         if matches!(connection, Connection::Native(_)) {
             lock.add(MARK);

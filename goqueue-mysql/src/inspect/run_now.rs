@@ -23,14 +23,17 @@ impl Shared {
                 let copies = jobs.entry(row::id(row)?).or_default();
                 copies.push(row::get(row, "seq")?);
             }
+
             let (single, copied): (Vec<_>, Vec<_>) =
                 jobs.into_values().partition(|seqs| seqs.len() == 1);
             changed += self.make_due(queue, single.concat()).await?;
+
             // A job that is stored twice counts once.
             for seqs in copied {
                 changed += self.make_due(queue, seqs).await?.min(1);
             }
         }
+
         Ok(changed)
     }
 
@@ -39,6 +42,7 @@ impl Shared {
         if seqs.is_empty() {
             return Ok(0);
         }
+
         let change = sql!(
             "run_now",
             self.settings.prefix,
@@ -47,7 +51,8 @@ impl Shared {
             held_from = HELD_FROM
         );
         let changed = self.ask(|| Message::of(&change)).await?[0].matched;
-        // Within a millisecond, scans may have passed these row numbers.
+
+        // A scan in the same millisecond may already have moved the scan start past these rows.
         self.scan_starts.reset([queue]);
         self.dispatcher.wake([queue]);
         Ok(changed)

@@ -72,6 +72,7 @@ impl Transfer for MysqlDriver {
     }
 }
 
+/// One export of a queue, which reads its jobs page by page.
 struct Pass {
     shared: Arc<Shared>,
     queue: QueueName,
@@ -92,6 +93,7 @@ impl Export for Pass {
             if self.snapshot.unread().is_empty() {
                 return Ok(Vec::new());
             }
+
             let (jobs, last) = self.shared.call(EXPORT, self.read()).await?;
             self.snapshot.pass(last);
             self.page = jobs.iter().map(|job| job.stamp).collect();
@@ -103,6 +105,7 @@ impl Export for Pass {
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         self.snapshot.note_removal();
+
         let delete = async {
             let began = Instant::now();
             let mut removed = BTreeSet::new();
@@ -112,12 +115,14 @@ impl Export for Pass {
                 if !has_pinned {
                     return Ok(removed);
                 }
+
                 if began.elapsed() >= self.shared.settings.answer_timeout {
                     return Err(Fault::PartlyPurged(removed.len() as u64));
                 }
                 sleep((began.elapsed() / 2).min(LONGEST_PAUSE)).await;
             }
         };
+
         self.removed = self.shared.call("remove moved jobs", delete).await?;
         Ok(self.removed.len())
     }
@@ -138,6 +143,7 @@ impl Pass {
             limit = limit
         );
         let answers = self.shared.ask(|| Message::of(&rows)).await?;
+
         answers[0]
             .rows
             .iter()
@@ -145,13 +151,14 @@ impl Pass {
             .collect()
     }
 
-    /// Returns those jobs of the next page that still exist, and its last row.
+    /// Returns the jobs of the next page that still exist, and the number of the page's last row.
     async fn read(&self) -> Result<(Vec<ExportedJob>, Option<u64>), Fault> {
         let prefix = &self.shared.settings.prefix;
         let unread = self.snapshot.unread();
         let sizes = sql!("export_sizes", prefix, seqs = list(unread.iter().copied()));
         let answers = self.shared.ask(|| Message::of(&sizes)).await?;
         let sizes = by_seq(&answers[0].rows, |row| row::get::<u64>(row, "size"))?;
+
         let mut seqs = Vec::new();
         let mut bytes = 0;
         for seq in unread {
@@ -161,6 +168,7 @@ impl Pass {
                 break;
             }
         }
+
         let jobs = sql!(
             "export",
             prefix,
@@ -170,6 +178,7 @@ impl Pass {
         );
         let answers = self.shared.ask(|| Message::of(&jobs)).await?;
         let mut jobs = by_seq(&answers[0].rows, |row| exported(row, &self.queue))?;
+
         let page = seqs.iter().filter_map(|seq| jobs.remove(seq)).collect();
         Ok((page, seqs.last().copied()))
     }
@@ -184,10 +193,12 @@ impl Pass {
             self.shared.settings.prefix,
             seqs = seqs
         ));
+
         let mut session = self.shared.pool.session().await?;
         let rows = &session.open(message).await?[found].rows;
         let free = self.shared.unpinned(&mut session, rows).await?;
         let has_pinned = free.len() < rows.len();
+
         let deleted = self
             .shared
             .delete_and_commit(session, &self.queue, free, false);
@@ -209,6 +220,7 @@ pub(super) fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob,
         let key: Option<&[u8]> = row::get(row, column)?;
         Ok(key.map(|key| String::from_utf8_lossy(key).into_owned()))
     };
+
     let due_in = row::get(row, "due_in")?;
     let job = NewJob {
         id: row::id(row)?,
@@ -218,6 +230,7 @@ pub(super) fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob,
         ordering_key: key("ordering_key")?,
         unique: key("unique_key")?.map(UniqueKey::new),
     };
+
     let mut exported = ExportedJob::new(job, row::get(row, "seq")?);
     let is_leased = row::get::<u8>(row, "leased")? != 0;
     let lost = row::get::<u32>(row, "lost")?.saturating_add(is_leased.into());
@@ -226,6 +239,7 @@ pub(super) fn exported(row: &MySqlRow, queue: &QueueName) -> Result<ExportedJob,
         lost,
         row::get(row, "last_error")?,
     );
+
     exported.must_stay = due_in > 0 && is_leased;
     Ok(exported)
 }

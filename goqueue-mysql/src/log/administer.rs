@@ -38,9 +38,11 @@ impl Inner {
     ) -> Result<bool, Fault> {
         let mut text = Text::new();
         let groups = self.groups(topic).await?;
+
         text.add(BEGIN);
         let removed = self.put_removal(&mut text, topic, &groups, partition, &[offset]);
         text.add(COMMIT);
+
         Ok(self.ask(text).await?[removed].matched > 0)
     }
 
@@ -76,6 +78,7 @@ impl Inner {
         self.put_updates(text, topic, sql::names(groups), [(partition, 0)], |_| {
             format!("since = LEAST(since, {})", clock::NOW)
         });
+
         text.add(sql!(
             "log/across/forget_some",
             self.prefix(),
@@ -85,10 +88,10 @@ impl Inner {
         ));
     }
 
-    /// Removes messages before marking them as collected, so that an id can be published again as
+    /// Removes all messages of a topic. It removes them before marking them as collected, so that an id can be published again as
     /// soon as its message is gone, even if the purge is interrupted.
     pub(super) async fn purge(&self, topic: &TopicName) -> Result<u64, Fault> {
-        // One statement, since a publish moves a partition within the index.
+        // Read all partitions with one statement. Pages could miss a partition, since a publish moves it within the index.
         let query = sql!(
             "log/offsets/stored",
             self.prefix(),
@@ -99,10 +102,12 @@ impl Inner {
             limit = u64::MAX
         );
         let stored = Stored::page(&self.ask(Text::of(&query)).await?[0])?;
+
         let mut left: Ends<'_> = stored.iter().map(|s| (&s.partition, s.head)).collect();
         let groups = self.groups(topic).await?;
         let mut purged = 0;
         let since = Instant::now();
+
         while !left.is_empty() {
             let before = left.len();
             for partitions in Vec::from_iter(left.clone()).chunks(PAGE) {
@@ -118,6 +123,7 @@ impl Inner {
                     }
                 }
             }
+
             if left.len() == before {
                 // Open transactions publish to all of these partitions. Waiting for them under a
                 // lock would block all other publishers.
@@ -128,9 +134,11 @@ impl Inner {
                          transactions that publish to them"
                     )));
                 }
+
                 sleep(PURGE_PAUSE).await;
             }
         }
+
         Ok(purged)
     }
 
@@ -144,17 +152,20 @@ impl Inner {
     ) -> Result<(u64, Ends<'a>), Fault> {
         let word = Word::from(topic);
         let mut session = self.session().await?;
+
         let mut text = Text::new();
         text.add(BEGIN);
         let mut free: Ends<'a> = ends.iter().copied().collect();
         let mine = self.put_try_lock(&mut text, topic, OWN, &keys(free.keys().copied()));
         let answers = session.open(text).await?;
+
         let mine = locked(&answers[mine])?;
         free.retain(|partition, _| mine.contains(&row_id("", partition)));
         if free.is_empty() {
             session.roll_back().await;
             return Ok((0, free));
         }
+
         let mut text = Text::new();
         let limit = format!("LIMIT {PURGED_AT_ONCE}");
         text.add(sql!(
@@ -165,6 +176,7 @@ impl Inner {
             limit = limit
         ));
         let removed = session.open(text).await?[0].matched;
+
         let mut text = Text::new();
         if removed < PURGED_AT_ONCE {
             self.put_skips(&mut text, topic, groups, &free);
@@ -172,6 +184,7 @@ impl Inner {
         }
         text.add(COMMIT);
         session.finish(text).await?;
+
         Ok((removed, free))
     }
 
@@ -184,6 +197,7 @@ impl Inner {
         if offsets.is_empty() {
             return Ok(0);
         }
+
         let groups = self.groups(letters).await?;
         self.shared
             .transact(|| async {
@@ -215,6 +229,7 @@ impl Inner {
             offsets = list(offsets.iter().copied())
         ));
         let answers = send(connection, text).await?;
+
         let mut moved = Vec::new();
         let mut back: BTreeMap<TopicName, Vec<Outgoing>> = BTreeMap::new();
         for row in &answers[found].rows {
@@ -230,6 +245,7 @@ impl Inner {
                 metadata,
             });
         }
+
         for (topic, messages) in back {
             let request = PublishRequest {
                 topic,
@@ -238,12 +254,14 @@ impl Inner {
             };
             self.append(connection, &request, Transaction::Open).await?;
         }
+
         let mut text = Text::new();
         if !moved.is_empty() {
             self.put_removal(&mut text, letters, groups, partition, &moved);
         }
         text.add(COMMIT);
         send(connection, text).await?;
+
         Ok(moved.len() as u64)
     }
 
@@ -261,6 +279,7 @@ impl Inner {
         ));
         text.add(COMMIT);
         let was_registered = self.ask(text).await?[registration].matched > 0;
+
         let mut after = Some(PartitionKey::from_stored(""));
         while let Some(last) = after {
             after = self
@@ -268,6 +287,7 @@ impl Inner {
                 .transact(|| self.delete_places(topic, group, &last))
                 .await?;
         }
+
         Ok(was_registered)
     }
 
@@ -282,6 +302,7 @@ impl Inner {
         let topic = Word::from(name);
         let group = Word::from(member);
         let mut session = self.session().await?;
+
         let mut text = Text::of(BEGIN);
         text.add(sql!("log/across/gate", self.prefix(), topic = topic));
         let known = self.put_is_known(&mut text, name, member);
@@ -294,6 +315,7 @@ impl Inner {
             limit = PAGE
         ));
         let answers = session.open(text).await?;
+
         let mut page: Vec<_> = answers[page]
             .rows
             .iter()
@@ -303,6 +325,7 @@ impl Inner {
             session.roll_back().await;
             return Ok(None);
         }
+
         let mut text = Text::new();
         text.add(sql!(
             "log/across/delete_places",
@@ -313,6 +336,7 @@ impl Inner {
         ));
         text.add(COMMIT);
         session.finish(text).await?;
+
         Ok(page.pop())
     }
 
@@ -320,6 +344,7 @@ impl Inner {
         let topic = Word::from(&at.topic);
         let group = Word::from(&at.group);
         let partition = key(&at.partition);
+
         self.shared
             .transact(|| async {
                 let mut session = self.session().await?;
@@ -335,6 +360,7 @@ impl Inner {
                     partition = partition
                 ));
                 let answers = session.open(text).await?;
+
                 let mut own = None;
                 let mut is_known = false;
                 for found in &answers[bounds].rows {
@@ -348,10 +374,12 @@ impl Inner {
                         is_known = true;
                     }
                 }
+
                 let Some((head, tail)) = own.filter(|_| is_known) else {
                     session.roll_back().await;
                     return Ok(None);
                 };
+
                 let to = to.clamp(tail, head);
                 let mut text = Text::new();
                 text.add(sql!(
@@ -365,6 +393,7 @@ impl Inner {
                 ));
                 text.add(COMMIT);
                 session.finish(text).await?;
+
                 Ok(Some(to))
             })
             .await

@@ -1,4 +1,4 @@
-//! Implements the backend's transactions.
+//! Implements `LogBackend` and `LogTransactions`, by passing each call to the module that does the work.
 
 use std::time::Duration;
 

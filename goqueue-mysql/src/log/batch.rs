@@ -67,6 +67,7 @@ impl<'a> Batch<'a> {
         let mut counts = BTreeMap::<_, u64>::new();
         let mut first = Vec::with_capacity(request.messages.len());
         let mut which = Vec::with_capacity(request.messages.len());
+
         for message in &request.messages {
             let place = *seen
                 .entry((&message.partition, &message.id))
@@ -77,6 +78,7 @@ impl<'a> Batch<'a> {
                 });
             which.push(place);
         }
+
         let partitions: Vec<_> = counts.into_iter().collect();
         let place = |message: &&Outgoing| {
             let found = partitions.binary_search_by_key(&&message.partition, |(of, _)| *of);
@@ -84,6 +86,7 @@ impl<'a> Batch<'a> {
             found.unwrap_or_default()
         };
         let unique = first.iter().map(|message| (*message, place(message)));
+
         Self {
             topic: &request.topic,
             delay: request.delay,
@@ -107,6 +110,7 @@ impl<'a> Batch<'a> {
     pub(super) fn heads(&self, answer: &Answer) -> Result<Heads, Fault> {
         let mut last = vec![None; self.partitions.len()];
         let mut now = 0;
+
         for row in &answer.rows {
             let partition: &[u8] = row::get(row, "partition_key")?;
             let place = self
@@ -117,6 +121,7 @@ impl<'a> Batch<'a> {
             }
             now = row::get(row, "now_ms")?;
         }
+
         let last: Option<_> = last.into_iter().collect();
         let last = last.ok_or_else(|| Fault::Unusable("a partition assigned no offset".into()))?;
         Ok(Heads { last, now })
@@ -131,11 +136,13 @@ impl<'a> Batch<'a> {
             .zip(counts)
             .map(|(last, count)| last + 1 - count)
             .collect();
+
         let mut rows = Vec::with_capacity(self.unique.len());
         for (message, partition) in &self.unique {
             if known.contains_key(&(&message.partition, &message.id)) {
                 continue;
             }
+
             rows.push(Row {
                 message,
                 offset: next[*partition],
@@ -143,6 +150,7 @@ impl<'a> Batch<'a> {
             });
             next[*partition] += 1;
         }
+
         Ok(rows)
     }
 
@@ -172,6 +180,8 @@ impl<'a> Batch<'a> {
                 }
             })
             .collect();
+
+        // Indexes into `unique` first appear in ascending order, so `told` is the index of the next new id.
         let mut told = 0;
         let outcome = |place: &usize| {
             let outcome = outcomes.get(*place).copied().flatten()?;
@@ -182,6 +192,7 @@ impl<'a> Batch<'a> {
                 outcome => outcome,
             })
         };
+
         self.which.iter().filter_map(outcome).collect()
     }
 
@@ -197,6 +208,7 @@ impl<'a> Batch<'a> {
             0 => "0".to_owned(),
             wait => format!("{now} + {wait}"),
         };
+
         joined(rows, ", ", |text, row| {
             let Outgoing {
                 id,
@@ -207,6 +219,7 @@ impl<'a> Batch<'a> {
             let offset = row.offset;
             let key = key(partition);
             let id = sql::id(id);
+
             write!(
                 text,
                 "({topic}, {key}, {base}{offset}, {id}, {now}, {visible_after}, "
@@ -231,6 +244,7 @@ impl<'a> Batch<'a> {
             0 => 0,
             wait => now + wait,
         };
+
         for row in rows {
             query = query
                 .bind(self.topic.as_str())
@@ -242,12 +256,13 @@ impl<'a> Batch<'a> {
                 .bind(row.metadata.as_deref())
                 .bind(&row.message.payload[..]);
         }
+
         query
     }
 }
 
 impl Row<'_> {
-    /// Adds the now known `base` to the offset.
+    /// Makes a relative offset absolute, once the server has reported `base`.
     pub(super) fn count_from(&mut self, base: u64) {
         self.offset += base;
     }

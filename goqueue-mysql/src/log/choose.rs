@@ -18,7 +18,7 @@ pub(super) struct Candidate {
     pub(super) offset: u64,
     /// The attempts that it has spent.
     pub(super) spent: u32,
-    /// Whether its last fetch timed out, and how many did in all.
+    /// Whether its last fetch timed out, and how many of its fetches have timed out in all.
     is_lost: bool,
     pub(super) timeouts: u32,
     /// Whether that last fetch was confirmed before it timed out.
@@ -110,6 +110,7 @@ impl<'a> Part<'a> {
         };
         let most = usize::try_from(look.head.saturating_sub(first)).unwrap_or(max);
         let max = max.min(most);
+
         Self {
             partition,
             look,
@@ -135,33 +136,39 @@ impl<'a> Part<'a> {
         if self.limit == 0 {
             return;
         }
-        // A wrong report of more messages causes an empty fetch, which costs the partition its place in the line for a reader.
+
+        // A wrong `has_more` causes an empty fetch, which sends the partition to the end of those that wait for a reader.
         let open = self.look.cursor.saturating_sub(self.look.watermark);
         let has_all_due = self.due.len() < self.limit || self.due.len() as u64 == open;
         let has_all_unread = self.unread.len() < self.limit;
+
         let due = std::mem::take(&mut self.due).into_iter();
         for candidate in due.chain(std::mem::take(&mut self.unread)) {
             let Some(size) = candidate.size else {
                 self.gone.push(candidate.offset);
                 continue;
             };
-            // It may have crashed its consumer, which must not cost others an attempt again.
+
+            // A message that timed out may have crashed its consumer. It is fetched alone, so that another crash costs no other message an attempt.
             let is_alone = candidate.is_lost && counting == Counting::AtOnce;
             let is_full = self.chosen.len() >= if is_alone { 1 } else { self.limit };
             let overtakes = candidate.offset > self.cursor && !has_all_due;
             if is_full || overtakes || !budget.spend(size) {
                 return;
             }
+
             self.cursor = self.cursor.max(candidate.offset);
             self.chosen.push(candidate);
             if is_alone {
                 return;
             }
         }
+
         if let Some((_, end)) = self.range().filter(|_| has_all_unread) {
             self.cursor = end;
         }
-        // If nothing was visible, the next fetch stores when that changes.
+
+        // If nothing was visible, the next fetch stores the time at which a message becomes visible.
         self.has_more = !has_all_due || self.cursor < self.look.head || self.chosen.is_empty();
     }
 }

@@ -50,7 +50,7 @@ struct Place<'a> {
     end: u64,
     /// Whether the first message stays, and acked or expired ones may be behind it.
     needs_sweep: bool,
-    /// Whether the time for which the messages up to `floor` are kept begins now.
+    /// Whether the `keep_acked` period of the messages up to `floor` begins now.
     is_kept_from_now: bool,
 }
 
@@ -58,6 +58,7 @@ impl<'a> Place<'a> {
     fn new(stored: &'a Stored, (watermarks, read): Positions, keep: u64, now: u64) -> Self {
         let floor = watermarks.iter().min().copied().unwrap_or_default();
         let floor = floor.clamp(stored.tail, stored.head);
+
         let is_kept = stored.kept > stored.tail && stored.kept_since + keep > now;
         let end = match keep {
             0 => floor,
@@ -65,6 +66,7 @@ impl<'a> Place<'a> {
             _ => stored.kept.clamp(stored.tail, floor),
         };
         let is_kept_from_now = !is_kept && floor > end;
+
         Self {
             stored,
             watermarks,
@@ -87,9 +89,11 @@ impl Inner {
             if !self.enter(&mut session, &request.topic).await? {
                 return Ok((Collected::default(), 0));
             }
+
             let collected = self.collect_inside(&mut session, request).await;
             session.end(collected).await
         };
+
         let (mut collected, to_sweep) = self.shared.transact(collect).await?;
         if to_sweep > 0 {
             self.sweep(request, to_sweep, &mut collected).await?;
@@ -105,6 +109,7 @@ impl Inner {
         topic: &TopicName,
     ) -> Result<bool, Fault> {
         let topic = Word::from(topic);
+        // If the gate's row does not exist, the first round creates it, and the second round locks it.
         for _ in 0..2 {
             let mut text = Text::new();
             text.add(BEGIN);
@@ -113,14 +118,17 @@ impl Inner {
             if !answers[place].rows.is_empty() {
                 return Ok(true);
             }
+
             session.roll_back().await;
             if !answers[place + 1].rows.is_empty() {
                 return Ok(false);
             }
+
             let mut text = Text::new();
             text.add(sql!("log/across/make_gate", self.prefix(), topic = topic));
             session.finish(text).await?;
         }
+
         Ok(false)
     }
 
@@ -133,15 +141,18 @@ impl Inner {
         let topic = &request.topic;
         let scan = Scan::Collect(request.topic.clone());
         let (groups, keep, now) = self.topic_state(session, topic).await?;
+
         let retention = request
             .retention
             .map(|time| clock::millis(time).unsigned_abs());
         let until = now
             .saturating_sub(keep.min(retention.unwrap_or(keep)))
             .max(1);
+
         let mut text = Text::new();
         self.put_page(&mut text, topic, self.scans.position(&scan), until);
         let page = Stored::page(&session.open(text).await?[0])?;
+
         let positions = self.positions(session, topic, &groups, &page).await?;
         let places = page.iter().zip(positions);
         let mut places: Vec<_> = places
@@ -151,10 +162,12 @@ impl Inner {
             self.plan_expired(session, request, retention, &mut places)
                 .await?;
         }
+
         let needs_sweep = places.iter().any(|place| place.needs_sweep);
         places.retain(|place| place.end > place.stored.tail || place.is_kept_from_now);
         self.lock_tails(session, topic, &mut places).await?;
 
+        // Cut the plan down to `request.max` messages in all.
         let mut left = request.max as u64;
         for place in &mut places {
             let count = (place.end - place.stored.tail).min(left);
@@ -162,8 +175,10 @@ impl Inner {
             place.end = place.stored.tail + count;
             left -= count;
         }
+
         let expired = self.given_up(session, topic, &groups, &places).await?;
         let removed = self.remove(session, topic, &groups, &places).await?;
+
         let given_up: u64 = expired.iter().map(|expired| expired.messages).sum();
         let collected = Collected {
             acked: removed.saturating_sub(given_up),
@@ -184,6 +199,7 @@ impl Inner {
         if page.is_empty() {
             return Ok(Vec::new());
         }
+
         let query = sql!(
             "log/across/stands",
             self.prefix(),
@@ -192,6 +208,7 @@ impl Inner {
             partitions = keys(page.iter().map(|stored| &stored.partition))
         );
         let answers = session.open(Text::of(&query)).await?;
+
         let acked = by_row(&answers[0], "done_offset")?;
         let read = by_row(&answers[0], "last_offset")?;
         let of = |stored: &Stored| {
@@ -203,10 +220,11 @@ impl Inner {
             let watermarks = ids.map(|id| offset(&acked, id)).collect();
             (watermarks, read.unwrap_or_default())
         };
+
         Ok(page.iter().map(of).collect())
     }
 
-    /// Moves the ends beyond expired messages.
+    /// Raises the `end` of each place, so that expired messages are removed too.
     async fn plan_expired(
         &self,
         session: &mut Session<'_>,
@@ -223,6 +241,7 @@ impl Inner {
             retention = retention
         );
         let answers = session.open(Text::of(&query)).await?;
+
         let old: HashSet<_> = answers[0]
             .rows
             .iter()
@@ -232,6 +251,7 @@ impl Inner {
             .iter_mut()
             .filter(|p| old.contains(p.key()))
             .collect();
+
         let mut left = request.max as u64;
         for old in old.chunks_mut(EXPIRED_AT_ONCE) {
             let places = joined(old.iter().enumerate(), " UNION ALL ", |text, (n, place)| {
@@ -243,6 +263,7 @@ impl Inner {
                     "SELECT {n} AS n, {key} AS partition_key, {tail} AS tail, {end} AS end_offset"
                 )
             });
+
             let query = sql!(
                 "log/across/expired",
                 self.prefix(),
@@ -250,6 +271,7 @@ impl Inner {
                 retention = retention,
                 places = places
             );
+
             for found in &session.open(Text::of(&query)).await?[0].rows {
                 if let Some(place) = old.get_mut(row::get::<u32>(found, "n")? as usize) {
                     place.end = row::get(found, "cut")?;
@@ -259,14 +281,16 @@ impl Inner {
                     left = left.saturating_sub(place.end - place.stored.tail);
                 }
             }
+
             if left == 0 {
                 break;
             }
         }
+
         Ok(())
     }
 
-    /// Drops the partitions that open transactions publish to.
+    /// Locks the partitions' own rows. Removes the partitions that open transactions publish to from `places`.
     async fn lock_tails(
         &self,
         session: &mut Session<'_>,
@@ -276,9 +300,11 @@ impl Inner {
         if places.is_empty() {
             return Ok(());
         }
+
         let mut text = Text::new();
         self.put_try_lock(&mut text, topic, OWN, &keys(places.iter().map(Place::key)));
         let answers = session.open(text).await?;
+
         let mine = locked(&answers[0])?;
         places.retain(|place| mine.contains(&row_id("", place.key())));
         Ok(())
@@ -297,6 +323,7 @@ impl Inner {
         if unacked.is_empty() {
             return Ok(Vec::new());
         }
+
         let ranges = sql::ranges(unacked.values().map(|p| (p.key(), p.floor + 1, p.end)));
         let query = sql!(
             "log/across/given_up",
@@ -305,6 +332,7 @@ impl Inner {
             ranges = ranges
         );
         let answers = session.open(Text::of(&query)).await?;
+
         let expired = |found| {
             let partition = sql::partition(found)?;
             let last: u64 = row::get(found, "last_offset")?;
@@ -331,6 +359,7 @@ impl Inner {
             let some = places.iter().filter(|place| place.end > start(place));
             some.map(|place| (place.key(), place.end)).collect()
         };
+
         let mut text = Text::new();
         let ends = ends_above(|place| place.stored.tail);
         self.put_skips(&mut text, topic, groups, &ends_above(|place| place.floor));
@@ -339,6 +368,7 @@ impl Inner {
         });
         let removed = self.put_each_removal(&mut text, topic, gone);
         self.put_tails(&mut text, topic, ends);
+
         let kept = places.iter().filter(|place| place.is_kept_from_now);
         self.put_updates(
             &mut text,
@@ -347,12 +377,13 @@ impl Inner {
             kept.map(|p| (p.key(), p.floor)),
             |floor| format!("kept_offset = {floor}, since = {}", clock::NOW),
         );
+
         text.add(COMMIT);
         let answers = session.finish(text).await?;
         Ok(removed.iter().map(|place| answers[*place].matched).sum())
     }
 
-    /// Adds statements that remove these messages, and returns the places of their answers.
+    /// Adds statements that remove these messages, and returns the indexes of their answers.
     pub(super) fn put_each_removal<'a>(
         &self,
         text: &mut Text,
@@ -371,6 +402,7 @@ impl Inner {
                     _ => write!(text, "SELECT {partition},{offset}"),
                 }
             });
+
             text.add(sql!(
                 "log/across/remove_each",
                 self.prefix(),
@@ -378,6 +410,7 @@ impl Inner {
                 gone = gone
             ))
         };
+
         let messages = Vec::from_iter(messages);
         messages.chunks(REMOVED_AT_ONCE).map(remove).collect()
     }
@@ -393,6 +426,7 @@ impl Inner {
         if ends.is_empty() || groups.is_empty() {
             return;
         }
+
         let groups = sql::names(groups);
         self.put_updates(text, topic, &groups, ends.clone(), |end| {
             format!(
@@ -401,6 +435,7 @@ impl Inner {
                 clock::NOW
             )
         });
+
         text.add(sql!(
             "log/across/forget_removed",
             self.prefix(),

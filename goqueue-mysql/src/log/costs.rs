@@ -41,6 +41,7 @@ impl Counted {
         let mut connection = MySqlConnection::connect(&url).await.unwrap();
         let create = sqlx::raw_sql(AssertSqlSafe(format!("CREATE DATABASE {database}")));
         create.execute(&mut connection).await.unwrap();
+
         let mut url = url::Url::parse(&url).unwrap();
         url.set_path(&database);
         let toml =
@@ -48,6 +49,7 @@ impl Counted {
         let log = MysqlLog::connect(&Config::from_toml(&toml).unwrap())
             .await
             .unwrap();
+
         let at = GroupPartition {
             topic: TopicName::new("orders").unwrap(),
             group: GroupName::new("g").unwrap(),
@@ -57,6 +59,7 @@ impl Counted {
             .offsets()
             .register(&at.topic, &at.group, StartFrom::Beginning);
         registered.await.unwrap();
+
         Self { log, database, at }
     }
 
@@ -68,6 +71,7 @@ impl Counted {
                 format!("p{}", n % partitions),
             )
         };
+
         let log = Log::from_shared(Arc::new(self.log.clone()));
         log.publish("orders", (0..messages).map(message))
             .await
@@ -85,6 +89,7 @@ impl Counted {
                 .map(|row| row.get_unchecked::<&str, _>(1));
             values.map(|value| value.parse::<i64>().unwrap()).sum()
         };
+
         let before = read().await;
         work.await;
         read().await - before
@@ -109,6 +114,7 @@ impl Counted {
         let Fetch::Taken(taken) = transactions.fetch(&request).await.unwrap() else {
             panic!("lease lost")
         };
+
         let acks = taken.iter().map(|delivered| Settlement {
             partition: at.partition.clone(),
             offset: delivered.message.offset,
@@ -126,6 +132,7 @@ impl Counted {
 async fn partitions_are_found_without_reading_messages() {
     let counted = Counted::new().await;
     counted.publish(3_000, 30).await;
+
     let list = async {
         let found = counted
             .log
@@ -139,6 +146,7 @@ async fn partitions_are_found_without_reading_messages() {
             .collect();
         assert_eq!(heads, [100; 30]);
     };
+
     // Reading the counters reads rows too.
     let own = counted.count(ROWS, list).await - counted.count(ROWS, async {}).await;
     assert!(own < 3 * 30, "{own}");
@@ -150,6 +158,7 @@ async fn partitions_are_found_without_reading_messages() {
     );
     let naive = counted.count(ROWS, scan).await;
     assert!(naive > 3_000, "{naive}");
+
     counted
         .run(&format!("DROP DATABASE {}", counted.database))
         .await;
@@ -160,6 +169,7 @@ async fn partitions_are_found_without_reading_messages() {
 async fn a_batch_takes_a_constant_number_of_statements() {
     let counted = Counted::new().await;
     counted.publish(1_212, 1).await;
+
     let me = SubscriberId {
         name: SubscriberName::new("s").unwrap(),
         instance: 7,
@@ -172,6 +182,7 @@ async fn a_batch_takes_a_constant_number_of_statements() {
         duration: HOUR,
     };
     counted.log.leases().acquire(&request).await.unwrap();
+
     counted.deliver(&me, 1).await;
     let one = counted.count(STATEMENTS, counted.deliver(&me, 1)).await;
     for size in [10, 200, 1_000] {
@@ -180,11 +191,14 @@ async fn a_batch_takes_a_constant_number_of_statements() {
             one
         );
     }
+
     // A fetch that finds nothing writes nothing.
     let idle = counted.count(STATEMENTS, counted.deliver(&me, 0)).await;
     assert!((1..=4).contains(&idle), "{idle}");
+
     let published = counted.count(STATEMENTS, counted.publish(500, 50)).await;
     assert!(published <= 13, "{published}");
+
     counted
         .run(&format!("DROP DATABASE {}", counted.database))
         .await;
@@ -193,10 +207,12 @@ async fn a_batch_takes_a_constant_number_of_statements() {
 /// Returns the rows that an idle subscriber's calls read, once its group has acked `keys` keys.
 async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
     let counted = Counted::new().await;
+
     // An open snapshot keeps the old entries of the index, which mislead the server's estimates.
     let mut reader = MySqlConnection::connect(&server_url()).await.unwrap();
     let snapshot = sqlx::raw_sql("START TRANSACTION WITH CONSISTENT SNAPSHOT");
     snapshot.execute(&mut reader).await.unwrap();
+
     let topic = &counted.at.topic;
     let group = &counted.at.group;
     let offsets = counted.log.offsets();
@@ -209,6 +225,7 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
             .await
             .unwrap();
     }
+
     counted.publish(keys, keys).await;
     let log = Log::new(counted.log.clone());
     let mut config = SubscriptionConfig::new("s", "g");
@@ -231,6 +248,7 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
         name: SubscriberName::new("s").unwrap(),
         instance: 7,
     };
+
     let pass = async || {
         while transactions
             .discover(topic, group, &me, 100)
@@ -243,10 +261,12 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
         // A collection reads the keys that are live for any group.
         while !has_slow_group && transactions.collect(&request).await.unwrap().has_more {}
     };
-    // The first pass may continue one of the subscription.
+
+    // The first pass may only finish a pass that the subscription began.
     pass().await;
     pass().await;
     let rows = counted.count(ROWS, pass()).await - counted.count(ROWS, async {}).await;
+
     counted
         .run(&format!("DROP DATABASE {}", counted.database))
         .await;

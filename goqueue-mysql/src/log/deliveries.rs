@@ -51,7 +51,8 @@ impl DeliveryStateStore for MysqlLog {
             let page = self.0.call("read deliveries", page).await?;
             let outcomes = self.extend(topic, group, &page, Duration::ZERO).await?;
             due += outcomes.iter().filter(|one| **one == Settled::Done).count() as u64;
-            // The last partition may have more. Those that are due now are not listed again.
+
+            // The last partition of a full page may have more messages. Messages that are due now are not listed again.
             match page.get(RETRIES_AT_ONCE - 1) {
                 Some(last) => from = last.partition.clone(),
                 None => return Ok(due),
@@ -73,6 +74,7 @@ impl DeliveryStateStore for MysqlLog {
             partition = key(partition),
             offset = offset
         ));
+
         let read = async {
             let answers = self.0.ask(text).await?;
             let known = |row| Ok((sql::group(row)?, state(row)?));
@@ -91,6 +93,7 @@ impl DeliveryStateStore for MysqlLog {
             group = Word::from(&at.group),
             limit = limit
         ));
+
         let read = async { self.0.ask(text).await?[0].rows.iter().map(state).collect() };
         self.0.call("read deliveries", read).await
     }
@@ -112,6 +115,7 @@ impl Inner {
             partition = key(from),
             limit = RETRIES_AT_ONCE
         );
+
         let open = |row| {
             Ok(OpenMessage {
                 partition: sql::partition(row)?,
@@ -132,6 +136,7 @@ impl Inner {
         if open.is_empty() {
             return Ok(Vec::new());
         }
+
         let topic = Word::from(topic);
         let group = Word::from(group);
         let deliveries = open_messages(open);
@@ -145,6 +150,7 @@ impl Inner {
         if self.ask(Text::of(&confirm)).await?[0].matched == open.len() as u64 {
             return Ok(vec![Settled::Done; open.len()]);
         }
+
         let valid = sql!(
             "log/across/deliveries",
             self.prefix(),
@@ -168,6 +174,7 @@ impl Inner {
         let topic = Word::from(name);
         let group = Word::from(group);
         let deliveries = open_messages(open);
+
         let mut text = Text::new();
         text.add(BEGIN);
         // Locks the group's rows, so that a fetch that saw a message as visible does not return it
@@ -176,6 +183,7 @@ impl Inner {
         self.put_updates(&mut text, name, &group, partitions, |_| {
             format!("since = LEAST(since, {})", clock::NOW)
         });
+
         let found = text.add(sql!(
             "log/deliveries/under_receipt",
             self.prefix(),
@@ -192,6 +200,7 @@ impl Inner {
             by = clock::delay(by)
         ));
         text.add(COMMIT);
+
         outcomes(open, &self.ask(text).await?[found])
     }
 }
@@ -203,6 +212,7 @@ fn outcomes(open: &[OpenMessage], valid: &Answer) -> Result<Vec<Settled>, Fault>
         let place = (sql::partition(row)?, row::get::<u64>(row, "offset")?);
         held.insert((place, row::get::<u64>(row, "receipt")?));
     }
+
     let outcome = |open: &OpenMessage| {
         let place = (open.partition.clone(), open.offset);
         if held.contains(&(place, open.receipt.0)) {

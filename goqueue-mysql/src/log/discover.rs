@@ -37,6 +37,7 @@ impl Inner {
         let Some(is_partial) = self.announce_next(topic, group).await? else {
             return Ok(None);
         };
+
         let mut text = Text::new();
         text.add(sql!(
             "log/across/waiting",
@@ -48,6 +49,7 @@ impl Inner {
             limit = limit
         ));
         let answers = self.ask(text).await?;
+
         let mut found = Discovered::default();
         found.waiting = answers[0]
             .rows
@@ -75,9 +77,10 @@ impl Inner {
         let Some(registration) = answers[known].rows.first() else {
             return Ok(None);
         };
+
         let is_new_group = row::get::<u64>(registration, "is_announced")? == 0;
         let page = if is_new_group {
-            // It also needs the heads that were announced before it was registered.
+            // A new group also needs the heads that were announced before it was registered.
             let since = row::get(registration, "since")?;
             scan = Scan::AnnounceAll(topic.clone(), group.clone(), since);
             let mut text = Text::new();
@@ -86,6 +89,7 @@ impl Inner {
         } else {
             Stored::page(&answers[new])?
         };
+
         let is_done = page.is_empty()
             || self
                 .shared
@@ -94,6 +98,7 @@ impl Inner {
         if is_new_group && !is_done {
             return Ok(Some(false));
         }
+
         let has_more = self.scans.advance(scan, &page);
         if is_new_group && !has_more {
             let mut text = Text::new();
@@ -104,11 +109,12 @@ impl Inner {
             });
             self.ask(text).await?;
         }
+
         Ok(Some(has_more))
     }
 
-    /// Tells all groups these heads. It skips locked rows, whose heads are announced again later.
-    /// Returns `false` if that has left `group` without a head that counts as announced.
+    /// Copies the heads in `page` to the rows of all groups. It skips locked rows, whose heads are announced again later.
+    /// Returns `false` if a skipped row of `group` lacks a head that already counts as announced.
     async fn announce(
         &self,
         topic: &TopicName,
@@ -118,6 +124,7 @@ impl Inner {
     ) -> Result<bool, Fault> {
         let word = Word::from(topic);
         let mut session = self.session().await?;
+
         // The groups are read after the heads. So a group that is missing here is registered later,
         // and finds these heads by itself.
         let (groups, _, now) = self.topic_state(&mut session, topic).await?;
@@ -126,6 +133,7 @@ impl Inner {
         // Groups get their rows from the first announcement.
         let known = page.iter().filter(|stored| stored.announced > 0);
         let partitions = keys_or_null(known.map(|stored| &stored.partition));
+
         let mut text = Text::of(BEGIN);
         let own = self.put_try_lock(
             &mut text,
@@ -141,6 +149,7 @@ impl Inner {
             groups = names,
             partitions = partitions
         ));
+
         // A partition waits from when the first of its new messages was published.
         let firsts = page.iter().map(|stored| {
             let known = if is_new_group { 0 } else { stored.announced };
@@ -153,6 +162,7 @@ impl Inner {
             topic = word,
             ranges = sql::ranges(firsts)
         ));
+
         let answers = session.open(text).await?;
         let mut published = HashMap::new();
         for found in &answers[times].rows {
@@ -173,6 +183,7 @@ impl Inner {
             let since = published
                 .get(&stored.partition)
                 .map_or(now, |at| now.min(*at));
+
             for other in &groups {
                 let id = row_id(other.as_str(), &stored.partition);
                 match told.get(&id) {
@@ -184,10 +195,12 @@ impl Inner {
                     _ => rows.push((other, &stored.partition, stored.head, since)),
                 }
             }
+
             if is_announced {
                 heads.push((&stored.partition, stored.head));
             }
         }
+
         let mut text = Text::new();
         self.put_places(&mut text, topic, rows);
         self.put_updates(&mut text, topic, OWN, heads, |head| {
@@ -195,10 +208,11 @@ impl Inner {
         });
         text.add(COMMIT);
         session.finish(text).await?;
+
         Ok(is_done)
     }
 
-    /// Adds statements that tell groups the head of partitions and since when they wait, and create their rows.
+    /// Adds statements that create or update the rows of groups. Each tuple has a group, a partition, its head, and the time since which the partition waits for a reader.
     pub(super) fn put_places(
         &self,
         text: &mut Text,

@@ -37,6 +37,7 @@ impl Inner {
             instance = request.subscriber.instance,
             is_serial = u8::from(request.is_serial)
         ));
+
         let answers = self.ask(text).await?;
         answers[0].rows.iter().map(sql::partition).collect()
     }
@@ -60,6 +61,7 @@ impl Inner {
         let looks = self.look(&mut session, request).await?;
         let nothing = Look::default();
         let now = looks.values().next().map_or(0, |look| look.now);
+
         let mut parts = Vec::new();
         let mut left = request.max_messages;
         for wanted in &request.partitions {
@@ -72,6 +74,7 @@ impl Inner {
             left = rest;
             parts.push(part);
         }
+
         self.find(&mut session, request, &mut parts, now).await?;
         let mut budget = Budget::new(request.max_bytes);
         parts.retain_mut(|part| {
@@ -79,6 +82,7 @@ impl Inner {
             !(budget.is_spent && part.chosen.is_empty())
         });
         let mut large = self.read_large(&mut session, request, &parts).await?;
+
         let mut text = Text::new();
         self.put_deliveries(&mut text, request, &parts, now, counting);
         self.put_positions(&mut text, request, &parts);
@@ -93,6 +97,7 @@ impl Inner {
             let mut result = Prefetched::default();
             result.is_lease_lost = !looks.contains_key(part.partition);
             result.has_more = part.has_more;
+
             for chosen in part.chosen {
                 let read = || large.remove(&(part.partition.clone(), chosen.offset));
                 if let Some(message) = chosen.message.or_else(read) {
@@ -102,6 +107,7 @@ impl Inner {
                     result.interrupted.push(chosen.is_interrupted);
                 }
             }
+
             result
         };
         Ok(parts.into_iter().map(result).collect())
@@ -118,9 +124,11 @@ impl Inner {
         let topic = Word::from(&request.topic);
         let group = Word::from(&request.group);
         let most: usize = parts.iter().map(|part| part.limit).sum();
+        // Payloads up to `inline` bytes come with these queries. `read_large` reads the others.
         let Some(inline) = request.max_bytes.checked_div(most) else {
             return Ok(());
         };
+
         let mut text = Text::new();
         let has_due = |part: &Part<'_>| part.limit > 0 && part.look.has_due();
         let partitions = keys(parts.iter().filter(|p| has_due(p)).map(|p| p.partition));
@@ -134,6 +142,7 @@ impl Inner {
                 at = now
             ));
         }
+
         let unread = |ranges: String, limit: usize| {
             sql!(
                 "log/across/unread",
@@ -145,6 +154,7 @@ impl Inner {
                 limit = limit
             )
         };
+
         let mut due = Vec::new();
         let mut read = Vec::new();
         let mut whole = Vec::new();
@@ -162,6 +172,7 @@ impl Inner {
                     new_at = if part.is_blocked { 0 } else { now }
                 ))
             }));
+
             let Some((first, last)) = part.range() else {
                 continue;
             };
@@ -176,12 +187,14 @@ impl Inner {
         if !whole.is_empty() {
             read.push(text.add(unread(sql::ranges(whole), most)));
         }
+
         let answers = session.open(text).await?;
         let mut unread = HashMap::<&[u8], Vec<_>>::new();
         for found in read.into_iter().flat_map(|place| &answers[place].rows) {
             let candidates = unread.entry(row::get(found, "partition_key")?).or_default();
             candidates.push(Candidate::unread(found)?);
         }
+
         for (part, place) in parts.iter_mut().zip(due) {
             let rows = place.into_iter().flat_map(|place| &answers[place].rows);
             part.due = rows.map(Candidate::open).collect::<Result<_, _>>()?;
@@ -189,6 +202,7 @@ impl Inner {
                 .remove(part.partition.as_str().as_bytes())
                 .unwrap_or_default();
         }
+
         Ok(())
     }
 
@@ -203,6 +217,7 @@ impl Inner {
         if places.is_empty() {
             return Ok(HashMap::new());
         }
+
         let (messages, _) = self
             .read(session.connection()?, &request.topic, &places)
             .await?;
@@ -227,6 +242,7 @@ impl Inner {
             Counting::AtOnce => "NULL".to_owned(),
             Counting::WhenConfirmed => receipt.to_string(),
         };
+
         let moved = parts.iter().filter(|part| part.cursor > part.look.cursor);
         let passed = sql::ranges(moved.map(|p| (p.partition, p.look.cursor + 1, p.cursor)));
         if !passed.is_empty() {
@@ -242,6 +258,7 @@ impl Inner {
                 visibility = visibility
             ));
         }
+
         let again = chosen(parts, |part, candidate| {
             candidate.offset <= part.look.cursor
         });
@@ -257,6 +274,7 @@ impl Inner {
                 visibility = visibility
             ));
         }
+
         let gone = parts
             .iter()
             .flat_map(|p| p.gone.iter().map(|n| (p.partition, *n)));
@@ -273,19 +291,21 @@ impl Inner {
     }
 
     /// Adds the statements that change the group's rows. A partition without a message to return
-    /// gets no settlement, so its watermark is moved here, and it leaves the line until it is due.
+    /// gets no settlement, so its watermark is moved here, and it stops waiting for a reader until it is due.
     fn put_positions(&self, text: &mut Text, request: &PrefetchRequest, parts: &[Part<'_>]) {
         let topic = &request.topic;
         let group = Word::from(&request.group);
         let mut cursors = Vec::new();
         let mut empty = Vec::new();
         let mut later = Vec::new();
+
         for part in parts.iter().filter(|part| part.look.is_locked) {
             let due_at = part.look.due_at(request.is_serial);
             let is_recorded = part.limit == 0 && due_at == part.look.since;
             if part.cursor <= part.look.watermark || is_recorded {
                 continue;
             }
+
             cursors.push((part.partition, part.cursor));
             if part.chosen.is_empty() {
                 empty.push(part.partition);
@@ -296,6 +316,7 @@ impl Inner {
                 );
             }
         }
+
         self.put_updates(text, topic, &group, cursors, |to| {
             format!("last_offset = {to}")
         });

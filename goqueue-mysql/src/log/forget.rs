@@ -35,9 +35,11 @@ impl Inner {
             if !self.enter(&mut session, topic).await? {
                 return Ok(false);
             }
+
             let has_more = self.forget_page(&mut session, topic, idle_for).await;
             session.end(has_more).await
         };
+
         self.shared.transact(forget).await
     }
 
@@ -49,6 +51,7 @@ impl Inner {
     ) -> Result<bool, Fault> {
         let scan = Scan::Forget(topic.clone());
         let (groups, _, now) = self.topic_state(session, topic).await?;
+
         let after = self.scans.position(&scan).map(|(_, last)| last);
         let query = sql!(
             "log/offsets/finished",
@@ -75,10 +78,12 @@ impl Inner {
             at = now.saturating_sub(clock::millis(idle_for).unsigned_abs())
         ));
         let answers = session.open(text).await?;
+
         let in_use = answers[1..].iter().flat_map(|answer| &answer.rows);
         let in_use = in_use
             .map(sql::partition)
             .collect::<Result<HashSet<_>, _>>()?;
+
         let mut finished = Vec::new();
         for own in &answers[0].rows {
             let partition = sql::partition(own)?;
@@ -104,11 +109,12 @@ impl Inner {
         }
         text.add(COMMIT);
         session.finish(text).await?;
+
         let next = page.get(PAGE - 1).map(|last| (0, last.clone()));
         Ok(self.scans.move_to(scan, next) && finished.len() >= WORTH_GOING_ON)
     }
 
-    /// Takes the keys that may have dead letters out of `finished`.
+    /// Takes the keys that may have dead letters out of `finished`. Any topic whose name starts with the name of `topic` counts as a dead-letter topic.
     async fn keep_those_with_letters(
         &self,
         session: &mut Session<'_>,
@@ -126,10 +132,12 @@ impl Inner {
             let Some(found) = answers[0].rows.first() else {
                 break;
             };
+
             last = TopicName::from_stored(row::get::<String>(found, "topic")?);
             if !last.as_str().starts_with(topic.as_str()) {
                 break;
             }
+
             let query = sql!(
                 "log/across/with_messages",
                 self.prefix(),
@@ -141,6 +149,7 @@ impl Inner {
                 finished.retain(|other| *other != partition);
             }
         }
+
         Ok(())
     }
 }

@@ -34,6 +34,7 @@ impl SubscriberHeartbeatStore for MysqlLog {
             instance = subscriber.instance,
             valid = clock::millis(valid_for)
         ));
+
         let beat = async { self.0.ask(text).await.map(drop) };
         self.0.call_in_background("send a heartbeat", beat).await
     }
@@ -46,6 +47,7 @@ impl SubscriberHeartbeatStore for MysqlLog {
             topic = Word::from(topic),
             group = Word::from(group)
         ));
+
         let list = async {
             let heartbeat = |row| {
                 Ok(Heartbeat {
@@ -77,6 +79,7 @@ impl SubscriberHeartbeatStore for MysqlLog {
             subscriber = Word::from(&subscriber.name),
             instance = subscriber.instance
         ));
+
         let remove = async { self.0.ask(text).await.map(drop) };
         self.0
             .call_in_background("remove a subscriber", remove)
@@ -92,6 +95,7 @@ impl SubscriberHeartbeatStore for MysqlLog {
         let dead_for = clock::millis(dead_for);
         let topic = Word::from(topic);
         let group = Word::from(group);
+
         let mut text = Text::new();
         text.add(BEGIN);
         let found = text.add(sql!(
@@ -109,6 +113,7 @@ impl SubscriberHeartbeatStore for MysqlLog {
             dead = dead_for
         ));
         text.add(COMMIT);
+
         let purge = async {
             self.0.ask(text).await?[found]
                 .rows

@@ -28,6 +28,7 @@ impl Inner {
             Some(registration) => row::get::<u64>(registration, "is_announced")? != 0,
             None => return Ok(GroupLag::default()),
         };
+
         let mut text = Text::new();
         text.add(sql!(
             "log/across/lag",
@@ -40,6 +41,7 @@ impl Inner {
             at = if is_announced { 0 } else { u64::MAX }
         ));
         let answers = self.ask(text).await?;
+
         let sum = sql::only(&answers[0])?;
         let mut lag = read(sum)?;
         lag.partitions = row::get(sum, "behind")?;
@@ -61,10 +63,12 @@ impl Inner {
             group = Word::from(group),
             partitions = keys_or_null(partitions)
         );
+
         let mut lags = HashMap::new();
         for found in &self.ask(Text::of(&query)).await?[0].rows {
             lags.insert(sql::partition(found)?, read(found)?);
         }
+
         let lag = |key| lags.get(key).copied().unwrap_or_default();
         Ok(partitions.iter().map(lag).collect())
     }

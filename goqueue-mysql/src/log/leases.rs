@@ -61,6 +61,7 @@ impl PartitionLeaseStore for MysqlLog {
         if let Some(group) = group {
             which += &format!(" AND consumer_group = {}", Word::from(group));
         }
+
         let mut text = Text::new();
         text.add(sql!("log/leases/list", self.0.prefix(), which = which));
         let list = async { self.0.ask(text).await?[0].rows.iter().map(lease).collect() };
@@ -76,6 +77,7 @@ impl PartitionLeaseStore for MysqlLog {
             group = Word::from(&at.group),
             partition = key(&at.partition)
         ));
+
         let evict = async { Ok(self.0.ask(text).await?[0].matched > 0) };
         self.0.call_in_background("evict a lease", evict).await
     }
@@ -86,17 +88,20 @@ impl Inner {
         if request.partitions.is_empty() {
             return Ok(Vec::new());
         }
+
         let topic = Word::from(&request.topic);
         let group = Word::from(&request.group);
         let SubscriberId { name, instance } = &request.subscriber;
         let subscriber = Word::from(name);
         let duration = clock::millis(request.duration);
-        // The server would parse and compute the time once for each row.
+
+        // Read the time first. Inside the insert, the server would parse and compute it once for each row.
         let now = self
             .ask(Text::of(&format!("SELECT {} AS now_ms", clock::NOW)))
             .await?;
         let until = row::get::<i64>(sql::only(&now[0])?, "now_ms")? + duration;
-        // Always in the same order, to avoid deadlocks between subscribers.
+
+        // Always lock the rows in the same order, to avoid deadlocks between subscribers.
         let mut partitions: Vec<_> = request.partitions.iter().collect();
         partitions.sort_unstable();
         let rows = joined(partitions, ", ", |text, partition| {
@@ -106,6 +111,7 @@ impl Inner {
                 "({topic}, {group}, {key}, {subscriber}, {instance}, {until})"
             )
         });
+
         let mut text = Text::new();
         text.add(sql!("log/leases/acquire", self.prefix(), rows = rows));
         self.put_held(&mut text, request);
@@ -116,6 +122,7 @@ impl Inner {
         if request.partitions.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut text = Text::new();
         text.add(sql!(
             "log/leases/renew",
@@ -159,6 +166,7 @@ impl Inner {
         if partitions.is_empty() {
             return Ok(0);
         }
+
         let name = Word::from(&subscriber.name);
         let mut text = Text::new();
         text.add(sql!(
@@ -170,6 +178,7 @@ impl Inner {
             subscriber = name,
             instance = subscriber.instance
         ));
+
         Ok(self.ask(text).await?[0].matched)
     }
 }

@@ -1,4 +1,4 @@
-//! The first step of a fetch: locks a group's rows, and reads what their partitions have.
+//! The first step of a fetch: locks a group's rows, and reads the offsets and open messages of their partitions into a `Look` each.
 
 use std::collections::HashMap;
 
@@ -35,7 +35,7 @@ pub(super) struct Look {
     /// postponed.
     first: [Option<u64>; 3],
     /// Until when a postponed message or an earlier reader blocks the partition. For a serial fetch, every
-    /// message that was fetched before does.
+    /// message that was fetched before blocks it too.
     held_until: Option<u64>,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Look {
 pub(super) type Looks = HashMap<PartitionKey, Look>;
 
 impl Inner {
-    /// Opens the transaction of a fetch. Waits for a lock only if it cannot get any other.
+    /// Opens the transaction of a fetch. Waits for a locked row only if no row of the requested partitions is free.
     pub(super) async fn look(
         &self,
         session: &mut Session<'_>,
@@ -59,6 +59,7 @@ impl Inner {
             self.put_places(&mut text, &request.topic, vec![row]);
             looks = self.lock(text, session, request).await?;
         }
+
         let has_open = |look: &Look| look.is_locked && look.cursor > look.watermark;
         let open = request
             .partitions
@@ -68,6 +69,7 @@ impl Inner {
         if partitions.is_empty() {
             return Ok(looks);
         }
+
         let takeovers = open.filter(|wanted| wanted.is_takeover || request.is_serial);
         let query = sql!(
             "log/across/look_open",
@@ -78,6 +80,7 @@ impl Inner {
             takeovers = keys_or_null(takeovers.map(|w| &w.partition)),
             is_serial = u8::from(request.is_serial)
         );
+
         for found in &session.open(Text::of(&query)).await?[0].rows {
             let time = |column| row::get::<Option<u64>>(found, column);
             if let Some(look) = looks.get_mut(&sql::partition(found)?) {
@@ -89,6 +92,7 @@ impl Inner {
                 look.held_until = time("last_held")?.max(time("last_in_flight")?);
             }
         }
+
         Ok(looks)
     }
 
@@ -102,6 +106,7 @@ impl Inner {
         let topic = Word::from(&request.topic);
         let group = Word::from(&request.group);
         let partitions = keys(request.partitions.iter().map(|wanted| &wanted.partition));
+
         let locked = self.put_try_lock(&mut text, &request.topic, &group, &partitions);
         let leased = text.add(sql!(
             "log/across/look",
@@ -113,6 +118,7 @@ impl Inner {
             instance = request.subscriber.instance
         ));
         let answers = session.open(text).await?;
+
         let mut looks = Looks::new();
         for found in &answers[leased].rows {
             let number =
@@ -125,6 +131,7 @@ impl Inner {
             };
             looks.insert(sql::partition(found)?, look);
         }
+
         for found in &answers[locked].rows {
             if let Some(look) = looks.get_mut(&sql::partition(found)?) {
                 look.is_locked = true;
@@ -134,6 +141,7 @@ impl Inner {
                 look.since = row::get(found, "since")?;
             }
         }
+
         Ok(looks)
     }
 }

@@ -53,6 +53,7 @@ impl MessageStore for MysqlLog {
             after = format!("AND `offset` >= {offset}"),
             limit = limit
         );
+
         let list = async {
             let answers = self.0.ask(Text::of(&query)).await?;
             answers[0].rows.iter().map(sql::message).collect()
@@ -72,6 +73,7 @@ impl MessageStore for MysqlLog {
             topic = Word::from(topic),
             at = since.unwrap_or_default()
         );
+
         let find = async {
             let mut ranges = Vec::new();
             for found in &self.0.ask(Text::of(&query)).await?[0].rows {
@@ -92,6 +94,7 @@ impl MessageStore for MysqlLog {
             skip = skip,
             limit = limit
         );
+
         let list = async {
             let answers = self.0.ask(Text::of(&query)).await?;
             answers[0].rows.iter().map(sql::message).collect()
@@ -107,6 +110,7 @@ impl MessageStore for MysqlLog {
             topic = Word::from(topic),
             id = sql::id(id)
         ));
+
         let find = async {
             let answers = self.0.ask(text).await?;
             answers[0].rows.iter().map(sql::message).collect()
@@ -143,6 +147,7 @@ impl Inner {
             None => String::new(),
             Some(text) => after(text)?,
         };
+
         let mut text = Text::new();
         text.add(sql!(
             "log/messages/list",
@@ -153,6 +158,7 @@ impl Inner {
             limit = page.limit.saturating_add(1)
         ));
         let answers = self.ask(text).await?;
+
         let rows = &answers[0].rows;
         let items: Vec<Message> = rows
             .iter()
@@ -174,6 +180,7 @@ impl Inner {
             topic = Word::from(topic)
         ));
         let answers = self.ask(text).await?;
+
         let Some(found) = answers[0].rows.first() else {
             return Ok(TopicSize::default());
         };
@@ -211,10 +218,12 @@ impl Inner {
                 places = places
             ));
         }
+
         let mut ages = vec![None; behind.len()];
         if behind.is_empty() {
             return Ok(ages);
         }
+
         for (answer, ages) in self
             .ask(text)
             .await?
@@ -228,6 +237,7 @@ impl Inner {
                 }
             }
         }
+
         Ok(ages)
     }
 }
@@ -251,6 +261,7 @@ fn after(text: &str) -> Result<String, Fault> {
             allowed: "the `next` of the previous page",
         }));
     };
+
     let key = key(&partition);
     Ok(format!(
         "AND (partition_key > {key} OR (partition_key = {key} AND `offset` > {offset}))"

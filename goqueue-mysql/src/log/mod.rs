@@ -18,6 +18,12 @@
 //!
 //! Guide: `docs/src/log.md`.
 
+// Terms in this folder, beside those of `goqueue_log::store`:
+//
+// - In `queue_offsets`, each partition has its *own row*, with an empty group name, and a row for each group.
+// - The *gate* of a topic is a row that is locked to collect messages, and to register or reset a group.
+// - A `Text` is a list of statements that are sent together. A `put_…` method adds statements to it, and may return the index of an answer.
+
 mod administer;
 mod backend;
 mod batch;
@@ -214,13 +220,14 @@ impl Inner {
     }
 }
 
-/// Runs a call under a concurrency limit. A call that waits for a lock does not block others.
+/// Runs a call under a concurrency limit. The call gives up its permit after `STUCK_AFTER`, so that waiting for a row lock does not block other calls.
 async fn in_turn<T>(turns: &Semaphore, call: impl Future<Output = T>) -> T {
     let turn = turns.acquire().await;
     let mut call = pin!(call);
     if let Ok(answer) = timeout(STUCK_AFTER, &mut call).await {
         return answer;
     }
+
     drop(turn);
     call.await
 }

@@ -51,6 +51,7 @@ impl OffsetStore for MysqlLog {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
+
         let query = sql!(
             "log/offsets/by_key",
             self.0.prefix(),
@@ -58,6 +59,7 @@ impl OffsetStore for MysqlLog {
             group = Word::from(group),
             partitions = sql::keys(keys)
         );
+
         let read = self.0.read_offsets(Text::of(&query));
         self.0.call_in_background("find partitions", read).await
     }
@@ -69,6 +71,7 @@ impl OffsetStore for MysqlLog {
             topic = Word::from(topic),
             keep = clock::millis(keep)
         );
+
         let set = self.0.ask(Text::of(&set));
         self.0.call("change a topic", set).await.map(drop)
     }
@@ -92,6 +95,7 @@ impl OffsetStore for MysqlLog {
             topic = topic,
             group = group
         );
+
         let raise = self.0.ask(Text::of(&raise));
         self.0.call("change a group", raise).await.map(drop)
     }
@@ -105,6 +109,7 @@ impl OffsetStore for MysqlLog {
             topic = topic,
             group = group
         );
+
         let read = async {
             let answers = self.0.ask(Text::of(&query)).await?;
             let found = answers[0].rows.first();
@@ -156,6 +161,7 @@ impl Inner {
         ));
         text.add(sql!("log/offsets/keep_acked", self.prefix(), topic = topic));
         let answers = session.open(text).await?;
+
         let groups = answers[0]
             .rows
             .iter()
@@ -174,11 +180,13 @@ impl Inner {
     ) -> Result<bool, Fault> {
         let topic = Word::from(name);
         let group = Word::from(member);
+
         let mut text = Text::new();
         let known = self.put_is_known(&mut text, name, member);
         if !self.ask(text).await?[known].rows.is_empty() {
             return Ok(false);
         }
+
         self.shared
             .transact(|| async {
                 let mut session = self.session().await?;
@@ -198,6 +206,7 @@ impl Inner {
                     session.roll_back().await;
                     return Ok(false);
                 }
+
                 let mut text = Text::new();
                 text.add(sql!(
                     "log/offsets/register",
@@ -217,6 +226,7 @@ impl Inner {
                 }
                 text.add(COMMIT);
                 session.finish(text).await?;
+
                 Ok(true)
             })
             .await
@@ -229,7 +239,7 @@ impl Inner {
     ) -> Result<Vec<PartitionOffsets>, Fault> {
         let topic = Word::from(topic);
         let mut text = Text::new();
-        // Groups first, so that a cursor is never read as ahead of the head.
+        // Read the group's rows before the heads, so that a cursor never appears to be beyond its head.
         text.add(sql!(
             "log/offsets/group_offsets",
             self.prefix(),
@@ -238,6 +248,7 @@ impl Inner {
         ));
         text.add(sql!("log/offsets/partitions", self.prefix(), topic = topic));
         let answers = self.ask(text).await?;
+
         let mut stands = HashMap::with_capacity(answers[0].rows.len());
         for found in &answers[0].rows {
             let key: &[u8] = row::get(found, "partition_key")?;
@@ -247,6 +258,7 @@ impl Inner {
             );
             stands.insert(key, offsets);
         }
+
         let default = stands.get(&b""[..]).copied().unwrap_or_default();
         let partition = |found| {
             let key: &[u8] = row::get(found, "partition_key")?;
@@ -291,6 +303,7 @@ impl Inner {
                 watermark: row::get::<u64>(found, "acked_offset")?.max(tail),
             })
         };
+
         self.ask(text).await?[0]
             .rows
             .iter()
@@ -302,6 +315,7 @@ impl Inner {
         let mut text = Text::new();
         text.add(sql!("log/offsets/topics", self.prefix()));
         let answers = self.ask(text).await?;
+
         let topic = |found| {
             Ok(TopicInfo {
                 topic: TopicName::from_stored(row::get::<String>(found, "topic")?),
@@ -321,6 +335,7 @@ impl Inner {
             by_pending = self.by_pending(),
             topic = Word::from(topic)
         ));
+
         self.ask(text).await?[0]
             .rows
             .iter()

@@ -53,6 +53,7 @@ impl Stored {
                 pending: row::get(found, "pending")?,
             })
         };
+
         answer.rows.iter().map(stored).collect()
     }
 
@@ -84,7 +85,7 @@ impl Scans {
         self.0.lock().get(scan).cloned()
     }
 
-    /// Moves a pass beyond a page. Returns whether it has a further one.
+    /// Moves a pass beyond a page. Returns whether another page follows.
     pub(super) fn advance(&self, scan: Scan, page: &[Stored]) -> bool {
         self.move_to(scan, Stored::next(page))
     }
@@ -146,6 +147,7 @@ impl Inner {
             let key = key(&last);
             format!("AND (pending > {pending} OR (pending = {pending} AND partition_key > {key}))")
         });
+
         text.add(sql!(
             "log/offsets/stored",
             self.prefix(),
@@ -174,7 +176,7 @@ impl Inner {
         ))
     }
 
-    /// Adds statements that change the rows of `groups`. Partitions with the same value share one.
+    /// Adds statements that change the rows of `groups`. Partitions with the same value share a statement.
     pub(super) fn put_updates<'a>(
         &self,
         text: &mut Text,
@@ -187,6 +189,7 @@ impl Inner {
         for (partition, value) in values {
             same.entry(value).or_default().push(partition);
         }
+
         for (value, partitions) in same {
             text.add(sql!(
                 "log/offsets/update",

@@ -77,18 +77,21 @@ impl Tables {
         let (scheme, rest) = url.split_once("://").unwrap();
         let server = format!("{scheme}://{}", rest.split('/').next().unwrap());
         let database = format!("goqueue_log_plans_{}", JobId::new().as_uuid().simple());
+
         let options: MySqlConnectOptions = format!("{server}/mysql").parse().unwrap();
         let connection = options.disable_statement_logging().connect().await.unwrap();
         let mut tables = Self {
             connection,
             database,
         };
+
         let database = tables.database.clone();
         tables.run(&format!("CREATE DATABASE {database}")).await;
         tables.run(&format!("USE {database}")).await;
         let config = format!("driver = '{server}/{database}'\nmysql.acquire_timeout = '2m'");
         let config = Config::from_toml(&config).unwrap();
         MysqlDriver::connect(&config).await.unwrap();
+
         let ten = "(SELECT 0 AS d UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 \
                    UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7 \
                    UNION ALL SELECT 8 UNION ALL SELECT 9)";
@@ -100,6 +103,7 @@ impl Tables {
                  FROM {ten} a, {ten} c, {ten} d, {ten} e"
             ))
             .await;
+
         for (group, done) in [("''", 0), ("'g'", 100), ("'h'", 200)] {
             tables
                 .run(&format!(
@@ -109,6 +113,7 @@ impl Tables {
                 ))
                 .await;
         }
+
         tables
             .run(
                 "INSERT INTO goqueue_queue_delivery_state SELECT topic, partition_key, 'g', \
@@ -116,17 +121,20 @@ impl Tables {
                  FROM goqueue_queue_messages WHERE partition_key IN ('p1', 'p2', 'p3')",
             )
             .await;
+
         tables
             .run(
                 "INSERT INTO goqueue_queue_partition_leases SELECT topic, 'g', partition_key, 's', \
                  7, 1 FROM goqueue_queue_offsets WHERE consumer_group = ''",
             )
             .await;
+
         for table in ["messages", "offsets", "delivery_state", "partition_leases"] {
             tables
                 .run(&format!("ANALYZE TABLE goqueue_queue_{table}"))
                 .await;
         }
+
         tables
     }
 
@@ -140,6 +148,7 @@ impl Tables {
             let file = format!("{}/src/sql/log/{name}.sql", env!("CARGO_MANIFEST_DIR"));
             without_comments(std::fs::read_to_string(file).unwrap())
         };
+
         let mut statements = read(name)
             .replace("{unacked}", &read("across/lag_unacked"))
             .replace("{oldest}", &read("across/lag_oldest"))
@@ -147,6 +156,7 @@ impl Tables {
         for (slot, value) in VALUES {
             statements = statements.replace(&format!("{{{slot}}}"), value);
         }
+
         for statement in statements.split(';').filter(|text| !text.trim().is_empty()) {
             let text = format!("EXPLAIN FORMAT=TRADITIONAL {statement}");
             let rows = sqlx::raw_sql(AssertSqlSafe(text))
@@ -156,6 +166,7 @@ impl Tables {
                 let value: Option<String> = row.try_get_unchecked(name).unwrap();
                 value.unwrap_or_default()
             };
+
             for row in rows.unwrap() {
                 let [table, kind, key, extra] =
                     ["table", "type", "key", "Extra"].map(|name| column(&row, name));
@@ -164,6 +175,7 @@ impl Tables {
                 if table.is_empty() || table.starts_with('<') {
                     continue;
                 }
+
                 assert!(keys.contains(&key.as_str()), "{plan}\n{statement}");
                 assert!(!matches!(kind.as_str(), "ALL" | "index"), "{plan}");
                 assert!(
@@ -236,6 +248,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     ] {
         tables.uses(name, keys).await;
     }
+
     let database = tables.database.clone();
     tables.run(&format!("DROP DATABASE {database}")).await;
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// the round trip negligible.
 const MOST_BYTES: usize = 256 * 1024;
 
-/// Whether a batch has as many rows as the previous one. Producers tend to repeat their batch size,
+/// Remembers the number of rows of the previous batch. Producers tend to repeat their batch size,
 /// so a statement of exactly that size is worth preparing.
 #[derive(Debug, Default)]
 pub(crate) struct Usual(AtomicUsize);
@@ -36,6 +36,7 @@ pub(crate) fn portion(
     if is_usual && fitting == all {
         return all;
     }
+
     let zeros = fitting.ilog2().saturating_sub(2);
     fitting >> zeros << zeros
 }
@@ -65,6 +66,7 @@ mod tests {
         assert_eq!(cut(13, 100), [12, 1]);
         assert_eq!(cut(100, 100), [96, 4]);
         assert_eq!(cut(1000, 100), [128, 128, 128, 128, 128, 128, 128, 96, 8]);
+
         let sizes: HashSet<_> = (1..1000).flat_map(|count| cut(count, 100)).collect();
         assert_eq!(sizes.len(), 24);
     }
@@ -73,6 +75,7 @@ mod tests {
     fn the_end_of_a_usual_batch_is_one_statement() {
         assert_eq!(portion([1; 1000].into_iter(), 128, true), 128);
         assert_eq!(portion([1; 104].into_iter(), 128, true), 104);
+
         let usual = Usual::default();
         assert_eq!(
             [7, 100, 100, 7, 100].map(|rows| usual.is(rows)),

@@ -70,6 +70,7 @@ impl Inner {
         };
         let partitions = request.messages.iter().map(partition).collect();
         let held = self.shared.acquire_keys(partitions).await?;
+
         let try_lock = || {
             sql!(
                 "log/across/try_heads",
@@ -78,6 +79,7 @@ impl Inner {
                 partitions = keys(request.messages.iter().map(|message| &message.partition))
             )
         };
+
         self.shared
             .transact(|| async {
                 let mut session = self.shared.pool.patient_session(PATIENCE).await?;
@@ -100,7 +102,7 @@ impl Inner {
             .await
     }
 
-    /// Does the same if [`find_ids`](Self::find_ids) has already `found` some duplicates.
+    /// Like `append`, for a call in which [`find_ids`](Self::find_ids) has already `found` some duplicates.
     pub(super) async fn append_except(
         &self,
         connection: &mut MySqlConnection,
@@ -111,6 +113,7 @@ impl Inner {
         if request.messages.is_empty() {
             return Ok(Vec::new());
         }
+
         let batch = Batch::new(request);
         if let [(partition, count)] = batch.partitions[..]
             && transaction == Transaction::Own
@@ -132,6 +135,7 @@ impl Inner {
                 };
             }
         }
+
         let mut text = Text::new();
         if transaction == Transaction::Own {
             text.add(BEGIN);
@@ -139,6 +143,7 @@ impl Inner {
         let heads = self
             .raise_heads(connection, &batch, text, transaction)
             .await?;
+
         let known = known(&batch, found)?;
         match self
             .store_unknown(connection, &batch, &heads, &known, transaction)
@@ -179,11 +184,11 @@ impl Inner {
             rows = batch.text(rows, &base, clock::NOW)
         ));
         text.add(COMMIT);
+
         Ok(send(connection, text).await?[raised].last_id)
     }
 
-    /// Stores the messages that do not exist yet, if some do. `heads` are those of a transaction
-    /// that stays open; the call's own transaction starts over.
+    /// Stores the new messages after an insert has met a duplicate. A transaction that stays open passes its `heads`, and returns to its savepoint. The call's own transaction starts over.
     async fn append_unknown(
         &self,
         connection: &mut MySqlConnection,
@@ -191,7 +196,7 @@ impl Inner {
         heads: Option<Heads>,
         transaction: Transaction,
     ) -> Result<Vec<Published>, Fault> {
-        // Rows stored by an earlier statement of this call are not duplicates.
+        // Undo the earlier inserts of this call, so that their rows do not count as duplicates.
         let mut text = Text::new();
         let heads = match heads {
             Some(heads) => {
@@ -205,11 +210,13 @@ impl Inner {
                     .await?
             }
         };
+
         let found = text.add(self.find_ids(batch, "LOCK IN SHARE MODE"));
         let known = known(
             batch,
             &self.send_as(transaction, connection, text).await?[found],
         )?;
+
         self.store_unknown(connection, batch, &heads, &known, transaction)
             .await
     }
@@ -232,6 +239,7 @@ impl Inner {
                 rows = batch.heads_without(heads, known)
             ));
         }
+
         self.store(connection, batch, &rows, heads.now, first, transaction)
             .await?;
         Ok(batch.outcomes(&rows, known))
@@ -252,6 +260,7 @@ impl Inner {
         let is_usual = self.usual.is(rows.len());
         let mut text = first;
         let mut left = rows;
+
         while !is_short(left) {
             if transaction == Transaction::Given {
                 // Prepared statements cannot be cancelled safely.
@@ -265,9 +274,11 @@ impl Inner {
                 left = rest;
                 continue;
             }
+
             if !text.is_empty() {
                 send(connection, std::mem::take(&mut text)).await?;
             }
+
             let (some, rest) =
                 left.split_at(portion(left.iter().map(Row::size), MOST_ROWS, is_usual));
             let values = joined(some, ", ", |text, _| text.write_str(BOUND));
@@ -276,6 +287,7 @@ impl Inner {
             query.execute(&mut *connection).await?;
             left = rest;
         }
+
         if !left.is_empty() {
             text.add(sql!(
                 "log/across/append",
@@ -286,6 +298,7 @@ impl Inner {
         if transaction == Transaction::Own {
             text.add(COMMIT);
         }
+
         if !text.is_empty() {
             self.send_as(transaction, connection, text).await?;
         }
@@ -305,6 +318,7 @@ impl Inner {
             write!(text, "({topic}, '', {}, {count}, 0)", key(partition))
         });
         let partitions = keys(batch.partitions.iter().map(|(partition, _)| *partition));
+
         text.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
         // A statement of its own reads the time after the wait for the locks, so that times rise with the offsets.
         let found = text.add(sql!(
@@ -316,6 +330,7 @@ impl Inner {
         if transaction != Transaction::Own {
             text.add(sql!("log/across/mark", self.prefix()));
         }
+
         let answers = self.send_as(transaction, connection, text).await?;
         batch.heads(&answers[found])
     }
@@ -328,6 +343,7 @@ impl Inner {
             let ids = partitions.entry(&message.partition).or_default();
             ids.push(sql::id(&message.id));
         }
+
         let ids = joined(partitions, " OR ", |text, (partition, ids)| {
             let ids = joined(ids, ",", |text, id| write!(text, "{id}"));
             write!(
@@ -336,6 +352,7 @@ impl Inner {
                 key(partition)
             )
         });
+
         sql!(
             "log/across/offsets_of_ids",
             self.prefix(),
@@ -353,6 +370,7 @@ fn known<'a>(batch: &Batch<'a>, answer: &Answer) -> Result<Known<'a>, Fault> {
         let identity: (&[u8], &[u8]) = (row::get(row, "partition_key")?, row::get(row, "id")?);
         found.insert(identity, row::get::<u64>(row, "offset")?);
     }
+
     let place = |message: &'a Outgoing| {
         let partition = &message.partition;
         let id = &message.id;

@@ -43,6 +43,7 @@ impl Inner {
         if settlements.is_empty() {
             return Ok(Vec::new());
         }
+
         let ends = Ends {
             topic,
             group,
@@ -54,10 +55,11 @@ impl Inner {
         } else {
             self.shared.transact(|| self.settle_once(&ends)).await?
         };
+
         Ok(ends.outcomes(&found))
     }
 
-    /// Acks and releases without other verdicts take one round trip.
+    /// Settles a call that has only acks and releases, in one round trip.
     async fn ack(&self, ends: &Ends<'_>) -> Result<Open, Fault> {
         let mut text = Text::new();
         let found = self.put_search(&mut text, ends);
@@ -72,6 +74,7 @@ impl Inner {
         let group = Word::from(ends.group);
         let partitions = keys(ends.partitions());
         let deliveries = ends.deliveries(|_| true);
+
         text.add(BEGIN);
         text.add(sql!(
             "log/across/lock_places",
@@ -93,12 +96,14 @@ impl Inner {
         let settlements = ends.settlements.iter();
         let served = settlements.filter(|end| end.verdict != Verdict::Release);
         let served = BTreeSet::from_iter(served.map(|end| &end.partition));
+
         // A partition whose messages are only released keeps its place in the line for a reader.
         let released = &ends.partitions() - &served;
         let released = released.into_iter().map(|partition| (partition, 0));
         self.put_updates(text, ends.topic, Word::from(ends.group), released, |_| {
             format!("since = LEAST(since, {})", clock::NOW)
         });
+
         if !served.is_empty() {
             text.add(sql!(
                 "log/across/move_watermarks",
@@ -117,11 +122,13 @@ impl Inner {
         let place = self.put_search(&mut text, ends);
         let answers = session.open(text).await?;
         let open = Open::read(&answers[place])?;
+
         let connection = session.connection()?;
         let work = async {
             self.dead_letter(connection, ends, &open).await?;
             let mut text = Text::new();
             self.put_acks(&mut text, ends);
+
             let back: Vec<_> = ends
                 .first_of_each()
                 .filter_map(|end| Some((end, Back::of(&end.verdict, open.attempt(end)?)?)))
@@ -135,10 +142,12 @@ impl Inner {
                 send(connection, std::mem::take(&mut text)).await?;
                 left = rest;
             }
+
             self.put_watermarks(&mut text, ends);
             send(connection, text).await?;
             Ok(())
         };
+
         let done = work.await;
         session.end(done).await.map(|()| open)
     }
@@ -158,6 +167,7 @@ impl Inner {
                 deliveries = deliveries
             ));
         }
+
         let deliveries = ends.deliveries(|end| end.verdict == Verdict::Release);
         if !deliveries.is_empty() {
             text.add(sql!(
@@ -175,6 +185,7 @@ impl Inner {
         let topic = Word::from(ends.topic);
         let group = Word::from(ends.group);
         let verdicts = joined(back, " UNION ALL ", |text, (end, back)| {
+            // Only the first `SELECT` of a `UNION` has to name the columns.
             let names = if text.is_empty() {
                 [
                     "partition_key",
@@ -192,6 +203,7 @@ impl Inner {
                 Some(error) => &Hex(error.as_bytes()),
                 None => &"NULL",
             };
+
             write!(
                 text,
                 "SELECT {}{}, {}{}, {}{}, {}{}, {}{}, {error}{}",
@@ -208,6 +220,7 @@ impl Inner {
                 names[5],
             )
         });
+
         text.add(sql!(
             "log/across/give_back",
             self.prefix(),
@@ -233,8 +246,10 @@ impl Inner {
         if dead.is_empty() {
             return Ok(());
         }
+
         let places = sql::places(dead.keys().copied());
         let (messages, now) = self.read(connection, ends.topic, &places).await?;
+
         let mut letters: BTreeMap<&TopicName, Vec<Outgoing>> = BTreeMap::new();
         for message in messages {
             let Some(Dead {
@@ -245,6 +260,7 @@ impl Inner {
             else {
                 continue;
             };
+
             let error = shortened(error);
             let (id, metadata) =
                 marks::dead_letter(&message, ends.topic, ends.group, *attempts, error, now);
@@ -255,6 +271,7 @@ impl Inner {
                 metadata,
             });
         }
+
         for (topic, messages) in letters {
             let request = PublishRequest {
                 topic: topic.clone(),
@@ -263,6 +280,7 @@ impl Inner {
             };
             self.append(connection, &request, Transaction::Open).await?;
         }
+
         Ok(())
     }
 
@@ -281,6 +299,7 @@ impl Inner {
             places = places
         ));
         let answers = send(connection, text).await?;
+
         let rows = &answers[0].rows;
         let messages = rows.iter().map(sql::message).collect::<Result<_, _>>()?;
         let now = rows.first().map_or(Ok(0), |row| row::get(row, "now_ms"))?;
@@ -352,6 +371,7 @@ impl Open {
 
 /// The new state of a message to redeliver.
 struct Back<'a> {
+    /// The column `kind`: 1 for a retry, 2 for a postponed message.
     kind: u8,
     attempt: u32,
     /// In milliseconds; 0 means at once.

@@ -64,7 +64,7 @@ pub(crate) fn keys<'a>(partitions: impl IntoIterator<Item = &'a PartitionKey>) -
     })
 }
 
-/// Does the same, but returns NULL instead of an empty list, which is not valid SQL.
+/// Like `keys`, but returns NULL instead of an empty list, which is not valid SQL.
 pub(crate) fn keys_or_null<'a>(partitions: impl IntoIterator<Item = &'a PartitionKey>) -> String {
     let keys = keys(partitions);
     if keys.is_empty() { "NULL".into() } else { keys }
@@ -94,12 +94,14 @@ pub(crate) fn names(groups: &[GroupName]) -> String {
 pub(crate) fn ranges<'a>(ranges: impl IntoIterator<Item = (&'a PartitionKey, u64, u64)>) -> String {
     let mut ranges = Vec::from_iter(ranges);
     ranges.sort_unstable();
+
     let mut lists = BTreeMap::<_, Vec<_>>::new();
     for run in ranges.chunk_by(|a, b| a.0 == b.0 && b.1 <= a.2 + 1) {
         let (partition, first, _) = run[0];
         let (.., last) = run[run.len() - 1];
         lists.entry((first, last)).or_default().push(partition);
     }
+
     joined(lists, " OR ", |text, ((first, last), partitions)| {
         write!(text, "(partition_key IN ({})", keys(partitions))?;
         if first == last {
@@ -123,17 +125,19 @@ pub(crate) fn deliveries<'a>(
     whole_keys(deliveries.map(|(key, offset, receipt)| (key, Some(receipt), offset)))
 }
 
-/// Names each offset, also consecutive ones. With a range, MariaDB also locks the row after it, which belongs to the next partition key.
+/// Returns a condition that lists each offset, even consecutive offsets. With a range, MariaDB also locks the row after it, which belongs to the next partition key.
 /// The subscribers of neighbouring keys would then deadlock.
 fn whole_keys<'a>(rows: impl Iterator<Item = (&'a PartitionKey, Option<Receipt>, u64)>) -> String {
     let mut rows = Vec::from_iter(rows);
     rows.sort_unstable();
+
     let mut lists = BTreeMap::<_, Vec<_>>::new();
     for run in rows.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
         let (partition, receipt, _) = run[0];
         let offsets = Vec::from_iter(run.iter().map(|(.., offset)| *offset));
         lists.entry((receipt, offsets)).or_default().push(partition);
     }
+
     joined(lists, " OR ", |text, ((receipt, offsets), partitions)| {
         write!(text, "(partition_key IN ({})", keys(partitions))?;
         if let Some(Receipt(receipt)) = receipt {
@@ -190,6 +194,7 @@ pub(crate) fn metadata_bytes(metadata: &Metadata) -> Result<Option<Vec<u8>>, Fau
     if metadata.is_empty() {
         return Ok(None);
     }
+
     let json = serde_json::to_vec(metadata);
     let json =
         json.map_err(|error| Fault::Unusable(format!("failed to encode metadata: {error}")))?;
@@ -241,6 +246,7 @@ mod tests {
         let b = PartitionKey::from_stored("b");
         let r = Receipt(1);
         let s = Receipt(2);
+
         let text = deliveries([(&b, 2, r), (&a, 3, r), (&a, 1, r), (&a, 2, r), (&a, 4, s)]);
         assert_eq!(
             text,

@@ -1,4 +1,4 @@
-//! The part of a collection that removes messages behind one that stays, such as a delayed message.
+//! The part of a collection that removes messages behind a message that has to stay, such as a delayed message.
 //!
 //! Any number of messages may stay. So a call examines only one window of the topic's messages, and the next call continues
 //! after it. A sweep leaves gaps in the offsets, as deleting a message does.
@@ -35,10 +35,10 @@ const NEVER: u64 = 1 << 62;
 struct Examined {
     partition: PartitionKey,
     offset: u64,
-    /// Whether it was published before the retention. A delayed message expires later than that.
+    /// Whether the message is older than the retention period. A delayed message expires later than that.
     is_old: bool,
     is_expired: bool,
-    /// A letter of state.sql for each group.
+    /// The state of the message in each group, from `state.sql`: `u` (unread), `o` (open) or `a` (acked).
     states: Vec<u8>,
 }
 
@@ -71,10 +71,12 @@ impl Inner {
             if !self.enter(&mut session, &request.topic).await? {
                 return Ok(Collected::default());
             }
+
             let swept = self.sweep_window(&mut session, request, room).await;
             session.end(swept).await
         };
         let swept = self.shared.transact(sweep).await?;
+
         collected.acked += swept.acked;
         collected.expired.extend(swept.expired);
         collected.has_more |= swept.has_more;
@@ -90,9 +92,11 @@ impl Inner {
         let topic = &request.topic;
         let (groups, keep, _) = self.topic_state(session, topic).await?;
         let window = self.window(session, request, &groups).await?;
+
         // The time of an ack behind the watermark is unknown, so a topic that keeps acked messages has to keep these.
         let is_done = |message: &&Examined| message.is_expired || (keep == 0 && message.is_acked());
         let mut gone = Vec::from_iter(window.iter().filter(is_done).take(room));
+
         let is_full = gone.len() == room;
         let last = if is_full {
             gone.last().copied()
@@ -114,6 +118,7 @@ impl Inner {
             let mine = locked(&answers[0])?;
             gone.retain(|message| mine.contains(&row_id("", &message.partition)));
         }
+
         let mut swept = self.remove_swept(session, topic, &groups, &gone).await?;
         let continues = self.scans.move_to(Scan::Sweep(topic.clone()), next);
         swept.has_more = continues && gone.len() >= WORTH_GOING_ON.min(room);
@@ -137,6 +142,7 @@ impl Inner {
                 group = group
             );
         }
+
         let after = self.scans.position(&Scan::Sweep(request.topic.clone()));
         let (offset, partition) = after.unwrap_or_else(|| (0, PartitionKey::from_stored("")));
         let millis = |time| clock::millis(time).unsigned_abs().min(NEVER);
@@ -150,6 +156,7 @@ impl Inner {
             offset = offset,
             limit = WINDOW
         );
+
         let answers = session.open(Text::of(&query)).await?;
         answers[0].rows.iter().map(Examined::of).collect()
     }
@@ -168,6 +175,7 @@ impl Inner {
             .iter()
             .map(|message| (&message.partition, message.offset));
         self.put_each_removal(&mut text, topic, all);
+
         let (acked, unacked): (Vec<&Examined>, Vec<_>) = gone.iter().partition(|m| m.is_acked());
         swept.acked = acked.len() as u64;
         for same in unacked.chunk_by(|a, b| a.partition == b.partition) {
@@ -176,6 +184,7 @@ impl Inner {
             if same.iter().any(|message| message.states.contains(&b'o')) {
                 self.put_forgetting(&mut text, topic, groups, partition, &offsets);
             }
+
             let is_behind = |(n, _): &(usize, _)| same.iter().any(|m| m.states[*n] != b'a');
             let behind = groups.iter().enumerate().filter(is_behind);
             swept.expired.push(Expired {
@@ -184,6 +193,7 @@ impl Inner {
                 groups: behind.map(|(_, group)| group.clone()).collect(),
             });
         }
+
         text.add(COMMIT);
         session.finish(text).await?;
         Ok(swept)

@@ -110,6 +110,7 @@ impl PublishIn for Log {
                 capability: "publish_in",
             });
         };
+
         let request = self.publisher().prepare(topic, messages, delay)?;
         let publish = log.publish_inside(tx, request);
         log.call("publish in a transaction", publish).await
@@ -126,6 +127,7 @@ impl Inner {
         mark.add(MARK);
         let most = self.capabilities.max_messages;
         let bytes = self.capabilities.max_bytes;
+
         // Locks all partitions in a fixed order, so that no other transaction has uncommitted messages in them.
         let topic = Word::from(&request.topic);
         for partitions in Batch::new(&request).partitions.chunks(most) {
@@ -134,11 +136,13 @@ impl Inner {
             });
             mark.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
         }
+
         let lock = async { Ok(self.shared.send_in(tx, mark).await?) };
         self.shared
             .with_timeout(lock)
             .await
             .map_err(Fault::in_given)?;
+
         let mut batches = Vec::new();
         let mut published = Vec::with_capacity(request.messages.len());
         let mut left = request.messages.into_iter().peekable();
@@ -152,11 +156,13 @@ impl Inner {
                 }
                 batch.extend(left.next());
             }
+
             let batch = PublishRequest {
                 topic: request.topic.clone(),
                 messages: batch,
                 delay: request.delay,
             };
+
             // Finds duplicates first, because an insert that meets one locks a gap in the index of ids, which all partitions share.
             // All reads come before the first insert. The caller can still commit if the call is dropped during a read on another
             // connection, and must not commit a part of the messages.
@@ -168,11 +174,13 @@ impl Inner {
                 .map(|mut answers| answers.swap_remove(2));
             batches.push((batch, found.unwrap_or_default()));
         }
+
         for (batch, found) in &batches {
             let append = self.append_except(tx, batch, found, Transaction::Given);
             let answers = self.shared.with_timeout(append).await;
             published.extend(answers.map_err(Fault::in_given)?);
         }
+
         Ok(published)
     }
 }

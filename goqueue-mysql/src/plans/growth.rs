@@ -30,10 +30,11 @@ async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, 
             .map(|count| count.parse::<u64>().unwrap())
             .sum::<u64>()
     };
+
     let first = so_far().await;
     let before = so_far().await;
     let result = call.await;
-    // Asking reads rows too.
+    // Reading the counters reads rows too, so that cost is subtracted.
     (result, so_far().await - before - (before - first))
 }
 
@@ -43,6 +44,7 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
     let tables = Tables::on(SERVER).await;
     let queue = queue();
     let driver = &tables.driver;
+
     let job = |n: usize| NewJob {
         id: JobId::new(),
         queue: queue.clone(),
@@ -55,11 +57,14 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
     let id = jobs[450].id;
     let other = jobs[750].id;
     driver.push(jobs).await.unwrap();
+
     // The first use of a table reads its definition, which MySQL counts as rows.
     driver.remove(&queue, other).await.unwrap();
+
     for _ in 0..2 {
         let (jobs, read) = reading(driver, claim(driver, 10)).await;
         assert!(jobs.len() == 3 && (3..100).contains(&read), "{read}");
+
         let acks = jobs.into_iter().map(|job| Settlement {
             lease: job.lease,
             verdict: Verdict::Ack,
@@ -67,8 +72,10 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
         let (acked, read) = reading(driver, driver.settle(acks.collect())).await;
         assert!(acked.is_ok() && read < 100, "{read}");
     }
+
     let (changed, read) = reading(driver, driver.run_now(&queue, &[id])).await;
     assert!(changed.unwrap() == 0 && read < 10, "{read}");
+
     for exists in [true, false] {
         let (found, read) = reading(driver, driver.job(&queue, id)).await;
         assert!(found.unwrap().is_some() == exists && read < 10, "{read}");
@@ -78,6 +85,7 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
             "{read}"
         );
     }
+
     tables.drop().await;
 }
 
@@ -86,9 +94,11 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
 async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn() {
     let mut tables = Tables::on(SERVER).await;
     tables.fill(4_000, "n DIV 700").await;
-    // Keeps the entries of claimed jobs.
+
+    // An open snapshot keeps the old index entries of claimed jobs.
     let snapshot = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT";
     run(&mut tables.connection, snapshot).await;
+
     let driver = &tables.driver;
     let mut next = 1;
     let ask = async |text: &str| driver.shared().ask(|| Message::of(text)).await.unwrap();
@@ -103,19 +113,23 @@ async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn(
         next += of_others;
         ask(&format!("DELETE FROM goqueue_jobs WHERE seq < {next}")).await;
         ask("SET @goqueue_seq_0 = 0").await;
+
         let (jobs, read) = reading(driver, claim(driver, 10)).await;
         let first = Delivery::of(&jobs[0].lease).unwrap().seq;
         assert!(
             jobs.len() == 10 && first == next && read < 100,
             "{next}: {first}, {read}"
         );
+
         let start =
             ask("SELECT CAST(@goqueue_seq_0 AS UNSIGNED)").await[0].rows[0].get::<u64, _>(0);
         assert_eq!(start, if reads_first { next } else { 0 });
         next += 10;
+
         let is_free = format!("SELECT IS_FREE_LOCK({})", lock_name(PREFIX, &queue()));
         assert_eq!(ask(&is_free).await[0].rows[0].get_unchecked::<i64, _>(0), 1);
     }
+
     run(&mut tables.connection, "COMMIT").await;
     tables.drop().await;
 }
@@ -137,11 +151,14 @@ async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
         .push((0..900).map(|n| job(n / 300)).collect())
         .await
         .unwrap();
+
     for _ in 0..2 {
         let (pushed, read) = reading(driver, driver.push(vec![job(1)])).await;
         assert!(pushed.is_ok() && (1..200).contains(&read), "{read}");
+
         let (jobs, read) = reading(driver, claim(driver, 10)).await;
         assert!(jobs.len() == 3 && (3..200).contains(&read), "{read}");
+
         let acks = jobs.into_iter().map(|job| Settlement {
             lease: job.lease,
             verdict: Verdict::Ack,
@@ -149,6 +166,7 @@ async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
         let (acked, read) = reading(driver, driver.settle(acks.collect())).await;
         assert!(acked.is_ok() && (3..200).contains(&read), "{read}");
     }
+
     tables.drop().await;
 }
 
@@ -160,14 +178,17 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
     tables.fill(500, "n").await;
     tables.fill(10_000, "9e12 + n").await;
     tables.fill(1_000, "9e13 + n").await;
+
     let driver = &tables.driver;
     let last = || Message::of("UPDATE goqueue_jobs SET leased = 1 ORDER BY seq DESC LIMIT 1");
     driver.shared().ask(last).await.unwrap();
+
     let mut request = PageRequest::first(5);
     for state in [JobState::Ready, JobState::Scheduled] {
         let (page, read) = reading(driver, driver.quick_peek(&queue, state, request.clone())).await;
         assert!(page.unwrap().items.len() == 5 && read < 20, "{read}");
     }
+
     for expected in [(0, true), (1, false)] {
         let page = driver
             .quick_peek(&queue, JobState::Running, request.clone())
@@ -176,6 +197,7 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
         assert_eq!((page.items.len(), page.next.is_some()), expected);
         request.after = page.next;
     }
+
     tables.drop().await;
 }
 
@@ -185,6 +207,7 @@ async fn an_estimate_reads_as_many_rows_in_any_backlog() {
     let mut tables = Tables::on(SERVER).await;
     let mut reads = Vec::new();
     tables.fill(3_000, "n").await;
+
     for jobs in [11_000, 19_000] {
         tables.fill(8_000, "n").await;
         let (counts, read) = reading(&tables.driver, tables.driver.quick_stats(&queue())).await;
@@ -193,6 +216,7 @@ async fn an_estimate_reads_as_many_rows_in_any_backlog() {
         assert!(counts.stats.ready.abs_diff(jobs) < 100, "{counts:?}");
         reads.push(read);
     }
+
     assert!(reads[1] < reads[0] + 1_000, "{reads:?}");
     tables.drop().await;
 }

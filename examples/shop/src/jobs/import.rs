@@ -16,6 +16,7 @@ pub async fn start(queue: &Queue, tenant: &str, prices: &str) -> goqueue::Result
             text: text.into(),
         })
         .collect();
+
     let batch = queue
         .batch(format!("price list of {tenant}"))
         .on_end(ImportReport {
@@ -42,6 +43,7 @@ impl Handler for ImportRow {
         let (product, cents) = parse(&text).ok_or_else(|| {
             JobError::permanent(format!("line {line}: expected PRODUCT,CENTS, got {text:?}"))
         })?;
+
         let request = format!("{tenant} sells {product} for {cents}");
         cx.state::<Services>()?
             .call("catalog", cx.id(), &request)
@@ -67,6 +69,7 @@ impl Handler for ImportReport {
     async fn handle(self, cx: JobContext) -> JobResult {
         let status = cx.batch()?.status().await?;
         let event = format!("imported {} of {} rows", status.succeeded, status.total);
+
         cx.queue_handle()
             .enqueue(Webhook {
                 tenant: self.tenant,

@@ -18,11 +18,12 @@ pub async fn place(queue: &Queue, tenant: &str, order: u64) -> goqueue::Result<B
         event: format!("order {order} shipped"),
     };
 
-    // Its jobs inherit the tags, so a search for `order:7` finds them all.
+    // The workflow's jobs inherit its tags, so a search for `order:7` finds them all.
     let flow = queue.workflow(format!("order {order} of {tenant}"));
     let mut flow = flow
         .tag(format!("order:{order}"))
         .tag(format!("tenant:{tenant}"));
+
     let paid = flow.add("charge", Charge { order }).id();
     let packed = flow.add("pack", Pack { order }).id();
     flow.add("invoice", Invoice { order }).after(paid);
@@ -32,6 +33,7 @@ pub async fn place(queue: &Queue, tenant: &str, order: u64) -> goqueue::Result<B
         .after(packed)
         .id();
     flow.add("notify", shipped).after(sent);
+
     Ok(flow.enqueue().await?.id())
 }
 
@@ -80,6 +82,7 @@ impl Handler for Invoice {
         let services = cx.state::<Services>()?;
         let receipt = cx.output_of::<OutputOf<Charge>>("charge").await?;
         let request = format!("book order {}, paid with {receipt}", self.order);
+
         // If the mail fails, the retry gets this step's value, and books no second invoice.
         let invoice = cx
             .step("book", || services.call("ledger", cx.id(), &request))

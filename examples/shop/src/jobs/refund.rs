@@ -20,7 +20,7 @@ pub async fn request(queue: &Queue, tenant: &str, order: u64) -> goqueue::Result
         .id())
 }
 
-/// Approves or rejects it. Returns false if it has an answer already.
+/// Approves or rejects a refund. Returns false if it has an answer already.
 pub async fn answer(
     queue: &Queue,
     tenant: &str,
@@ -30,7 +30,7 @@ pub async fn answer(
     queue.signal(approval_key(tenant, order), is_approved).await
 }
 
-/// The one who answers knows the order, and not the job.
+/// Returns the key of the signal. It names the order, since the approver does not know the job's id.
 fn approval_key(tenant: &str, order: u64) -> String {
     format!("refund:{tenant}:{order}")
 }
@@ -44,7 +44,7 @@ struct Refund {
 }
 
 impl Handler for Refund {
-    // After each wait this starts again from the top. So each effect before a wait is a step.
+    // After each wait, the handler starts again from the top. So each effect before a wait is a step.
     async fn handle(self, cx: JobContext) -> JobResult {
         let services = cx.state::<Services>()?;
         let order = self.order;
@@ -61,6 +61,7 @@ impl Handler for Refund {
             mail("remind", format!("reminder of refund {order}")).await?;
             answer = cx.wait_for(&key, 2 * DAY).await?;
         }
+
         let outcome = match answer {
             Some(true) => {
                 let receipt = cx.child("pay", PayBack { order }).await?;
@@ -69,6 +70,7 @@ impl Handler for Refund {
             Some(false) => "rejected".into(),
             None => "not answered in time".into(),
         };
+
         mail("tell", format!("refund {order} was {outcome}")).await?;
         Ok(())
     }

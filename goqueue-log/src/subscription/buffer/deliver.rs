@@ -1,9 +1,9 @@
 //! Gives messages to the program, the partitions in turn, and follows the deliveries that it has.
 //!
 //! A fetched message spends its attempt when it is *confirmed*. That happens before the delivery if
-//! the program has no other one, or if the message may have crashed a consumer. Otherwise it happens
+//! the program has no other delivery, or if the message may have crashed a consumer. Otherwise it happens
 //! just after, so that a program with many deliveries does not wait for a round trip for each. A
-//! crash in between is not counted, but the second one makes the message a suspect.
+//! crash between the delivery and the confirmation costs no attempt, but a second such crash makes the message a *suspect*, which is confirmed first.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -26,7 +26,7 @@ use crate::{
 /// The program that reads the stream.
 #[derive(Debug)]
 pub(super) struct Consumer {
-    /// Its deliveries by number, until they are dropped or their settlement is stored.
+    /// The program's deliveries by number, until they are dropped or their settlement is stored.
     pub(super) held: BTreeMap<u64, Held>,
     next_number: u64,
     /// Its deliveries that are neither confirmed nor settled, including dropped ones.
@@ -38,7 +38,7 @@ pub(super) struct Consumer {
     pub(super) last_attempts: usize,
     /// Set while it waits for a message.
     waker: Option<Waker>,
-    /// When it was last woken, asked for a message or ended a delivery.
+    /// When the program was last woken, asked for a message or ended a delivery.
     active_at: Instant,
     is_stalled: bool,
     is_closed: bool,
@@ -77,7 +77,7 @@ impl Consumer {
         }
     }
 
-    /// Returns its deliveries from these partitions: the key of each, and whether its settlement is being stored.
+    /// Returns the program's deliveries from these partitions: the key of each, and whether its settlement is being stored.
     pub(super) fn deliveries_of(&self, keys: &HashSet<&PartitionKey>) -> Vec<(PartitionKey, bool)> {
         let held = self
             .held
@@ -103,14 +103,17 @@ impl Buffer {
         if std::mem::take(&mut self.consumer.is_stalled) {
             self.wakers.supervisor.notify_one();
         }
+
         if let Some(key) = self.consumer.suspect.take() {
             self.change(&key, |partition| partition.suspect_until = None);
         }
+
         let next = self.deliver(now);
         if next.is_none() && !self.consumer.is_closed {
             self.consumer.waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
+
         self.consumer.waker = None;
         Poll::Ready(next)
     }
@@ -118,7 +121,8 @@ impl Buffer {
     fn deliver(&mut self, now: Instant) -> Option<(Ready, u64)> {
         self.pass_over_last_attempts(now);
         let mut key = self.to_deliver.front()?.clone();
-        // Another subscriber may have fetched some of the expired messages, and the others would overtake those.
+
+        // Another subscriber may have fetched some of the expired messages, and the rest of the partition's buffer would overtake them.
         while self.checked.order != Order::Stream
             && self.partitions.get(&key)?.ready().front()?.good_until <= now
         {
@@ -126,6 +130,7 @@ impl Buffer {
             self.pass_over_last_attempts(now);
             key = self.to_deliver.front()?.clone();
         }
+
         let partition = self.partitions.get(&key)?;
         let first = partition.ready().front()?;
         let is_expired = first.good_until <= now;
@@ -133,6 +138,7 @@ impl Buffer {
             // The fetch may return this message again, and later ones must not overtake it.
             return None;
         }
+
         let protection = self.protection(first, now)?;
         let consumer = &mut self.consumer;
         let is_confirmed_first = match protection {
@@ -140,6 +146,7 @@ impl Buffer {
             Protection::Alone => true,
             Protection::OnTrial => false,
         };
+
         let open = first.open();
         let number = consumer.next_number;
         match &consumer.next {
@@ -156,6 +163,7 @@ impl Buffer {
                 self.wakers.confirm_soon.notify_one();
             }
         }
+
         let held = Held {
             partition: key.clone(),
             since: now,
@@ -167,6 +175,7 @@ impl Buffer {
         consumer.next_number += 1;
         consumer.last_attempts += usize::from(protection != Protection::None);
         consumer.suspect = (first.timeouts > 0).then(|| key.clone());
+
         self.to_deliver.rotate_left(1);
         let ready = self.change(&key, |partition| {
             partition.held += 1;
@@ -197,6 +206,7 @@ impl Buffer {
             self.change(&open.partition, |p| p.retain(|ready| ready.open() != *open));
             self.note_gap(&open.partition);
         }
+
         self.wake_program();
     }
 
@@ -207,6 +217,7 @@ impl Buffer {
             let held = self.consumer.held.get(number);
             held.is_none_or(|held| self.protection_of(held, now) != Protection::OnTrial)
         };
+
         let first = self.consumer.unconfirmed.iter().filter(is_due).take(limit);
         first.map(|(number, open)| (open.clone(), *number)).unzip()
     }
@@ -238,6 +249,7 @@ impl Buffer {
         self.consumer.unconfirmed.remove(&number);
         let held = self.consumer.held.get_mut(&number)?;
         held.is_settling = true;
+
         let key = held.partition.clone();
         let good_until = held.good_until;
         self.change(&key, |partition| partition.settling += 1);
@@ -264,6 +276,7 @@ impl Buffer {
         if number.is_some() && (holds_key || !is_stored) {
             self.note_gap(&settlement.partition);
         }
+
         let is_returned = matches!(
             settlement.verdict,
             Verdict::Release | Verdict::Postpone { .. }
@@ -276,6 +289,7 @@ impl Buffer {
                 }
             });
         }
+
         if let Some(number) = number {
             self.end_delivery(number);
         }
@@ -307,6 +321,7 @@ impl Buffer {
     pub(crate) fn is_stalled(&mut self) -> bool {
         let now = Instant::now();
         let consumer = &mut self.consumer;
+
         let is_over = |held: &Held| held.good_until <= now && !held.is_settling;
         consumer.is_stalled |= !self.to_deliver.is_empty()
             && consumer.waker.is_none()

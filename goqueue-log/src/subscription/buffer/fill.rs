@@ -1,5 +1,5 @@
 //! Decides what to fetch. Room is reserved before a fetch, so no message spends its visibility
-//! timeout waiting for it.
+//! timeout waiting for room in the buffer.
 
 use std::collections::HashMap;
 
@@ -17,7 +17,7 @@ use crate::{
 
 /// The size of a message, until the first ones are fetched.
 pub(super) const ASSUMED_SIZE: usize = 16 * 1024;
-/// One fetch may fill this part of the buffer.
+/// One fetch may fill `1 / PARTS` of the buffer.
 const PARTS: usize = 4;
 /// The most messages per fetch, unless one batch is larger. Acks wait for the locks of a fetch.
 const MESSAGES_AT_ONCE: usize = 2_000;
@@ -42,12 +42,14 @@ impl Buffer {
         if !self.may_fetch() {
             return None;
         }
+
         let config = &self.checked.config;
         let receipt = Receipt(random());
         let max_bytes = self.bytes_per_fetch();
         let most = MESSAGES_AT_ONCE.max(config.batch_size);
         let max_messages = (max_bytes / self.message_size).clamp(1, most);
         let is_full = self.is_full();
+
         let mut partitions = Vec::new();
         while partitions.len() < PARTITIONS_AT_ONCE.min(max_messages)
             && let Some(key) = self.to_fetch.pop_front()
@@ -55,16 +57,19 @@ impl Buffer {
             let Some(partition) = self.partitions.get_mut(&key) else {
                 continue;
             };
+            // A refused partition is fetched alone, so that it cannot fail the fetch of others.
             if partition.is_refused && !partitions.is_empty() {
                 self.to_fetch.push_front(key);
                 break;
             }
+
             partition.is_queued = false;
             let max = match partition.room(&self.checked) {
                 Some(room) if !is_full => room,
                 Some(_) if partition.held == 0 => 1,
                 _ => continue,
             };
+
             partition.more = More::No;
             partition.fetching = Some(receipt);
             partition.is_fetch_stale = false;
@@ -73,15 +78,19 @@ impl Buffer {
                 max,
                 is_takeover: partition.is_takeover,
             });
+
             if partition.is_refused {
                 break;
             }
         }
+
         if partitions.is_empty() {
             return None;
         }
+
         self.bytes += max_bytes;
         self.fetches += 1;
+
         Some(PrefetchRequest {
             topic: self.checked.topic.clone(),
             group: self.checked.group.clone(),
@@ -99,6 +108,7 @@ impl Buffer {
     pub(crate) fn unreserve<'a>(&mut self, fetched: impl Iterator<Item = &'a Ready>) {
         self.bytes -= self.bytes_per_fetch();
         self.fetches -= 1;
+
         let (count, bytes) = fetched.fold((0, 0), |(n, sum), ready| (n + 1, sum + ready.size()));
         self.message_size = usize::checked_div(bytes, count).unwrap_or(self.message_size);
         self.wakers.fetcher.notify_one();
@@ -132,10 +142,12 @@ impl Buffer {
             true if self.checked.is_serial() && !ready.is_empty() => More::AfterSettling,
             true => More::Now,
         };
+
         self.end_fetch(key, receipt, |partition| {
             partition.more = partition.more.max(more);
             partition.is_refused = false;
             partition.served_at.get_or_insert_with(Instant::now);
+
             if partition.is_fetch_stale {
                 partition.returning += ready.len();
             } else if let [first, rest @ ..] = &ready[..] {
@@ -146,6 +158,7 @@ impl Buffer {
                 ready.drain(..).for_each(|one| partition.insert(one));
             }
         });
+
         self.wake_program();
         ready
     }
@@ -164,9 +177,10 @@ impl Buffer {
         for wanted in &request.partitions {
             self.end_fetch(&wanted.partition, request.receipt, |partition| {
                 if partition.is_refused {
-                    // It has failed alone, so its turn may end.
+                    // The partition was fetched alone and failed again. Count it as served, so that its turn can end.
                     partition.served_at.get_or_insert_with(Instant::now);
                 }
+
                 partition.more = More::Now;
                 partition.is_takeover = true;
                 partition.is_refused = is_refused;
@@ -208,11 +222,13 @@ impl Buffer {
                     }
                     outcome != Some(&&Settled::Lost)
                 });
+
                 if partition.suspect_until.is_some() {
                     partition.suspect_until = partition.ready().back().map(|r| r.good_until);
                 }
                 before - partition.ready().len()
             });
+
             if lost > Some(0) {
                 self.note_gap(&same[0].partition);
             }

@@ -1,9 +1,7 @@
 //! Keeps a message that has timed out from dying in the crash that another message causes.
 //!
-//! The first last attempts of such messages go alone, so a crash has one culprit. Once the program has survived
-//! some, the timeouts probably had another cause, such as an outage. Further ones then run beside other
-//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Each survivor allows one more of
-//! them at a time. The survivors are acked before a crash, so with each restart fewer messages come before the culprit,
+//! Such a message is at risk in its *last attempt*. The first few of these attempts run *alone*, so a crash has one culprit. Once the program has survived them, the timeouts probably had another cause, such as an outage. Later last attempts then run beside other
+//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Each attempt that ends without a crash allows one more trial at a time. The surviving messages are acked before a crash, so with each restart fewer messages come before the culprit,
 //! until it is among the first and goes alone.
 //!
 //! Every wait here has a limit, since a handler may hang. Other messages only wait briefly for a last attempt. The last
@@ -37,6 +35,7 @@ impl Buffer {
     pub(super) fn pass_over_last_attempts(&mut self, now: Instant) {
         let first_of = |key| self.partitions.get(key)?.ready().front();
         let is_other = |key| first_of(key).is_some_and(|ready| !self.is_endangered(ready));
+
         if self.to_deliver.front().is_some_and(|key| !is_other(key))
             && self.next_protection(now).is_none()
             && let Some(place) = self.to_deliver.iter().position(is_other)
@@ -55,6 +54,7 @@ impl Buffer {
             }
             true => self.next_protection(now)?,
         };
+
         let is_in_the_way = |held: &Held| {
             [protection, held.protection].contains(&Protection::Alone)
                 && now < held.since + self.briefly()
@@ -64,8 +64,9 @@ impl Buffer {
             .held
             .values()
             .filter(|held| held.good_until > now);
+
         let has_to_wait = match self.checked.order {
-            // Otherwise a program that collects deliveries would wait again for each of them.
+            // Only the oldest delivery counts. Otherwise a program that collects deliveries would wait again for each of them.
             Order::Stream => held.next().is_some_and(is_in_the_way),
             Order::AfterSettling | Order::AfterEnding => held.any(is_in_the_way),
         };
@@ -78,6 +79,7 @@ impl Buffer {
             Order::Stream => self.briefly(),
             Order::AfterSettling | Order::AfterEnding => FOR_A_HANDLER,
         };
+
         if now < held.since + longest {
             held.protection
         } else {
@@ -89,9 +91,10 @@ impl Buffer {
     fn next_protection(&self, now: Instant) -> Option<Protection> {
         let is_open = |held: &&Held| self.protection_of(held, now) != Protection::None;
         let open = self.consumer.held.values().filter(is_open).count();
+
         match (self.consumer.last_attempts - open).checked_sub(ALONE) {
             Some(more) => (open <= more).then_some(Protection::OnTrial),
-            // In a stream, `protection` alone decides how long these wait.
+            // In a stream, only `Buffer::protection` decides how long these attempts wait.
             None => (open == 0 || self.checked.order == Order::Stream).then_some(Protection::Alone),
         }
     }

@@ -93,12 +93,14 @@ impl Buffer {
     ) -> Option<T> {
         let is_leaving = |p: &Partition| matches!(p.phase, Phase::Leaving(_)) && !p.is_idle();
         let partition = self.partitions.get_mut(key)?;
+
         let was_empty = partition.ready().is_empty();
         let was_leaving = is_leaving(partition);
         let was_idle = partition.is_idle();
         let was_active = !was_empty || partition.held > 0;
         let was_held = partition.held > 0;
         let could_deliver = partition.may_deliver(self.checked.order);
+
         self.bytes -= partition.bytes();
         let changed = change(partition);
         self.bytes += partition.bytes();
@@ -112,10 +114,12 @@ impl Buffer {
             }
             _ => {}
         }
+
         if !partition.is_queued && partition.room(&self.checked).is_some() {
             partition.is_queued = true;
             self.to_fetch.push_back(key.clone());
         }
+
         let has_handler_left = was_held
             && partition.held == 0
             && self.checked.order != Order::Stream
@@ -123,10 +127,12 @@ impl Buffer {
         if was_active && partition.held == 0 {
             partition.active_at = Instant::now();
         }
+
         self.busy += usize::from(was_idle);
         self.busy -= usize::from(partition.is_idle());
         self.busy_leaving += usize::from(is_leaving(partition));
         self.busy_leaving -= usize::from(was_leaving);
+
         let is_low = self.refill_at.take_if(|low| self.busy <= *low).is_some();
         if is_low || has_handler_left || (was_leaving && self.busy_leaving == 0) {
             self.wakers.supervisor.notify_one();
@@ -134,6 +140,7 @@ impl Buffer {
         if self.may_fetch() {
             self.wakers.fetcher.notify_one();
         }
+
         Some(changed)
     }
 
@@ -148,6 +155,7 @@ impl Buffer {
                 new.insert(key);
             }
         }
+
         // The program may still have deliveries from an earlier lease of these partitions.
         for (key, is_settling) in self.consumer.deliveries_of(&new) {
             self.change(&key, |partition| {
@@ -198,7 +206,7 @@ impl Buffer {
         }
     }
 
-    /// Ends the turns of partitions.
+    /// Stops fetching from partitions whose turn is over. Their buffered messages are still delivered.
     pub(super) fn finish(&mut self, keys: &[PartitionKey]) {
         for key in keys {
             self.change(key, |partition| {
@@ -217,6 +225,7 @@ impl Buffer {
             }
             partition.withdraw()
         };
+
         let withdrawn = keys.iter().filter_map(|key| self.change(key, leave));
         withdrawn.flatten().collect()
     }
@@ -246,6 +255,7 @@ impl Buffer {
             }
             left.push(key.clone());
         }
+
         self.remove(&left);
         (left, hanging)
     }
