@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use goqueue_core::driver::Announcements;
 use tokio::sync::broadcast::{Receiver, Sender};
 
-/// The number of texts that a subscriber may be behind. Then its subscription ends.
+/// A subscription ends if it lags behind by more than this many announcements.
 const BACKLOG: usize = 256;
 
 pub(crate) struct Channel(Sender<String>);

@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Job {
-    /// Returns the group in which it has a place.
+    /// Returns the group in which the job has a place.
     fn placed_in(&self) -> Option<GroupId> {
         self.has_place.then(|| Some(self.group()?.id))?
     }
@@ -29,7 +29,7 @@ impl Queue {
         jobs.map(|job| &**job)
     }
 
-    /// Returns the blocked jobs of a group. Its list also has those that were deleted.
+    /// Returns the blocked jobs of a group. Skips the deleted jobs that are still in the group's list.
     fn blocked_in(&self, group: GroupId) -> impl Iterator<Item = &Job> {
         let ranks = self.groups.get(&group).into_iter();
         let ranks = ranks.flat_map(|group| &group.blocked);
@@ -43,24 +43,28 @@ impl Blocking for MemoryDriver {
         let mut store = self.store()?;
         let queue = store.queue(queue);
         let due = ..=queue.last_due();
+
         let mut counts = ReadyCounts::new([0; 4], true);
         for (_, job) in queue.waiting.range(due).chain(queue.running.range(due)) {
             counts.free += 1;
             let is_held = !held.is_empty() && job.placed_in().is_some_and(|id| held.contains(&id));
             counts.held += u64::from(is_held);
         }
+
         for (_, job) in queue.blocked.range(due) {
             match job.ordering_key {
                 Some(_) => counts.by_key += 1,
                 None => counts.by_group += 1,
             }
         }
+
         Ok(counts)
     }
 
     async fn standing(&self, queue: &QueueName, id: JobId) -> Result<Option<Standing>> {
         let mut store = self.store()?;
         let queue = store.queue(queue);
+
         if let Some(rank) = queue.blocked.rank_of(id) {
             let key = &queue.blocked[&rank].ordering_key;
             if key.is_none() {
@@ -69,6 +73,7 @@ impl Blocking for MemoryDriver {
             let first = queue.unblocked().find(|job| job.ordering_key == *key);
             return Ok(Some(Standing::BehindKey(first.map(|job| job.id))));
         }
+
         let mut parts = [&queue.waiting, &queue.running].into_iter();
         let job = parts.find_map(|jobs| jobs.get(&jobs.rank_of(id)?));
         Ok(job.map(|job| {
@@ -83,6 +88,7 @@ impl Blocking for MemoryDriver {
     async fn group_ids(&self, queue: &QueueName, most: usize) -> Result<(Vec<GroupId>, bool)> {
         let mut store = self.store()?;
         let groups = &store.queue(queue).groups;
+
         let others = groups.iter().skip(most);
         let with_blocked = others.filter(|(_, group)| !group.blocked.is_empty());
         let listed = groups.iter().take(most).chain(with_blocked.take(most));
@@ -97,6 +103,7 @@ impl Blocking for MemoryDriver {
     ) -> Result<Vec<GroupCounts>> {
         let mut store = self.store()?;
         let queue = store.queue(queue);
+
         let count = |id: &GroupId| {
             let places = queue.groups.get(id).map_or(0, |group| group.places);
             let blocked = queue.blocked_in(*id).take(most as usize).count();
@@ -112,6 +119,7 @@ impl Blocking for MemoryDriver {
     ) -> Result<Vec<Option<Bytes>>> {
         let mut store = self.store()?;
         let queue = &*store.queue(queue);
+
         let body = |id: &GroupId| {
             let placed = || queue.unblocked().find(|job| job.placed_in() == Some(*id));
             let job = queue.blocked_in(*id).next().or_else(placed);
@@ -123,6 +131,7 @@ impl Blocking for MemoryDriver {
     async fn wake_group(&self, queue: &QueueName, group: GroupId, _: Duration) -> Result<()> {
         let mut store = self.change([queue])?;
         let queue = store.queue(queue);
+
         let later = queue.waiting.range(queue.last_due()..).map(|(_, job)| job);
         let placed = later.filter(|job| job.placed_in() == Some(group));
         for id in Vec::from_iter(placed.map(|job| job.id)) {

@@ -1,3 +1,5 @@
+//! The URL, the `[memory]` table, and the registry of named stores.
+
 use std::{
     collections::BTreeMap,
     fmt::Debug,
@@ -68,6 +70,7 @@ impl Settings {
             let problem = format!("expected 1 to {MAX_CAPACITY}, got {capacity}");
             return Err(ConfigError::new("memory.capacity", problem).into());
         }
+
         Ok(Self {
             capacity,
             retention: config.dead_letter.retention,
@@ -94,11 +97,12 @@ pub fn connect(config: Config) -> ConnectFuture {
 }
 
 pub(crate) fn name_in(url: &DriverUrl) -> Result<Option<QueueName>, ConfigError> {
-    // The URL comes first: redacting it would otherwise hide the text between the first `://` and the `@`.
+    // The message names the given URL first, since redaction would otherwise hide the text between the first `://` and the `@`.
     let refused = || ConfigError::new("driver", format!("got `{url}`, expected {ALLOWED_URL}"));
     if url.scheme() != NAME {
         return Err(refused());
     }
+
     match url.expose().split_once("://") {
         Some((_, "")) => Ok(None),
         // Names of stores follow the same rule as those of queues.
@@ -116,14 +120,17 @@ pub(crate) fn open(config: &Config) -> Result<Arc<Shared>> {
     let Some(name) = name_in(&config.driver)? else {
         return Ok(Arc::new(Shared::new(settings)));
     };
+
     let mut named = NAMED.lock();
     named.retain(|_, store| store.strong_count() > 0);
+
     if let Some(store) = named.get(&name).and_then(Weak::upgrade) {
         let first = store.lock().settings;
         let differs = |key, first: &dyn Debug, given: &dyn Debug| {
             let open = format!("with which `memory://{name}` is already open");
             Err(ConfigError::new(key, format!("expected {first:?}, {open}, got {given:?}")).into())
         };
+
         if settings.capacity != first.capacity {
             return differs("memory.capacity", &first.capacity, &settings.capacity);
         }
@@ -134,8 +141,10 @@ pub(crate) fn open(config: &Config) -> Result<Arc<Shared>> {
                 &settings.retention,
             );
         }
+
         return Ok(store);
     }
+
     let store = Arc::new(Shared::new(settings));
     named.insert(name, Arc::downgrade(&store));
     Ok(store)

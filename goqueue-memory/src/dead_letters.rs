@@ -1,3 +1,5 @@
+//! A dead-letter sink in memory, for workers on any driver.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,8 +16,8 @@ use crate::{
 /// [`WorkerBuilder::dead_letters`](goqueue_core::WorkerBuilder::dead_letters).
 ///
 /// Dead letters are stored under the queue of their job, together with those of the store's own jobs. The
-/// underlying [driver](MemoryDeadLetters::driver) lists and requeues them; a requeued one becomes a job of
-/// that store. Storing the same dead letter twice keeps one. A full store removes expired ones. If that does
+/// underlying [driver](MemoryDeadLetters::driver) lists and requeues them; a requeued dead letter becomes a job of
+/// that store. Storing the same dead letter twice keeps one. A full store removes expired dead letters. If that does
 /// not help, it accepts no more, and the worker retries until there is room.
 ///
 /// ```
@@ -74,11 +76,13 @@ impl Store {
         if queue.dead.contains_key(&letter.id) {
             return Ok(());
         }
+
         if self.take_room(&letter.queue).is_err() {
             // A store without jobs has no worker that removes expired dead letters.
             self.clean_up();
             self.take_room(&letter.queue)?;
         }
+
         let (ordering_key, unique_key) = letter.keys();
         let dead = Dead {
             job: Box::new(Job {
@@ -91,6 +95,7 @@ impl Store {
             error: letter.error,
             died_at: Duration::from_millis(letter.died_at),
         };
+
         self.queue(&letter.queue).dead.insert(letter.id, dead);
         Ok(())
     }

@@ -1,3 +1,5 @@
+//! The in-memory driver, which adds a lock and a clock to a `Store`.
+
 use std::{
     fmt, mem,
     sync::{
@@ -69,7 +71,7 @@ static CAPABILITIES: Capabilities = Capabilities {
 #[derive(Clone)]
 pub struct MemoryDriver {
     shared: Arc<Shared>,
-    /// That of the store, with the configuration of this connection.
+    /// The store's dispatcher, with the configuration of this connection.
     dispatcher: Arc<Dispatcher>,
     is_closed: Arc<AtomicBool>,
 }
@@ -84,7 +86,7 @@ pub(crate) struct Shared {
     store: Mutex<(Store, Instant)>,
     dispatcher: Dispatcher,
     channel: Channel,
-    /// Whether the queues on this store tell the time by its clock.
+    /// Whether the queues on this store read the time from the store's clock, as a `TestQueue` does.
     is_for_test: bool,
 }
 
@@ -92,6 +94,7 @@ impl Shared {
     pub(crate) fn new(settings: Settings) -> Self {
         let now = goqueue_core::system::now().duration_since(UNIX_EPOCH);
         let store = Store::new(settings, now.unwrap_or_default());
+
         Self {
             store: Mutex::new((store, Instant::now())),
             dispatcher: Dispatcher::new(),
@@ -151,6 +154,7 @@ impl MemoryDriver {
                 return Err(config.located(ConfigError::new(key, problem).into()));
             }
         }
+
         let connected = unconstrained(Self::connect_all(config)).now_or_never();
         connected.unwrap_or_else(|| unreachable!("connecting in memory never waits"))
     }
@@ -251,6 +255,7 @@ impl MemoryDriverBuilder {
                 allowed: "1 to 2147483648",
             });
         }
+
         Ok(MemoryDriver::on(Arc::new(Shared::new(self.settings))))
     }
 }
@@ -271,7 +276,8 @@ impl Driver for MemoryDriver {
 
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let mut store = self.change(jobs.iter().map(|job| &job.queue))?;
-        // `collect` would shrink the buffer of the jobs for the outcomes, which takes longer.
+
+        // `collect` would reuse and shrink the allocation of `jobs`, which is slower than a new allocation.
         let mut outcomes = Vec::with_capacity(jobs.len());
         outcomes.extend(jobs.into_iter().map(|job| store.push(job)));
         Ok(outcomes)
@@ -287,6 +293,7 @@ impl Driver for MemoryDriver {
                 Some(priority) => queue.claim_with(priority, from.share, bytes, request.lease),
             }
         };
+
         Ok(request.queues.iter().map(claim).collect())
     }
 
@@ -318,10 +325,12 @@ impl Driver for MemoryDriver {
         // Due jobs and expired leases need no maintenance.
         let mut store = self.store()?;
         store.clean_up_records();
+
         let retention = store.settings.retention;
         let purged = queues
             .iter()
             .map(|name| store.queue(name).clean_up(retention));
+
         Ok(Maintenance {
             purged: purged.sum(),
             next: MAINTENANCE,

@@ -1,3 +1,5 @@
+//! Stores, lists and deletes the runs of finished jobs.
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
@@ -51,6 +53,7 @@ impl FinishedStore for MemoryDriver {
             runs.listed.extend(listings(&run));
             runs.by_seq.insert(runs.last, run);
         }
+
         Ok(())
     }
 
@@ -74,6 +77,7 @@ impl FinishedStore for MemoryDriver {
                 .rev()
                 .take(most)
         };
+
         let found = jobs.iter().flat_map(of_job);
         Ok(found.map(|(_, seq)| runs.by_seq[seq].clone()).collect())
     }
@@ -94,6 +98,7 @@ impl FinishedStore for MemoryDriver {
     async fn delete_runs(&self, positions: &[RunPosition]) -> Result<u64> {
         let runs = &mut self.store()?.runs;
         let mut deleted = 0;
+
         for at in positions {
             if let Some(run) = runs.by_seq.remove(&at.seq) {
                 runs.by_job.remove(&(run.head.id, at.seq));
@@ -103,6 +108,7 @@ impl FinishedStore for MemoryDriver {
                 deleted += 1;
             }
         }
+
         Ok(deleted)
     }
 }

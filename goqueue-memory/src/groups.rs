@@ -1,4 +1,4 @@
-//! The places of groups.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run.
 
 use std::{collections::BTreeSet, mem, time::Duration};
 
@@ -22,17 +22,19 @@ impl Job {
 }
 
 impl Queue {
-    /// Returns a due job if it has or needs no place, or gets one. Otherwise blocks it.
+    /// Gives a due job a place in its group if it needs one, and returns the job. If no place is free, blocks the job and returns `None`.
     pub(crate) fn join_group(&mut self, rank: Rank, mut job: Box<Job>) -> Option<Box<Job>> {
         let Some(route) = job.group().filter(|_| !job.has_place) else {
             return Some(job);
         };
+
         let group = self.groups.entry(route.id).or_default();
         if group.places < route.concurrency && group.blocked.is_empty() {
             group.places += 1;
             job.has_place = true;
             return Some(job);
         }
+
         group.blocked.insert(rank);
         self.blocked.insert(rank, job);
         None
@@ -52,13 +54,15 @@ impl Queue {
     /// Gives free places to blocked jobs, which join the end of the queue.
     fn fill_group(&mut self, id: GroupId) {
         let mut group = self.groups.remove(&id).unwrap_or_default();
+
         while let Some(rank) = group.blocked.first().copied() {
             let route = self.blocked.get(&rank).and_then(|job| job.group());
             if route.is_some_and(|route| group.places >= route.concurrency) {
                 break;
             }
+
             group.blocked.pop_first();
-            // It may have been deleted.
+            // The job may have been deleted while it was blocked.
             if let Some(mut job) = self.blocked.remove(&rank) {
                 group.places += 1;
                 job.has_place = true;
@@ -66,6 +70,7 @@ impl Queue {
                 self.waiting.insert(rank, job);
             }
         }
+
         if group.places > 0 {
             self.groups.insert(id, group);
         }

@@ -1,3 +1,5 @@
+//! Administration: counts, lists and changes jobs and dead letters. `queue.rs` defines `Rank`.
+
 use std::{
     collections::{VecDeque, btree_map::Range},
     ops::Bound::{Excluded, Included, Unbounded},
@@ -27,6 +29,7 @@ impl Queue {
         let jobs = |state| self.in_state(state, Rank::default());
         let count = |state| jobs(state).map(Iterator::count).sum::<usize>() as u64;
         let oldest = jobs(JobState::Ready).filter_map(|mut jobs| jobs.next());
+
         QueueStats {
             ready: count(JobState::Ready),
             scheduled: count(JobState::Scheduled),
@@ -47,6 +50,7 @@ impl Queue {
         let now = self.last_due();
         let due = (Excluded(after.min(now)), Included(now));
         let later = (Excluded(after.max(now)), Unbounded);
+
         let (parts, range) = match state {
             JobState::Ready => (vec![&self.waiting, &self.blocked, &self.running], due),
             JobState::Scheduled => (vec![&self.waiting, &self.blocked], later),
@@ -64,10 +68,12 @@ impl Queue {
             .after
             .as_deref()
             .map_or(Ok(Rank::default()), parse_cursor)?;
+
         let parts = self.in_state(state, after);
         let jobs = parts.flat_map(|jobs| jobs.take(page.limit.saturating_add(1)));
         let mut jobs: Vec<_> = jobs.collect();
         jobs.sort_unstable_by_key(|(rank, _)| *rank);
+
         Ok(paged(
             jobs,
             page.limit,
@@ -87,12 +93,13 @@ impl Queue {
         }
     }
 
-    /// Returns one live job. If it was stored twice, the running one.
+    /// Returns one live job. If the job was stored twice, prefers the running copy.
     #[must_use]
     pub fn job(&self, id: JobId) -> Option<JobInfo> {
         if let Some(rank) = self.running.rank_after(id, self.last_due()) {
             return Some(self.job_info(JobState::Running, rank, self.running.get(&rank)?));
         }
+
         let parts = [&self.waiting, &self.blocked, &self.running];
         parts.into_iter().find_map(|jobs| {
             let rank = jobs.rank_of(id)?;
@@ -121,15 +128,18 @@ impl Queue {
             let Some(((_, number), job)) = later.and_then(|rank| jobs.remove_entry(&rank)) else {
                 continue;
             };
+
             if let Some(key) = &job.ordering_key
                 && let Some(blocked) = self.ordering_keys.get_mut(key)
                 && let Ok(at) = blocked.binary_search_by_key(&number, |(_, number)| *number)
             {
                 blocked[at].0 = now.0;
             }
+
             jobs.insert((now.0, number), job);
             return true;
         }
+
         false
     }
 
@@ -142,6 +152,7 @@ impl Queue {
         if self.running.rank_after(id, self.last_due()).is_some() {
             return Removal::Running;
         }
+
         let mut removal = Removal::Missing;
         while let Some(body) = self.remove_copy(id, keeps_hold) {
             removal = Removal::Removed(body);
@@ -154,7 +165,7 @@ impl Queue {
             self.waiting.remove(&rank)
         } else if let Some(rank) = self.blocked.rank_of(id) {
             let mut job = self.blocked.remove(&rank);
-            // It blocks no other job.
+            // A blocked job blocks no other job. Take its ordering key, so that `free_keys` does not unblock the next job.
             if let Some(key) = job.as_mut().and_then(|job| job.ordering_key.take())
                 && let Some(blocked) = self.ordering_keys.get_mut(&key)
                 && let Ok(at) = blocked.binary_search_by_key(&rank.1, |(_, number)| *number)
@@ -168,14 +179,17 @@ impl Queue {
         } else {
             None
         }?;
+
         self.leave_group(&mut job);
         self.free_keys(&job);
-        // Like a purge, also if the key has a hold.
+
+        // Like a purge, a removal frees the unique key even if the key has a hold.
         if let Some(key) = &job.unique_key
             && !keeps_hold
         {
             self.unique_keys.remove(key);
         }
+
         Some(job.body)
     }
 
@@ -189,6 +203,7 @@ impl Queue {
             .dead
             .range((after.map_or(Unbounded, Excluded), Unbounded));
         let dead = dead.take(page.limit.saturating_add(1)).collect();
+
         let info = |_: &JobId, dead: &Dead| self.info(dead);
         Ok(paged(dead, page.limit, info, JobId::to_string))
     }
@@ -200,6 +215,7 @@ impl Queue {
             .dead
             .range((Unbounded, after.map_or(Unbounded, Excluded)));
         let dead = dead.rev().take(page.limit.saturating_add(1)).collect();
+
         let info = |_: &JobId, dead: &Dead| self.info(dead);
         Ok(paged(dead, page.limit, info, JobId::to_string))
     }
@@ -223,12 +239,14 @@ impl Queue {
             let Some(dead) = self.dead.remove(&id) else {
                 continue;
             };
+
             let key = dead.job.unique_key.as_ref();
             let holder = key.and_then(|key| self.unique_keys.get(key));
             if holder.is_some_and(|holder| holder.is_live) {
                 self.dead.insert(id, dead);
                 continue;
             }
+
             let attempts = 0;
             let lost = 0;
             let job = Job {
@@ -239,6 +257,7 @@ impl Queue {
             self.add(Box::new(job), Duration::ZERO, Duration::ZERO);
             requeued += 1;
         }
+
         requeued
     }
 
@@ -265,15 +284,18 @@ impl Queue {
         for jobs in [&mut self.waiting, &mut self.blocked] {
             removed.append(&mut jobs.remove_below(&(u64::MAX, u64::MAX)));
         }
+
         self.leases.retain(|_, until| now.0 < *until);
         for key in removed.values().filter_map(|job| job.unique_key.as_ref()) {
             self.unique_keys.remove(key);
         }
+
         let keys = self
             .running
             .values()
             .filter_map(|job| job.ordering_key.clone());
         self.ordering_keys = keys.map(|key| (key, VecDeque::new())).collect();
+
         removed.values_mut().for_each(|job| self.leave_group(job));
         removed.len() as u64
     }
@@ -288,6 +310,7 @@ fn paged<K, V, T>(
 ) -> Page<T> {
     let has_more = found.len() > limit;
     found.truncate(limit);
+
     let last = found.last().filter(|_| has_more);
     Page {
         next: last.map(|(key, _)| cursor(key)),

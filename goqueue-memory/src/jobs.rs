@@ -1,4 +1,4 @@
-//! Jobs in the order of their ranks, which can also be found by id.
+//! Jobs in the order of their ranks, which can also be found by id. `queue.rs` defines `Rank`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ pub(crate) struct Jobs {
     by_rank: BTreeMap<Rank, Box<Job>>,
     /// Built by the first lookup, so that programs without lookups do not pay for it.
     ids: OnceLock<BTreeSet<(JobId, Rank)>>,
-    /// Kept from the first job on that has another priority than normal.
+    /// Built when the first job with a high or low priority is inserted, and maintained from then on.
     by_priority: Option<BTreeMap<(u8, Rank), JobId>>,
 }
 
@@ -25,6 +25,7 @@ impl Jobs {
         if let Some(ids) = self.ids.get_mut() {
             ids.insert((job.id, rank));
         }
+
         if self.by_priority.is_some() || steps(&job) > 0 {
             let jobs = self.by_rank.iter();
             let all = || {
@@ -35,17 +36,20 @@ impl Jobs {
                 .get_or_insert_with(all)
                 .insert((steps(&job), rank), job.id);
         }
+
         self.by_rank.insert(rank, job);
     }
 
     pub(crate) fn remove(&mut self, rank: &Rank) -> Option<Box<Job>> {
         let job = self.by_rank.remove(rank)?;
+
         if let Some(ids) = self.ids.get_mut() {
             ids.remove(&(job.id, *rank));
         }
         if let Some(all) = &mut self.by_priority {
             all.remove(&(steps(&job), *rank));
         }
+
         Some(job)
     }
 
@@ -59,6 +63,7 @@ impl Jobs {
         if let Some(all) = &mut self.by_priority {
             all.retain(|(_, other), _| other >= rank);
         }
+
         let others = self.by_rank.split_off(rank);
         mem::replace(&mut self.by_rank, others)
     }

@@ -23,6 +23,7 @@ impl Store {
         let Some(moving) = self.queue(from).copies_for(to, jobs) else {
             return false;
         };
+
         let target = self.queue(to);
         let mut keys = moving
             .iter()
@@ -30,12 +31,14 @@ impl Store {
         if keys.any(|key| target.holder(key).is_some()) {
             return false;
         }
+
         for (job, delay, held_until) in moving {
             target.add(Box::new(job), delay, held_until);
         }
         for job in jobs.iter().rev() {
             self.queue(from).remove(job.id);
         }
+
         true
     }
 }
@@ -45,12 +48,14 @@ impl Queue {
     fn copies_for(&self, to: &QueueName, jobs: &[MovedJob]) -> Option<Vec<Moving>> {
         let mut all = Vec::new();
         let mut by_key = BTreeMap::<&str, usize>::new();
+
         for moved in jobs {
             let copies = self.waiting_copies(moved.id)?;
             for (rank, job, is_blocked) in copies {
                 if let Some(key) = &job.ordering_key {
                     *by_key.entry(key).or_default() += 1;
                 }
+
                 let copy = Job {
                     attempts: job.attempts,
                     lost: job.lost + u32::from(self.running.contains_key(&rank)),
@@ -64,15 +69,19 @@ impl Queue {
                     .as_ref()
                     .and_then(|key| self.unique_keys.get(key));
                 let held_until = holder.map_or(Duration::ZERO, |holder| holder.until);
+
                 // Blocked jobs come last, in the order of their numbers.
                 let order = is_blocked.then_some(rank.1);
                 all.push((order, (copy, self.until(rank.0), held_until)));
             }
         }
+
+        // All jobs of an ordering key have to move together: its first job, and the blocked jobs.
         let size_of = |key: &str| self.ordering_keys.get(key).map(|blocked| blocked.len() + 1);
         let has_whole_keys = by_key
             .into_iter()
             .all(|(key, jobs)| size_of(key) == Some(jobs));
+
         all.sort_by_key(|(order, _)| *order);
         has_whole_keys.then(|| Vec::from_iter(all.into_iter().map(|(_, job)| job)))
     }
@@ -88,6 +97,7 @@ impl Queue {
             let ranks = successors(jobs.rank_of(id), |rank| jobs.rank_after(id, *rank));
             copies.extend(ranks.map(|rank| (rank, &*jobs[&rank], is_blocked)));
         }
+
         let is_running = self.running.rank_after(id, self.last_due()).is_some();
         (!is_running && !copies.is_empty()).then_some(copies)
     }

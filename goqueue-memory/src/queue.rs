@@ -1,3 +1,5 @@
+//! One queue: stores, claims and settles its jobs.
+
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
@@ -13,11 +15,12 @@ use goqueue_core::{
 
 use crate::{groups::Group, jobs::Jobs};
 
-/// When a job is due or its lease ends, in nanoseconds since the Unix epoch, and a number that is unique within the
-/// queue. Maps with a `Duration` in their keys take twice as long.
+/// The sort key of a job: a time, and a number that is unique within the queue.
+///
+/// The time is when the job is due or its lease ends, in nanoseconds since the Unix epoch. Maps with a `Duration` in their keys take twice as long.
 pub(crate) type Rank = (u64, u64);
 
-/// How much a replaced token grows. The numbers of ranks stay far below this.
+/// The number that is added to a token to replace it. The numbers of ranks stay far below this.
 const TOKEN_STEP: u64 = 1 << 48;
 
 /// The jobs and dead letters of one queue. Times count from the Unix epoch.
@@ -31,7 +34,7 @@ pub struct Queue {
     pub(crate) blocked: Jobs,
     /// Claimed jobs, by lease. They can be claimed again when their lease ends.
     pub(crate) running: Jobs,
-    /// The time in the rank of each claimed job, by its token: the number in the rank.
+    /// The end of each lease, by its token. `(end, token)` is the job's rank in `running`.
     pub(crate) leases: BTreeMap<u64, u64>,
     /// The ordering keys of all jobs, each with its blocked jobs in the order of their pushes.
     pub(crate) ordering_keys: BTreeMap<String, VecDeque<Rank>>,
@@ -41,7 +44,7 @@ pub struct Queue {
     last_number: u64,
 }
 
-/// Boxed in the maps, between which it moves.
+/// A stored job. The maps box it, since it moves between them.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) id: JobId,
@@ -136,6 +139,7 @@ impl Queue {
             last_error: attempts.and_then(|attempts| attempts.last_error.clone()),
             ..Job::new(new.id, new.body)
         };
+
         self.add(Box::new(job), new.delay, self.after(hold));
     }
 
@@ -151,6 +155,7 @@ impl Queue {
             };
             self.unique_keys.insert(key.clone(), holder);
         }
+
         let rank = self.rank(delay);
         if let Some(key) = &job.ordering_key {
             if let Some(blocked) = self.ordering_keys.get_mut(key) {
@@ -160,6 +165,7 @@ impl Queue {
             }
             self.ordering_keys.insert(key.clone(), VecDeque::new());
         }
+
         if !delay.is_zero() {
             self.waiting.insert(rank, job);
         } else if let Some(job) = self.join_group(rank, job) {
@@ -191,11 +197,13 @@ impl Queue {
     /// Claims the first ready jobs, until their bodies have `bytes`.
     pub(crate) fn claim_any(&mut self, max: usize, bytes: usize, lease: Duration) -> Claim {
         let jobs = self.claim_each(self.first_ready(max), bytes, lease);
+
         let first =
             |jobs: &BTreeMap<Rank, Box<Job>>| jobs.first_key_value().map(|((at, _), _)| *at);
         let next = [first(&self.waiting), first(&self.running)];
         let next = next.into_iter().flatten().min();
         let next = next.map(|at| self.until(at));
+
         Claim {
             jobs,
             has_more: next == Some(Duration::ZERO),
@@ -233,6 +241,7 @@ impl Queue {
                 jobs.push(job);
             }
         }
+
         jobs
     }
 
@@ -247,14 +256,17 @@ impl Queue {
         let mut job = match self.waiting.remove(&rank) {
             Some(job) => self.join_group(rank, job)?,
             None => {
+                // The job's previous lease has expired.
                 self.leases.remove(&rank.1);
                 let mut job = self.running.remove(&rank)?;
                 job.lost += 1;
                 job
             }
         };
+
         job.attempts = job.attempts.saturating_add(1);
         job.claimed_at = rank;
+
         let (until, token) = self.rank(lease);
         let reserved = Reserved {
             body: job.body.clone(),
@@ -266,12 +278,13 @@ impl Queue {
                 token: token.into(),
             },
         };
+
         self.leases.insert(token, until);
         self.running.insert((until, token), job);
         Some(reserved)
     }
 
-    /// Returns whether a lease is valid. An expired one is until its job is claimed again.
+    /// Returns whether a lease is valid. An expired lease stays valid until its job is claimed again.
     #[must_use]
     pub fn is_valid(&self, lease: &Lease) -> bool {
         self.leased(lease).is_some()
@@ -289,6 +302,7 @@ impl Queue {
         let Some(((_, token), job)) = rank.and_then(|rank| self.running.remove_entry(&rank)) else {
             return LeaseOutcome::Lost;
         };
+
         let until = nanos(self.after(by));
         self.leases.insert(token, until);
         self.running.insert((until, token), job);
@@ -300,6 +314,7 @@ impl Queue {
         let Some(old) = lease.token.as_number() else {
             return lease.clone();
         };
+
         let token = old.wrapping_add(TOKEN_STEP);
         let rank = self.leased(lease);
         if let Some(((until, _), job)) = rank.and_then(|rank| self.running.remove_entry(&rank)) {
@@ -307,6 +322,7 @@ impl Queue {
             self.leases.insert(token, until);
             self.running.insert((until, token), job);
         }
+
         Lease {
             token: token.into(),
             ..lease.clone()
@@ -319,10 +335,12 @@ impl Queue {
         let Some((rank, mut job)) = rank.and_then(|rank| self.running.remove_entry(&rank)) else {
             return LeaseOutcome::Lost;
         };
+
         job.body = body;
         job.attempts = 1;
         job.lost = 0;
         job.last_error = None;
+
         self.running.insert(rank, job);
         LeaseOutcome::Done
     }
@@ -334,6 +352,7 @@ impl Queue {
         else {
             return LeaseOutcome::Lost;
         };
+
         self.leases.remove(&token);
         if job.has_place
             && !job
@@ -342,6 +361,7 @@ impl Queue {
         {
             self.leave_group(&mut job);
         }
+
         match verdict {
             Verdict::Ack => self.free_keys(&job),
             Verdict::Retry { delay, error } => {
@@ -373,6 +393,7 @@ impl Queue {
                 );
             }
         }
+
         LeaseOutcome::Done
     }
 
@@ -386,6 +407,7 @@ impl Queue {
                 self.unique_keys.remove(key);
             }
         }
+
         if let Some(key) = &job.ordering_key
             && let Some(blocked) = self.ordering_keys.get_mut(key)
         {
@@ -401,10 +423,12 @@ impl Queue {
     pub(crate) fn clean_up(&mut self, retention: Duration) -> u64 {
         let now = self.now;
         let before = self.dead.len();
+
         self.unique_keys
             .retain(|_, holder| holder.is_live || now < holder.until);
         self.dead
             .retain(|_, dead| now < dead.died_at.saturating_add(retention));
+
         (before - self.dead.len()) as u64
     }
 

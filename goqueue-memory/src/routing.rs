@@ -16,6 +16,7 @@ impl Queue {
     /// Gives a waiting job the priority of its duplicate, if that is higher.
     pub(crate) fn raise(&mut self, id: JobId, duplicate: &[u8]) {
         let priority = Route::of(duplicate).priority;
+
         // The first lookup builds an index, which a program without priorities does not need.
         if priority == Priority::High
             || self.waiting.has_priorities()
@@ -42,16 +43,18 @@ impl Queue {
                 has_changed = true;
             }
         }
+
         has_changed
     }
 
     fn search_keys(&self, search: &KeySearch<'_>) -> Vec<JobId> {
         let blocked = self.ordering_keys.get(search.ordering_key);
-        // If no job is blocked, the known one is the only one.
+        // If no job is blocked, the job that the caller knows is the only job of this ordering key.
         let needs_scan = blocked.is_some_and(|jobs| !jobs.is_empty() || search.known.is_none());
         if !needs_scan {
             return Vec::new();
         }
+
         let is_wanted = |job: &Job| {
             job.ordering_key.as_deref() == Some(search.ordering_key) && search.matches(&job.body)
         };
@@ -70,6 +73,7 @@ impl Queue {
             ready.sort_unstable();
             ready.truncate(limit);
         }
+
         ready
     }
 }
@@ -107,6 +111,7 @@ impl Routing for MemoryDriver {
         if queue.holder(key) != Some(holder) {
             return Ok(());
         }
+
         queue.unique_keys.remove(key);
         for jobs in [&mut queue.waiting, &mut queue.blocked, &mut queue.running] {
             if let Some((rank, mut job)) = jobs
@@ -117,6 +122,7 @@ impl Routing for MemoryDriver {
                 jobs.insert(rank, job);
             }
         }
+
         Ok(())
     }
 }

@@ -1,3 +1,5 @@
+//! The state store: records with conditional writes, expiries and timers.
+
 use std::{
     collections::BTreeMap,
     ops::Bound::{Excluded, Unbounded},
@@ -38,9 +40,10 @@ impl Store {
         let version = self.record(&write.key).map(|stored| stored.record.version);
         let written = write.record.as_ref().map(|record| record.version);
         if version == written {
-            // Also if the record to delete is gone.
+            // A repeated write, or there is no record to delete.
             return WriteOutcome::Done;
         }
+
         let may_write = match write.condition {
             WriteCondition::Always => true,
             WriteCondition::Absent => version.is_none(),
@@ -49,6 +52,7 @@ impl Store {
         if !may_write {
             return WriteOutcome::Conflict;
         }
+
         let key = (write.key.kind, write.key.id);
         let at = |after: Option<Duration>| after.map(|after| self.now.saturating_add(after));
         match write.record {
@@ -62,6 +66,7 @@ impl Store {
                 self.records.insert(key, stored);
             }
         }
+
         WriteOutcome::Done
     }
 
@@ -71,11 +76,12 @@ impl Store {
         if stored.wakes_at? > now {
             return None;
         }
+
         stored.wakes_at = Some(now.saturating_add(hold));
         Some(stored.record.clone())
     }
 
-    /// Returns the time of the first timer after this one. With `or_expiry`, the expiry of a record counts as a timer.
+    /// Returns the time of the first timer that is later than `after`. With `or_expiry`, the expiry of a record counts as a timer.
     pub(crate) fn next_timer(&self, after: Duration, or_expiry: bool) -> Option<Duration> {
         let times = |stored: &Stored| [stored.wakes_at, stored.expires_at.filter(|_| or_expiry)];
         let timers = self.records.values().flat_map(times).flatten();
@@ -128,9 +134,11 @@ impl StateStore for MemoryDriver {
     async fn due(&self, keys: Vec<RecordKey>, hold: Duration) -> Result<DueRecords> {
         let mut store = self.store()?;
         let records = keys.iter().map(|key| store.take_due(key, hold)).collect();
+
         let now = store.now;
         let wakes = keys.iter().filter_map(|key| store.record(key)?.wakes_at);
         let next = wakes.min().map(|at| at.saturating_sub(now));
+
         Ok(DueRecords {
             now: UNIX_EPOCH + now,
             records,
@@ -144,6 +152,7 @@ impl StateStore for MemoryDriver {
         let store = self.store()?;
         let after = RecordKey::stored(kind, id);
         let left = |at: Option<Duration>| at.map(|at| at.saturating_sub(store.now));
+
         let rest = store
             .records
             .range((Excluded((after.kind, after.id)), Unbounded));
@@ -158,6 +167,7 @@ impl StateStore for MemoryDriver {
             })
             .take(page.limit)
             .collect();
+
         let last = items.last().filter(|_| items.len() == page.limit);
         let next = last.map(|last| format!("{}/{}", last.key.kind, last.key.id));
         Ok(Page { items, next })
@@ -173,6 +183,7 @@ impl StateStore for MemoryDriver {
             .map(|((_, id), stored)| (id.clone(), stored.record.clone()))
             .take(page.limit.saturating_add(1))
             .collect();
+
         let has_more = found.len() > page.limit;
         found.truncate(page.limit);
         let next = found.last().filter(|_| has_more).map(|(id, _)| id.clone());

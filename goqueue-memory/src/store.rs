@@ -1,3 +1,5 @@
+//! All queues and records of a driver, and the capacity that the queues share.
+
 use std::{collections::BTreeMap, time::Duration};
 
 use goqueue_core::{
@@ -17,7 +19,7 @@ pub struct Store {
     queues: BTreeMap<QueueName, Queue>,
     pub(crate) records: Records,
     pub(crate) runs: crate::finished::Runs,
-    /// How many more jobs fit at least. Only counted when it is used up.
+    /// A lower bound of the free capacity. It is only recounted when it reaches zero.
     room: usize,
 }
 
@@ -62,9 +64,11 @@ impl Store {
             self.queue(&job.queue).raise(holder, &job.body);
             return PushOutcome::Duplicate(holder);
         }
+
         if let Err(error) = self.take_room(&job.queue) {
             return PushOutcome::Refused(error);
         }
+
         self.queue(&job.queue).push(job, attempts);
         PushOutcome::Stored
     }
@@ -84,10 +88,12 @@ impl Store {
             let stored: usize = self.queues.values().map(Queue::len).sum();
             self.room = capacity.saturating_sub(stored);
         }
+
         if self.room == 0 {
             let queue = queue.as_str().to_owned();
             return Err(Error::QueueFull { queue, capacity });
         }
+
         self.room -= 1;
         Ok(())
     }

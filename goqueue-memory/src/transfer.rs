@@ -22,6 +22,7 @@ impl Transfer for MemoryDriver {
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
         let mut store = self.store()?;
         let jobs = store.queue(queue);
+
         let blocked = jobs.ordering_keys.values().flatten();
         let of_groups = jobs.groups.values().flat_map(|group| &group.blocked);
         let ranks = jobs
@@ -30,6 +31,7 @@ impl Transfer for MemoryDriver {
             .chain(jobs.waiting.keys())
             .chain(blocked)
             .chain(of_groups.filter(|rank| jobs.blocked.contains_key(rank)));
+
         Ok(Some(Box::new(Pass {
             driver: self.clone(),
             queue: queue.clone(),
@@ -67,6 +69,7 @@ impl Transfer for MemoryDriver {
     }
 }
 
+/// One pass of an export over a queue.
 struct Pass {
     driver: MemoryDriver,
     queue: QueueName,
@@ -81,12 +84,14 @@ impl Export for Pass {
     async fn next(&mut self) -> Result<Vec<ExportedJob>> {
         let mut store = self.driver.store()?;
         let queue = store.queue(&self.queue);
+
         let ranks = self.ranks.by_ref().take(ExportedJob::PAGE_JOBS);
         let jobs: Vec<_> = ranks.map_while(|rank| exported(queue, rank)).collect();
         if jobs.len() < ExportedJob::PAGE_JOBS {
-            // A job that has another rank by now may block those after it.
+            // End the pass: a job whose rank has changed meanwhile may block the jobs after it.
             self.ranks = vec::IntoIter::default();
         }
+
         self.page = jobs.iter().map(|exported| exported.job.id).collect();
         Ok(jobs)
     }
@@ -107,6 +112,7 @@ impl Export for Pass {
 fn exported(queue: &Queue, rank: Rank) -> Option<ExportedJob> {
     let maps = [&queue.waiting, &queue.blocked, &queue.running];
     let stored = maps.into_iter().find_map(|jobs| jobs.get(&rank))?;
+
     let job = NewJob {
         id: stored.id,
         queue: queue.name.clone(),
@@ -115,6 +121,7 @@ fn exported(queue: &Queue, rank: Rank) -> Option<ExportedJob> {
         ordering_key: stored.ordering_key.clone(),
         unique: stored.unique_key.clone().map(UniqueKey::new),
     };
+
     let mut exported = ExportedJob::new(job, rank.0.wrapping_add(rank.1));
     let lost = stored.lost + u32::from(queue.running.contains_key(&rank));
     exported.set_attempts(stored.attempts, lost, stored.last_error.clone());

@@ -87,9 +87,9 @@ pub(crate) struct Scan<'a> {
     pub(crate) priority: Option<Priority>,
     pub(crate) reads_sizes: bool,
     progress: goqueue_sql::Scan<Position>,
-    /// The conditions for where it begins.
+    /// The SQL conditions that set where the scan begins.
     from: String,
-    /// The index of its result.
+    /// The index of the scan's result among the answers to its message.
     answer: usize,
 }
 
@@ -108,13 +108,14 @@ pub(crate) struct FoundJob {
 }
 
 impl Found {
-    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether they have.
+    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether the size was reached.
     fn cut_at(&mut self, mut bytes: usize) -> bool {
         self.jobs.retain(|job| {
             let fits = bytes > 0;
             bytes = bytes.saturating_sub(job.size);
             fits
         });
+
         self.has_more |= bytes == 0;
         bytes == 0
     }
@@ -124,10 +125,11 @@ impl Shared {
     pub(crate) async fn claim(&self, request: &ClaimRequest) -> Result<Vec<Claim>, Fault> {
         let claims = self.transact(|| self.claim_once(request)).await;
         if claims.is_err() {
-            // The jobs found were not claimed.
+            // The scans may have moved past jobs that were not claimed, so start from the front again.
             self.scan_starts
                 .reset(request.queues.iter().map(|share| &share.queue));
         }
+
         let mut claims = claims?;
         for (from, claim) in request.queues.iter().zip(&mut claims) {
             for job in &claim.jobs {
@@ -135,6 +137,7 @@ impl Shared {
             }
             self.join_claimed(&from.queue, claim).await;
         }
+
         Ok(claims)
     }
 
@@ -175,12 +178,14 @@ impl Shared {
     async fn claim_once(&self, request: &ClaimRequest) -> Result<Vec<Claim>, Fault> {
         let mut session = self.pool.session().await?;
         let (scans, answers) = self.begin_and_scan(&mut session, request).await?;
+
         let mut message = Message::new();
         let mut found = Vec::with_capacity(scans.len());
         for scan in scans {
             let mut jobs = self.read_scan(&scan, &answers)?;
             let ends = jobs.jobs.first().zip(jobs.jobs.last());
             (self.crowds).note(scan.queue, ends.map(|(first, last)| (first.seq, last.seq)));
+
             if jobs.jobs.iter().any(|job| job.ordering_key.is_some()) {
                 jobs = ordering::choose(self, &mut session, &mut message, &scan, jobs).await?;
             }
@@ -188,11 +193,14 @@ impl Shared {
                 // The next scan must not start after the jobs that are left out.
                 self.scan_starts_of(scan.priority).reset([scan.queue]);
             }
+
             found.push(jobs);
         }
+
         if found.iter().all(|found| found.jobs.is_empty()) {
             return self.nothing(&mut session, message, request, &found).await;
         }
+
         let mut jobs = self.take(&mut session, message, request, &found).await?;
         let claim = |found: Found| Claim {
             // Jobs run in the order in which they were found.
@@ -207,7 +215,7 @@ impl Shared {
         Ok(found.into_iter().map(claim).collect())
     }
 
-    /// Opens the transaction, and scans all queues. Takes a turn if one of them is crowded.
+    /// Opens the transaction, and scans all queues. If many workers claim from one of the queues, the scans take turns under a named lock; see `crowds.rs`.
     async fn begin_and_scan<'a>(
         &self,
         session: &mut Session<'_>,
@@ -216,6 +224,7 @@ impl Shared {
         let mut message = Message::new();
         let mut scans = Vec::new();
         let mut end_turn = None;
+
         for (n, from) in request.queues.iter().enumerate() {
             let mut scan = self.scan(&from.queue, request.priority, from.share);
             scan.reads_sizes = request.max_bytes.is_some();
@@ -227,8 +236,10 @@ impl Shared {
                 }
                 self.put_first_entry(&mut message, &mut scan, n);
             }
+
             scans.push(scan);
         }
+
         message.add(BEGIN);
         for scan in &mut scans {
             self.put_scan(&mut message, scan, "");
@@ -236,8 +247,9 @@ impl Shared {
         if let Some(end_turn) = &end_turn {
             message.add(end_turn);
         }
+
         match (session.open(message).await, end_turn) {
-            // The connection stays open, and would keep the lock.
+            // The connection stays open after this error, and would keep the named lock.
             (Err(fault), Some(end_turn)) if fault.is_answer() && !fault.is_read_only() => {
                 let is_refusal = !fault.is_transient() && !fault.is_contention();
                 self.crowds.is_refused.fetch_or(is_refusal, Relaxed);
@@ -259,6 +271,7 @@ impl Shared {
         let from = start.map_or_else(String::new, |Position { visible_after, seq }| {
             after(visible_after, seq)
         });
+
         Scan {
             queue,
             limit,
@@ -279,6 +292,7 @@ impl Shared {
             from = scan.from,
             n = n
         ));
+
         let from = after(
             format!("@goqueue_time_{n}"),
             format!("@goqueue_seq_{n} - 1"),
@@ -317,6 +331,7 @@ impl Shared {
             }
             None => self.scan_starts_of(scan.priority).forget(scan.queue),
         }
+
         let job = |row: &MySqlRow| {
             Ok(FoundJob {
                 seq: row::get(row, "seq")?,
@@ -351,6 +366,7 @@ impl Shared {
             lease = lease,
             seqs = seqs
         ));
+
         let queues = request.queues.iter().zip(found);
         let queues = queues.filter(|(_, found)| !found.jobs.is_empty());
         let queues = queues.map(|(from, _)| &from.queue);
@@ -368,9 +384,11 @@ impl Shared {
                 queue = Name(queue)
             ));
         }
+
         let fetched = message.add(sql!("fetch", self.settings.prefix, seqs = seqs));
         message.add(COMMIT);
         let answers = session.finish(message).await?;
+
         self.known_queues.lock().extend(new);
         answers[fetched].rows.iter().map(reserved).collect()
     }
@@ -393,16 +411,18 @@ impl Shared {
         }
         message.add(COMMIT);
         let answers = session.finish(message).await?;
+
         let pause = self.pause(request.idle);
         let claim = |(due, found): (usize, &Found)| {
             let due_in = match answers[due].rows.first() {
                 Some(row) => clock::duration(row::get(row, "due_in")?),
                 None => Duration::MAX,
             };
+
             Ok(Claim {
                 jobs: Vec::new(),
                 has_more: found.has_more,
-                // A visible job is locked by another claim.
+                // If a job is visible but was not found, another claim has locked it. Ask again soon.
                 next: Some(
                     if due_in.is_zero() {
                         SHORTEST_PAUSE
@@ -413,6 +433,7 @@ impl Shared {
                 ),
             })
         };
+
         due.into_iter().zip(found).map(claim).collect()
     }
 }
@@ -427,6 +448,7 @@ fn reserved(row: &MySqlRow) -> Result<(u64, Reserved), Fault> {
     let id = row::id(row)?;
     let body: &[u8] = row::get(row, "body")?;
     let group = Route::of(body).group;
+
     let delivery = Delivery {
         seq: row::get(row, "seq")?,
         number: row::get(row, "token")?,
@@ -434,6 +456,7 @@ fn reserved(row: &MySqlRow) -> Result<(u64, Reserved), Fault> {
         group,
         id,
     };
+
     let reserved = Reserved {
         body: Bytes::copy_from_slice(body),
         attempt: row::get(row, "attempt")?,

@@ -1,4 +1,4 @@
-//! Statements for other clients, which prepare and cache each text.
+//! Statements for the program's own SQL client. Such clients prepare and cache each distinct statement text.
 //!
 //! The server has one limit on the prepared statements of all its clients. So there are only a few texts: all values
 //! are bound, and a statement has one of three numbers of rows.
@@ -8,7 +8,7 @@ use goqueue_core::transaction::Statement;
 /// The numbers of rows per statement.
 pub(crate) const ROWS: [usize; 3] = [64, 8, 1];
 
-/// Splits rows into chunks with one of these lengths; or not at all, if the statement is not prepared.
+/// Splits rows into chunks whose lengths are in `ROWS`. If the statement is not prepared, all rows form one chunk.
 pub(crate) fn fixed<T>(mut rows: &[T], is_prepared: bool) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let length = ROWS.into_iter().find(|length| *length <= rows.len())?;
@@ -21,7 +21,9 @@ pub(crate) fn fixed<T>(mut rows: &[T], is_prepared: bool) -> impl Iterator<Item 
 pub(crate) fn with_placeholders(text: &str) -> Statement {
     let mut sql = String::new();
     let mut values = Vec::new();
+    // The parts alternate between SQL code and the contents of literals.
     let mut parts = text.split('\'');
+
     while let Some(code) = parts.next() {
         let mut terms = code.split("+ ");
         sql.extend(terms.next());
@@ -34,6 +36,7 @@ pub(crate) fn with_placeholders(text: &str) -> Statement {
             }
             sql.push_str(rest);
         }
+
         let Some(literal) = parts.next() else {
             break;
         };
@@ -48,5 +51,6 @@ pub(crate) fn with_placeholders(text: &str) -> Statement {
         }
         values.push(literal.to_owned());
     }
+
     Statement::new(sql, values, text.starts_with("SELECT"))
 }

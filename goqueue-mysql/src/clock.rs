@@ -46,6 +46,7 @@ mod tests {
         assert_eq!(delay(Duration::ZERO), 0);
         assert_eq!(delay(Duration::from_nanos(1)), 2);
         assert_eq!(delay(Duration::from_millis(5)), 6);
+
         let now = 1 << 42;
         assert!(now + delay(Duration::MAX) < HELD_FROM);
         assert!(HELD - now > HELD_FROM && HELD.checked_add(now + delay(Duration::MAX)).is_some());

@@ -91,11 +91,13 @@ impl MysqlConfig {
             let problem = format!("expected {allowed}, got {given}");
             Err(ConfigError::new(format!("{NAME}.{key}"), problem))
         };
+
         let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
         if !(1..=MAX_PREFIX).contains(&self.prefix.len()) || !self.prefix.chars().all(is_plain) {
             let given = format!("`{}`", self.prefix);
             return refuse("prefix", &given, "1 to 32 ASCII letters, digits or `_`");
         }
+
         if !(1..=MAX_CONNECTIONS).contains(&self.max_connections) {
             return refuse("max_connections", &self.max_connections, "1 to 10000");
         }
@@ -106,6 +108,7 @@ impl MysqlConfig {
                 "at least 5ms",
             );
         }
+
         for (key, given) in [
             ("acquire_timeout", self.acquire_timeout),
             ("answer_timeout", self.answer_timeout),
@@ -116,6 +119,7 @@ impl MysqlConfig {
                 return refuse(key, &format!("{given:?}"), "at least 100ms");
             }
         }
+
         Ok(())
     }
 }
@@ -165,6 +169,7 @@ mod tests {
     fn a_whole_url_is_read() {
         let url = "mysql://user:p%40ss@db.example:3307/shop?ssl-mode=required";
         let options = connect_options(&DriverUrl::new(url)).unwrap();
+
         assert_eq!(options.get_host(), "db.example");
         assert_eq!(options.get_port(), 3307);
         assert_eq!(options.get_username(), "user");
@@ -244,6 +249,7 @@ mod tests {
             let problem = MysqlConfig::of(&config).unwrap_err().to_string();
             assert!(problem.contains(expected), "{table}: {problem}");
         }
+
         let config = Config::from_toml("[mysql]\nprefix = \"shop\"\nauto_migrate = false").unwrap();
         let table = MysqlConfig::of(&config).unwrap();
         assert_eq!((table.prefix.as_str(), table.auto_migrate), ("shop", false));

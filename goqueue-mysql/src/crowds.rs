@@ -4,7 +4,7 @@
 //! So they take turns, under a named lock that lasts for one message (`begin_turn.sql`).
 //!
 //! A turn has to be short. But between two claims of one worker, the others leave a deleted index entry for each of their jobs,
-//! and a scan that locks looks up the row of each. So a cheaper read first finds where the scan has to begin (`first_entry.sql`).
+//! and a locking scan looks up the row of each entry. So a cheaper read first finds where the scan has to begin (`first_entry.sql`).
 
 use std::{
     collections::HashMap,
@@ -21,7 +21,7 @@ const MANY: u64 = 150;
 
 #[derive(Debug, Default)]
 pub(crate) struct Crowds {
-    /// For each queue, the row number at which its last scan ended, and whether many rows lay before that scan.
+    /// For each queue, the row number at which its last scan ended, and whether that scan found the queue crowded.
     queues: Mutex<HashMap<QueueName, (u64, bool)>>,
     /// Whether the server has refused the statements of a turn. Claims then go on without turns.
     pub(crate) is_refused: AtomicBool,

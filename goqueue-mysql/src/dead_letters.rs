@@ -1,3 +1,5 @@
+//! A dead-letter sink in MySQL, for workers on any driver.
+
 use std::fmt;
 
 use async_trait::async_trait;
@@ -36,6 +38,7 @@ impl MysqlDeadLetters {
         } else {
             config.with_driver(Config::default().driver)
         };
+
         Ok(Self(MysqlDriver::with_pool(pool, &config).await?))
     }
 
@@ -48,6 +51,7 @@ impl MysqlDeadLetters {
     async fn keep(&self, letter: &DeadLetter) -> Result<(), Fault> {
         let shared = self.0.shared();
         let (ordering_key, unique_key) = letter.keys();
+
         let mut session = shared.pool.session().await?;
         let query = sqlx::query(AssertSqlSafe(sql!("store_letter", shared.settings.prefix)))
             .bind(letter.queue.as_str())
@@ -59,6 +63,7 @@ impl MysqlDeadLetters {
             .bind(unique_key.map(String::into_bytes))
             .bind(shortened(&letter.error))
             .bind(&letter.body[..]);
+
         let stored = query.execute(session.connection()?).await;
         session.end(stored.map(drop).map_err(Fault::from)).await
     }

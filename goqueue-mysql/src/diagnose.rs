@@ -39,6 +39,7 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
     Box::pin(async move {
         let settings = MysqlConfig::of(&config);
         let options = config::connect_options(&config.driver);
+
         match (settings, options) {
             (Ok(settings), Ok(options)) => {
                 let lease = lease(&config, &settings);
@@ -46,6 +47,7 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                     Ok(target) => look(&settings, &target).await,
                     Err(error) => vec![wrong_setting(&error.to_string())],
                 };
+
                 findings.push(lease);
                 if matches!(options.get_ssl_mode(), MySqlSslMode::VerifyCa) {
                     findings.push(unverified_name());
@@ -67,11 +69,13 @@ async fn look(settings: &MysqlConfig, target: &Target) -> Vec<Finding> {
         Ok(connection) => connection,
         Err(fault) => return vec![unreachable(fault)],
     };
+
     let mut findings = Vec::new();
     let looked = timeout(
         settings.answer_timeout,
         look_around(&mut connection, settings, &mut findings),
     );
+
     let fault = match looked.await {
         Ok(Ok(())) => None,
         Ok(Err(fault)) => Some(fault),
@@ -80,6 +84,7 @@ async fn look(settings: &MysqlConfig, target: &Target) -> Vec<Finding> {
     if let Some(fault) = fault {
         findings.push(unreachable(fault));
     }
+
     // A failure to close cleanly does no harm.
     let _ = connection.close().await;
     findings
@@ -98,6 +103,7 @@ async fn look_around(
     message.add(sql!("diagnose_server", settings.prefix));
     let variables = variables(&send(connection, message).await?)?;
     findings.extend(checks::all(&variables, settings));
+
     let imitation = match check_name(connection).await {
         Err(Fault::Unusable(problem)) => {
             Some(Finding::problem("version", problem, checks::SUPPORTED))
@@ -108,6 +114,7 @@ async fn look_around(
         findings.retain(|other| other.check != finding.check);
         findings.push(finding);
     }
+
     findings.extend(clients::look(connection, &variables).await?);
 
     let sent = unix_millis();
@@ -115,7 +122,7 @@ async fn look_around(
     findings.push(checks::clock(now, sent, unix_millis()));
     findings.extend(tables::look(connection, settings).await?);
 
-    // Otherwise another finding says why writes fail.
+    // Skip the test write if another finding already explains why it would fail.
     let is_usable = |one: &Finding| one.status != FindingStatus::Problem && !one.needs_migration;
     if findings.iter().all(is_usable) {
         findings.push(writes::look(connection, settings).await?);
@@ -128,6 +135,7 @@ fn reachable(took: Duration) -> Finding {
     if took < Duration::from_secs(1) {
         return Finding::good("reachable", found);
     }
+
     Finding::warning(
         "reachable",
         found,
@@ -139,6 +147,7 @@ fn unreachable(fault: Fault) -> Finding {
     const ACCESS_DENIED: u16 = 1045;
     const ACCESS_DENIED_TO_DATABASE: u16 = 1044;
     const NO_SUCH_DATABASE: u16 = 1049;
+
     let fix = match fault.number() {
         _ if matches!(fault, Fault::NoLogin(_) | Fault::Rejected { .. }) => {
             "renew the password, or correct the user in the URL"
@@ -154,20 +163,23 @@ fn unreachable(fault: Fault) -> Finding {
         Some(NO_SUCH_DATABASE) => "create the database, or correct its name in the URL",
         _ => "check that a server is running there and that this host can connect to it",
     };
+
     let error = fault.during("connect");
     Finding::problem("reachable", error.to_string(), fix)
 }
 
-/// Leases are extended after a quarter of their duration. One slow response must not cost the
+/// Compares the lease with the response timeout. Leases are extended after a quarter of their duration. One slow response must not cost the
 /// lease.
 fn lease(config: &Config, settings: &MysqlConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
+
     let lease = config.worker.lease;
     let timeout = settings.answer_timeout;
     let found = format!("`worker.lease` {lease:?}, `mysql.answer_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);
     }
+
     let least = timeout * 2;
     let fix = format!(
         "raise `worker.lease` to {least:?} or more, or lower `mysql.answer_timeout`: a single \
@@ -195,7 +207,7 @@ fn unix_millis() -> u64 {
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// sqlx trusts the public authorities besides the one in the CA file.
+/// Warns about `verify_ca`: sqlx trusts the public authorities in addition to the authority in the CA file.
 fn unverified_name() -> Finding {
     Finding::warning(
         "TLS",

@@ -6,7 +6,7 @@ use sqlx::postgres::PgListener;
 
 use crate::{PostgresDriver, notifications::subscribe, servers::Servers};
 
-/// All schemas of a database share it, since the texts name random ids.
+/// All schemas of a database can share this channel, since announcements refer to random ids.
 const CHANNEL: &str = "goqueue_records";
 
 impl PostgresDriver {
@@ -29,6 +29,7 @@ pub(crate) async fn listen(servers: &Servers) -> Result<Option<Box<dyn Announcem
             Err(fault) => failure = Err(fault.during("listen")),
         }
     }
+
     failure
 }
 

@@ -29,6 +29,7 @@ impl Backlogs {
     ) -> Result<Vec<Claimed>> {
         let claim = &claim;
         let run = |jobs, bytes| connections.rows("claim", move || claim(jobs, bytes));
+
         let is_large = from.share >= LARGE;
         let rows = if is_large && self.0.lock().remove(&from.queue) {
             merge(tokio::join!(
@@ -38,9 +39,11 @@ impl Backlogs {
         } else {
             run(from.share, bytes).await?
         };
+
         if is_large && rows.len() == from.share {
             self.0.lock().insert(from.queue.clone());
         }
+
         let jobs: Result<Vec<_>> = rows.into_iter().map(|row| Claimed::of(&row)).collect();
         let mut jobs = jobs?;
         jobs.sort_by(|a, b| a.due.total_cmp(&b.due).then(a.seq.cmp(&b.seq)));
@@ -54,7 +57,7 @@ fn merge(halves: (Result<Vec<PgRow>>, Result<Vec<PgRow>>)) -> Result<Vec<PgRow>>
             rows.extend(more);
             Ok(rows)
         }
-        // These jobs have to be delivered.
+        // The successful half has leased its jobs, so they have to be delivered despite the error.
         (Ok(rows), Err(_)) | (Err(_), Ok(rows)) if !rows.is_empty() => Ok(rows),
         (Err(error), _) | (_, Err(error)) => Err(error),
     }

@@ -19,7 +19,7 @@ use crate::{
 
 const LIMIT: i64 = QuickStats::LIMIT.cast_signed();
 
-/// Returns the `group_key` of each group, with this end.
+/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a place in the group (see `groups.rs`), and `-` the blocked jobs.
 fn keys(queue: &QueueName, groups: &[GroupId], end: &str) -> Vec<String> {
     Vec::from_iter(groups.iter().map(|id| format!("{queue} {id}{end}")))
 }
@@ -36,6 +36,7 @@ impl Blocking for PostgresDriver {
             count.bind(LIMIT).bind(keys(queue, held, "+"))
         };
         let row = &self.connections().rows("count jobs", count).await?[0];
+
         let [free, held, by_key, by_group] =
             ["free", "held", "by_key", "by_group"].map(|name| number(row, name));
         Ok(ReadyCounts::limited([free?, held?, by_key?, by_group?]))
@@ -51,6 +52,7 @@ impl Blocking for PostgresDriver {
         let Some(row) = rows.first() else {
             return Ok(None);
         };
+
         let behind: Option<&str> = column(row, "behind")?;
         Ok(Some(match (column(row, "has_place")?, behind) {
             (Some(true), _) => Standing::Placed,
@@ -66,10 +68,12 @@ impl Blocking for PostgresDriver {
             list.bind(most as i64).bind(LIMIT)
         };
         let rows = self.connections().rows("list groups", list).await?;
+
         let mut ids = Vec::new();
         for row in &rows {
             ids.extend(GroupId::parse(column(row, "id")?));
         }
+
         Ok((ids, rows.len() < most))
     }
 
@@ -84,6 +88,7 @@ impl Blocking for PostgresDriver {
             count.bind(i64::try_from(most).unwrap_or(i64::MAX))
         };
         let rows = self.connections().rows("list groups", count).await?;
+
         let counts = |row| {
             let places = number(row, "places")?;
             let blocked = number(row, "blocked")?;

@@ -47,6 +47,7 @@ impl Claimed {
                 next: row.try_get(9)?,
             })
         };
+
         read().map_err(|error| Fault::from(error).during("read a row"))
     }
 
@@ -60,6 +61,7 @@ impl Claimed {
             is_ordered: self.is_ordered,
             place,
         };
+
         Reserved {
             body: self.body,
             attempt: self.attempt.unsigned_abs(),

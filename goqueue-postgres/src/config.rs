@@ -106,6 +106,7 @@ impl PostgresConfig {
             let problem = format!("expected {allowed}, got {given}");
             Err(ConfigError::new(format!("{NAME}.{key}"), problem).into())
         };
+
         if !(1..=10_000).contains(&table.max_connections) {
             return refuse(
                 "max_connections",
@@ -113,6 +114,7 @@ impl PostgresConfig {
                 "1 to 10000",
             );
         }
+
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         if let Some(schema) = &table.schema
             && !((1..=63).contains(&schema.len()) && schema.chars().all(is_plain))
@@ -123,10 +125,12 @@ impl PostgresConfig {
                 "1 to 63 ASCII letters, digits, `_` or `-`",
             );
         }
+
         let poll = table.poll_interval;
         if !(Duration::from_millis(10)..=Duration::from_secs(60)).contains(&poll) {
             return refuse("poll_interval", format!("{poll:?}"), "10ms to 1m");
         }
+
         for (key, given) in [
             ("acquire_timeout", table.acquire_timeout),
             ("answer_timeout", table.answer_timeout),
@@ -137,6 +141,7 @@ impl PostgresConfig {
                 return refuse(key, format!("{given:?}"), "at least 100ms");
             }
         }
+
         Ok(table)
     }
 }
@@ -233,6 +238,7 @@ mod tests {
             )
             .unwrap_err()
             .to_string();
+
             assert!(problem.contains(expected), "{url}: {problem}");
             assert!(!problem.contains("hunter2"), "{problem}");
         }
@@ -245,6 +251,7 @@ mod tests {
             let config = Config::from_toml(&toml).unwrap();
             check(&config).and_then(|()| PostgresConfig::of(&config))
         };
+
         for (toml, expected) in [
             (
                 "max_connections = 0",
@@ -268,6 +275,7 @@ mod tests {
             let problem = check(toml).unwrap_err().to_string();
             assert!(problem.contains(expected), "{toml}: {problem}");
         }
+
         let set = check("pooler = true\nlisten_url = \"postgres://me:hunter2@host/shop\"").unwrap();
         assert!(
             set.pooler && !format!("{set:?}").contains("hunter2"),

@@ -42,10 +42,12 @@ impl Connector for Dialer {
 
     async fn connect(&self) -> Result<PgConnection, Fault> {
         let mut connection = self.servers.dial(self.wait).await?;
+
         let advance = sequences::advance(&mut connection, self.schema.as_deref());
         timeout(self.answer_timeout, advance)
             .await
             .map_err(|_| Fault::Silent(self.answer_timeout))??;
+
         Ok(connection)
     }
 
@@ -86,13 +88,16 @@ impl Connections {
             gate: Gate::new(NAME),
             settings,
         };
+
         let mut first = this
             .acquire(wait)
             .await
             .map_err(|fault| fault.during("connect"))?;
         migrate::prepare(first.connection(), &this.settings).await?;
+
         let settings = servers.effective(&this.settings);
         id_index::start(first.connection(), servers, &settings).await;
+
         this.pool.release(first);
         Ok(this)
     }
@@ -109,7 +114,7 @@ impl Connections {
         rows.map_err(|fault| fault.during(operation))
     }
 
-    /// Like [`rows`](Self::rows), but returns none if the statement has timed out waiting for a lock.
+    /// Like [`rows`](Self::rows), but returns no rows if the statement has timed out waiting for a lock.
     pub(crate) async fn rows_unless_locked(
         &self,
         operation: &'static str,
@@ -124,8 +129,7 @@ impl Connections {
 
     /// Runs a statement that may wait for the keys of an open transaction. `query` gets the lock timeout that replaces the session's.
     ///
-    /// Only a call with permits waits on the server. Any other first tries without waiting, since most keys are not locked, and calls
-    /// that queued for the permits of one key would each take a round trip.
+    /// A call waits on the server only if it has the permits of its keys (`KeyPermits`) and a permit of the pool. A call without them first tries without waiting: most keys are not locked, and calls that queued for the permits of one key would each take a round trip.
     pub(crate) async fn rows_taking_keys(
         &self,
         keys: BTreeSet<RowKey>,
@@ -135,6 +139,7 @@ impl Connections {
         let give_up = Instant::now() + self.lock_limit();
         let mut backoff = TransientBackoff::new();
         let mut held = self.key_permits.acquire(keys.clone()).now_or_never();
+
         loop {
             let permit = held.as_ref().and_then(|_| self.pool.permit_to_wait());
             let short = permit.is_none().then_some("1ms");
@@ -142,6 +147,7 @@ impl Connections {
                 Err(fault) if fault.is_lock_timeout() && Instant::now() < give_up => drop(permit),
                 done => return done.map_err(|fault| fault.during("push")),
             }
+
             if held.is_some() {
                 sleep(backoff.next_pause()).await;
             } else {
@@ -151,10 +157,11 @@ impl Connections {
         }
     }
 
-    /// Runs a statement, again after a conflict, or once with a new login.
+    /// Runs a statement. Retries after a conflict, and once with a new login if the server denies access.
     async fn run_until_decided(&self, query: impl Fn() -> Query) -> Result<Vec<PgRow>, Fault> {
         let mut conflicts = 0;
         let mut was_denied = false;
+
         loop {
             match self.run(query(), self.settings.acquire_timeout).await {
                 Err(fault) if fault.is_conflict() && conflicts < MAX_CONFLICTS => conflicts += 1,
@@ -166,7 +173,7 @@ impl Connections {
         }
     }
 
-    /// Returns whether a statement may have to wait for a connection. A pooler may have given all of its own to the program's
+    /// Returns whether a statement may have to wait for a connection. A pooler may have given all of its connections to the program's
     /// transactions, which the driver cannot see.
     pub(crate) fn may_lack_connection(&self) -> bool {
         self.servers.is_pooled() || self.pool.is_exhausted()
@@ -201,36 +208,43 @@ impl Connections {
     async fn run(&self, query: Query, wait: Duration) -> Result<Vec<PgRow>, Fault> {
         let mut pooled = self.acquire(wait).await?;
         let connection = pooled.connection();
+
         let answer = timeout(self.settings.answer_timeout, async {
             if !self.servers.is_pooled() {
                 return query.fetch_all(connection).await;
             }
+
             // The pooler may send each transaction to another server connection, which does not
             // know the statements that were prepared on this one.
             let begin = AssertSqlSafe(self.servers.session().begin());
             let mut tx = connection.begin_with(begin).await?;
             let rows = query.persistent(false).fetch_all(&mut *tx).await;
+
             match &rows {
                 Ok(_) => tx.commit().await?,
-                // Dropping it would only roll back at the next use, and occupy a connection of the server until then.
+                // Dropping the transaction would only roll back at the next use, and occupy a connection of the server until then.
                 Err(_) => drop(tx.rollback().await),
             }
             rows
         });
+
         let answer = match answer.await {
             Ok(answer) => answer.map_err(Fault::from),
             Err(_) => Err(Fault::Silent(self.settings.answer_timeout)),
         };
+
         if let Err(fault) = &answer
             && self.servers.needs_new_login(fault)
         {
             self.pool.renew(&mut pooled);
         }
+
         if answer.as_ref().err().is_none_or(Fault::keeps_connection) {
             self.pool.release(pooled);
         } else {
             self.pool.discard_all();
         }
+
         answer
     }
 

@@ -1,3 +1,5 @@
+//! A dead-letter sink in PostgreSQL, for workers on any driver.
+
 use async_trait::async_trait;
 use goqueue_core::{BoxError, Config, DeadLetter, DeadLetters, Result};
 
@@ -48,6 +50,7 @@ impl From<PostgresDriver> for PostgresDeadLetters {
 impl DeadLetters for PostgresDeadLetters {
     async fn store(&self, letter: DeadLetter) -> Result<(), BoxError> {
         self.0.remember([&letter.queue]).await?;
+
         let (ordering_key, unique_key) = letter.keys();
         let store = || {
             rare(sql!("store_dead_letter"))
@@ -61,6 +64,7 @@ impl DeadLetters for PostgresDeadLetters {
                 .bind(storable(&letter.error))
                 .bind(&letter.body[..])
         };
+
         self.0
             .connections()
             .rows("store a dead letter", store)

@@ -33,6 +33,7 @@ pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
                        the server is reachable";
             findings.push(Finding::problem("reachable", error.to_string(), fix));
         }
+
         findings
     })
 }
@@ -40,16 +41,19 @@ pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
 async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
     let settings = PostgresConfig::of(config)?;
     let options = config::connect_options(config, &settings)?;
+
     findings.push(lease(config, &settings));
     findings.push(notifications(config, &settings).await?);
     if options.verifies_only_ca() {
         findings.push(unverified_name());
     }
+
     let connected = options.dial(settings.acquire_timeout).await;
     let mut connection = connected.map_err(|fault| fault.during("connect"))?;
     if options.is_pooled() && !settings.pooler {
         findings.push(Finding::warning("pooler", session::DROPPED, session::FIX));
     }
+
     let settings = options.effective(&settings);
     let check = timeout(
         settings.answer_timeout,
@@ -58,6 +62,7 @@ async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
     let checked = check
         .await
         .unwrap_or(Err(Fault::Silent(settings.answer_timeout)));
+
     // A failure to close cleanly does no harm.
     let _ = connection.close().await;
     checked.map_err(|fault| fault.during("diagnose"))
@@ -74,6 +79,7 @@ async fn check_server(
         "reachable",
         format!("responded in {:.1?}", asked.elapsed()),
     ));
+
     match migrate::check_server(connection).await {
         Err(Fault::Unusable(problem)) => {
             let fix = "use PostgreSQL 15 or later, and a database in UTF-8";
@@ -85,6 +91,7 @@ async fn check_server(
             (name, None) => Finding::good("version", name),
         }),
     }
+
     if let Some((problem, fix)) = requirements::problem(connection, settings).await? {
         findings.push(Finding::problem("set-up", problem, fix));
     }
@@ -99,10 +106,12 @@ async fn check_server(
         .await?;
     findings.push(clock(before, row.try_get("now")?, unix_time()));
     findings.push(role(row.try_get("is_read_only")?));
+
     let location = Location::read(connection, settings).await?;
     if let Some((warning, fix)) = location.warning() {
         findings.push(Finding::warning("search path", warning, fix));
     }
+
     let rights = rights(&row, &location)?;
     if rights.status != FindingStatus::Problem {
         findings.push(match migrate::version(connection, &location).await {
@@ -112,16 +121,18 @@ async fn check_server(
             version => tables(version?, &location),
         });
     }
+
     if location.found.is_some() && !id_index::exists(connection, settings).await? {
         findings.push(Finding::warning("index", id_index::MISSING, id_index::FIX));
     }
 
-    // Otherwise another finding says why writes fail.
+    // Skip the test write if another finding already explains why it would fail.
     let has_tables = location.found.is_some() && !findings.iter().any(|one| one.needs_migration);
     let is_writable = !row.try_get::<bool, _>("is_read_only")?;
     if has_tables && is_writable && rights.status != FindingStatus::Problem {
         findings.push(writes(connection, settings).await?);
     }
+
     findings.push(rights);
     findings.push(persistence(
         row.try_get("has_fsync")?,
@@ -165,16 +176,19 @@ async fn writes(
     }
 }
 
-/// Leases are extended after a quarter of their duration. One slow response must not cost the
+/// Compares the lease with the response timeout. Leases are extended after a quarter of their duration. One slow response must not cost the
 /// lease.
 fn lease(config: &Config, settings: &PostgresConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
+
     let lease = config.worker.lease;
     let timeout = settings.answer_timeout;
     let found = format!("`worker.lease` {lease:?}, `postgres.answer_timeout` {timeout:?}");
+
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);
     }
+
     let least = timeout * 2;
     let fix = format!(
         "raise `worker.lease` to {least:?} or more, or lower `postgres.answer_timeout`: a single \
@@ -185,6 +199,7 @@ fn lease(config: &Config, settings: &PostgresConfig) -> Finding {
 
 async fn notifications(config: &Config, settings: &PostgresConfig) -> Result<Finding> {
     const CHECK: &str = "notifications";
+
     if settings.pooler && settings.listen_url.is_none() {
         let found = format!(
             "off, since `postgres.pooler` is on: jobs of other processes start after up to {:?}",
@@ -193,6 +208,7 @@ async fn notifications(config: &Config, settings: &PostgresConfig) -> Result<Fin
         let fix = "set `postgres.listen_url` to the URL of the server itself";
         return Ok(Finding::warning(CHECK, found, fix));
     }
+
     if settings.listen_url.is_some()
         && let Some(servers) = config::listen_options(
             config,
@@ -208,6 +224,7 @@ async fn notifications(config: &Config, settings: &PostgresConfig) -> Result<Fin
             }
         }
     }
+
     Ok(Finding::good(CHECK, "on"))
 }
 
@@ -218,17 +235,20 @@ fn tables(version: i32, location: &Location) -> Finding {
         0 => "none yet".to_owned(),
         _ => format!("schema {version}, expected {VERSION}"),
     };
+
     Finding::warning("tables", found, "run `goqueue migrate`").before_migration()
 }
 
 /// Compares the server's clock with this machine's, read before and after the query.
 fn clock(before: f64, server: f64, after: f64) -> Finding {
     const CHECK: &str = "clock offset";
+
     let behind = before - server;
     let ahead = server - after;
     if behind.max(ahead) <= MAX_OFFSET {
         return Finding::good(CHECK, "negligible");
     }
+
     let side = if behind > ahead { "behind" } else { "ahead of" };
     Finding::warning(
         CHECK,
@@ -252,13 +272,16 @@ fn role(is_read_only: bool) -> Finding {
 
 fn rights(row: &PgRow, location: &Location) -> Result<Finding, Fault> {
     const CHECK: &str = "rights";
+
     let text = |column| row.try_get::<Option<String>, _>(column);
     let grant = |what: String| format!("as the owner: `GRANT {what} TO …`");
+
     if let Some(schema) = text("denied_schema")? {
         let found = format!("the user lacks USAGE on the schema `{schema}`");
         let fix = grant(format!("USAGE ON SCHEMA {schema}"));
         return Ok(Finding::problem(CHECK, found, fix));
     }
+
     if let Some(missing) = text("missing_rights")? {
         let found = format!("the user lacks {missing} on tables of goqueue");
         let schema = schema::quoted(location.found.as_deref().unwrap_or("public"));
@@ -267,6 +290,7 @@ fn rights(row: &PgRow, location: &Location) -> Result<Finding, Fault> {
         ));
         return Ok(Finding::problem(CHECK, found, fix));
     }
+
     if let Some(sequence) = text("denied_sequence")? {
         let found = format!(
             "the user lacks USAGE on the sequence `{sequence}`: calls with the same unique keys in \
@@ -275,11 +299,13 @@ fn rights(row: &PgRow, location: &Location) -> Result<Finding, Fault> {
         let fix = grant(format!("USAGE ON SEQUENCE {sequence}"));
         return Ok(Finding::warning(CHECK, found, fix));
     }
+
     Ok(Finding::good(CHECK, "complete"))
 }
 
 fn persistence(has_fsync: bool, synchronous_commit: &str) -> Finding {
     const CHECK: &str = "persistence";
+
     if !has_fsync {
         return Finding::problem(
             CHECK,
@@ -287,6 +313,7 @@ fn persistence(has_fsync: bool, synchronous_commit: &str) -> Finding {
             "`ALTER SYSTEM SET fsync = on; SELECT pg_reload_conf()`",
         );
     }
+
     if synchronous_commit == "off" {
         return Finding::warning(
             CHECK,
@@ -294,12 +321,14 @@ fn persistence(has_fsync: bool, synchronous_commit: &str) -> Finding {
             "`ALTER SYSTEM SET synchronous_commit = on; SELECT pg_reload_conf()`",
         );
     }
+
     Finding::good(CHECK, "every commit is flushed")
 }
 
 /// Checks whether the rows of finished jobs can be removed.
 fn vacuum(row: &PgRow) -> Result<Finding, Fault> {
     const CHECK: &str = "vacuum";
+
     if !row.try_get::<bool, _>("has_autovacuum")? {
         return Ok(Finding::problem(
             CHECK,
@@ -307,9 +336,11 @@ fn vacuum(row: &PgRow) -> Result<Finding, Fault> {
             "`ALTER SYSTEM SET autovacuum = on; SELECT pg_reload_conf()`",
         ));
     }
+
     let pid: Option<i32> = row.try_get("pid")?;
     let age: Option<f64> = row.try_get("age")?;
     let hidden: i64 = row.try_get("hidden")?;
+
     Ok(match (pid, age) {
         (Some(pid), Some(age)) if age > MAX_AGE => Finding::warning(
             CHECK,
@@ -340,11 +371,13 @@ fn vacuum(row: &PgRow) -> Result<Finding, Fault> {
 
 fn connections(settings: &PostgresConfig, server: i32) -> Finding {
     const CHECK: &str = "connections";
+
     let ours = settings.max_connections;
     let found = format!("`postgres.max_connections` {ours} per process, {server} on the server");
     if settings.pooler || ours * 2 <= server.unsigned_abs() {
         return Finding::good(CHECK, found);
     }
+
     let fix = "lower `postgres.max_connections`, or raise the server's `max_connections`: two \
                processes could use all connections";
     Finding::warning(CHECK, found, fix)
@@ -355,7 +388,7 @@ fn unix_time() -> f64 {
     since.unwrap_or_default().as_secs_f64()
 }
 
-/// sqlx trusts the public authorities besides the one in the CA file.
+/// Warns about `verify-ca`: sqlx trusts the public authorities in addition to the authority in the CA file.
 fn unverified_name() -> Finding {
     Finding::warning(
         "TLS",

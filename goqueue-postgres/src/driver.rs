@@ -1,3 +1,5 @@
+//! The PostgreSQL driver: its capabilities, its shared state and its implementation of `Driver`.
+
 use std::{
     collections::{BTreeSet, HashSet},
     fmt,
@@ -52,7 +54,7 @@ pub const CAPABILITIES: Capabilities = Capabilities {
         jobs: 1_000,
         bytes: 16 << 20,
         full_call: 1,
-        // More jobs at once share a commit.
+        // Further concurrent pushes are batched, so that they share a commit.
         single_pushes: 4,
     },
     max_payload: 8 << 20,
@@ -86,7 +88,7 @@ struct Inner {
     settings: PostgresConfig,
     retention: Duration,
     scan_starts: ScanStarts<f64>,
-    /// Those of the claims for one priority.
+    /// The scan starts of the claims that ask for one priority.
     priority_starts: [ScanStarts<f64>; 3],
     /// The queues that are stored in `goqueue_queues`.
     known_queues: Mutex<HashSet<QueueName>>,
@@ -152,6 +154,7 @@ impl PostgresDriver {
             settings.schema =
                 (schema.await).map_err(|error| Fault::from(error).during("connect"))?;
         }
+
         let own = config_of_pool(config, NAME, pool.connect_options().get_database());
         let servers = Servers::of_pool(pool, config, &settings)?;
         Self::connect_with(servers, settings, &own).await
@@ -188,6 +191,7 @@ impl PostgresDriver {
             closed: closed.clone(),
             _closed_on_drop: closed.drop_guard(),
         }));
+
         keep_config(&driver, config).await?;
         Ok(driver)
     }
@@ -229,17 +233,19 @@ impl PostgresDriver {
     ) -> impl Future<Output = ()> {
         let queues = BTreeSet::from_iter(queues);
         self.0.dispatcher.wake(queues.iter().copied());
+
         let (now, soon) = self.0.changes.split(queues);
         self.notify_soon(soon);
+
         async move {
             if !now.is_empty() {
-                // Boxed, since it would be part of every push.
+                // Boxed, since this future would otherwise enlarge the future of every push.
                 Box::pin(self.0.changes.send_now(self.connections(), now)).await;
             }
         }
     }
 
-    /// Likewise for a worker, which is still there to run the jobs if the notification is not sent.
+    /// Like `wake`, but notifies in the background. Workers use this, since they can run the jobs themselves if the notification is not sent.
     pub(crate) fn wake_soon<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName> + Clone) {
         self.0.dispatcher.wake(queues.clone());
         self.notify_soon(queues);
@@ -260,6 +266,7 @@ impl PostgresDriver {
         let Some(servers) = self.announcers() else {
             return;
         };
+
         self.0.listener.ensure(&self.0.closed, || {
             let listener = Listener {
                 connections: Arc::clone(&self.0.connections),
@@ -286,9 +293,11 @@ impl PostgresDriver {
         if new.is_empty() {
             return Ok(());
         }
+
         let names: Vec<_> = new.iter().map(|queue| queue.as_str().to_owned()).collect();
         let remember = || sqlx::query(sql!("remember_queue")).bind(names.clone());
         self.connections().rows("push", remember).await?;
+
         self.0.known_queues.lock().extend(new);
         Ok(())
     }
@@ -312,11 +321,13 @@ impl Driver for PostgresDriver {
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let queues = || jobs.iter().map(|job| &job.queue);
         self.remember(queues()).await?;
+
         let outcomes = if ordering::applies_to(&jobs) {
             ordering::push(self.connections(), &jobs).await?
         } else {
             push::push(&mut Runner::Own(self.connections()), &jobs).await?
         };
+
         self.join_pushed(&jobs).await;
         self.wake(queues()).await;
         Ok(outcomes)

@@ -63,12 +63,14 @@ impl Fault {
         if !is_login {
             return Self::Connect { to, error };
         }
+
         let advice = match credentials.password() {
             Some(origin) if code_of(&error) == Some("28P01") => {
                 format!("; the password came from {origin}")
             }
             _ => advice(&error).into(),
         };
+
         Self::Rejected {
             to,
             error,
@@ -100,7 +102,7 @@ impl Fault {
         self.code() == Some("55P03")
     }
 
-    /// Returns whether the user may have lost its privileges, or been dropped. Without those on a schema, its tables and
+    /// Returns whether the user may have lost its privileges, or been dropped. Without privileges on a schema, its tables and
     /// functions seem not to exist.
     pub(crate) fn is_denial(&self) -> bool {
         matches!(
@@ -114,6 +116,7 @@ impl Fault {
         let Some(sqlx::Error::Database(error)) = self.sql() else {
             return false;
         };
+
         let error = error.try_downcast_ref::<PgDatabaseError>();
         // 25006: the server has become a replica, and a new connection may lead to the primary.
         error.is_some_and(|error| error.severity() == PgSeverity::Error && error.code() != "25006")
@@ -159,6 +162,7 @@ impl Fault {
                 after,
             };
         }
+
         Error::Backend {
             driver: NAME,
             operation,
@@ -179,6 +183,7 @@ fn code_of(error: &sqlx::Error) -> Option<&str> {
 /// Returns whether an error is temporary: a conflict, or a server that is starting, stopping, full
 /// or a replica.
 fn is_transient_code(code: &str) -> bool {
+    // A connection failure, a transaction rollback, insufficient resources.
     let classes = ["08", "40", "53"];
     // A duplicate key, a replica, two timeouts of transactions, an object in use, a lock timeout.
     let conflicts = ["23505", "25006", "25P03", "25P04", "55006", "55P03"];
@@ -186,6 +191,7 @@ fn is_transient_code(code: &str) -> bool {
     let interruptions = [
         "57000", "57014", "57P01", "57P02", "57P03", "57P05", "58000", "58030", "72000",
     ];
+
     classes.iter().any(|class| code.starts_with(class))
         || conflicts.contains(&code)
         || interruptions.contains(&code)
@@ -196,6 +202,7 @@ fn advice(error: &sqlx::Error) -> &'static str {
     if let sqlx::Error::Tls(_) = error {
         return "; check `sslmode` and `sslrootcert` in the URL: `disable` connects without TLS";
     }
+
     match code_of(error) {
         Some("28P01") => {
             "; correct the user and password in the URL, and percent-encode special characters"

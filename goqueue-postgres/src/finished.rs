@@ -1,3 +1,5 @@
+//! Stores, lists and deletes the runs of finished jobs.
+
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Result,
@@ -34,6 +36,7 @@ impl FinishedStore for PostgresDriver {
                 ))
                 .bind(Vec::from_iter(runs.iter().map(|run| run.output.as_deref())))
         };
+
         self.connections()
             .rows("store finished jobs", add)
             .await
@@ -57,6 +60,7 @@ impl FinishedStore for PostgresDriver {
             Some((field @ RunField::Outcome, _)) => by(field, "AND outcome <> 'succeeded'"),
             Some((field, _)) => by(field, ""),
         };
+
         let list = || {
             sqlx::query(AssertSqlSafe(statement.clone()))
                 .persistent(false)
@@ -65,6 +69,7 @@ impl FinishedStore for PostgresDriver {
                 .bind(limit as i64)
                 .bind(with.map(|(_, value)| value))
         };
+
         self.connections()
             .rows(READ, list)
             .await?
@@ -96,6 +101,7 @@ impl FinishedStore for PostgresDriver {
                 .bind(keep.cast_signed())
                 .bind(limit as i64)
         };
+
         self.connections()
             .rows(READ, find)
             .await?
@@ -134,6 +140,7 @@ fn head(row: &PgRow) -> Result<RunHead> {
     let id = Uuid::from_bytes(column(row, "job")?).into();
     let name = column(row, "name")?;
     let queue = column(row, "queue")?;
+
     Ok(RunHead::new(
         position(row)?,
         id,

@@ -1,4 +1,4 @@
-//! The places of groups. `0006_routes.sql` has the storage and the rules.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run. `0006_routes.sql` has the storage and the rules.
 //!
 //! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
 //! job ready, and the limit of the group still holds.
@@ -21,7 +21,7 @@ pub(crate) fn left_by(Settlement { lease, verdict }: &Settlement) -> Option<Stri
 }
 
 impl PostgresDriver {
-    /// Blocks the new jobs that get no place, so that claims do not have to pass them.
+    /// Blocks the new jobs that get no place, so that claims do not have to scan past them.
     pub(crate) async fn join_pushed(&self, jobs: &[NewJob]) {
         let joins = |job: &&NewJob| job.delay.is_zero() && Route::of(&job.body).group.is_some();
         let ids: Vec<_> = jobs
@@ -29,6 +29,7 @@ impl PostgresDriver {
             .filter(joins)
             .map(|job| job.id.to_string())
             .collect();
+
         let join = || sqlx::query(sql!("join_pushed")).bind(ids.clone());
         if !ids.is_empty()
             && let Err(error) = self.connections().rows("push", join).await
@@ -55,6 +56,7 @@ impl PostgresDriver {
         if seqs.is_empty() {
             return Ok(seqs);
         }
+
         let join = || {
             sqlx::query(sql::JOIN_CLAIMED)
                 .bind(seqs.clone())
@@ -62,14 +64,16 @@ impl PostgresDriver {
                 .bind(queue.as_str())
                 .bind(first)
         };
+
         match self.connections().rows("claim", join).await {
             Ok(_) => self.scan_starts().reset([queue]),
             Err(error) if seqs.len() == jobs.len() => return Err(error),
-            // The other jobs have to be delivered.
+            // The other jobs of the claim are leased, so they have to be delivered despite the error.
             Err(error) => {
                 tracing::warn!(%error, "failed to add jobs to their groups; they run when their leases expire");
             }
         }
+
         Ok(seqs)
     }
 }

@@ -1,4 +1,6 @@
-//! Finds the jobs that have the unique keys of duplicates, and raises their priorities.
+//! Finds the holders of the unique keys of duplicates, and raises their priorities.
+//!
+//! The *holder* of a unique key is the job that has it. A transaction *pins* a holder with a row lock, so that the holder does not start before the transaction ends. An *extra job* is stored without its unique key; see `NewJob::to_extra`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +18,7 @@ use crate::{
 
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The limit if the pool or a pooler may have no connection for it until the caller's transaction ends.
+/// Replaces `PATIENCE` if the pool or a pooler may have no free connection until the caller's transaction ends.
 const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Returns the queues and the unique keys as parameters.
@@ -27,15 +29,17 @@ pub(crate) fn keys<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
     ]
 }
 
-/// Returns for each job the one that has its unique key. In the caller's transaction, that job is pinned if it waits.
+/// Returns the holder of each job's unique key. In the caller's transaction, also pins the holders that are waiting.
 pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Vec<Option<JobId>>> {
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
+
     let pins = runner.outside().is_some();
     let must_pin = |job: &&NewJob| i64::from(pins && job.is_unique_until_started());
     let mut arrays = keys(jobs);
     arrays.push(Array::Counts(jobs.iter().map(must_pin).collect()));
+
     let statement = if pins {
         sql::PIN_HOLDERS
     } else {
@@ -46,15 +50,17 @@ pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Ve
 }
 
 /// Returns whether a worker has claimed the holder of one of these keys, which the caller's snapshot may not show. Without a free
-/// connection, that is unknown and counts as no.
+/// connection to check this, returns `false`.
 pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&NewJob]) -> bool {
     let Some(own) = outside.filter(|_| !jobs.is_empty()) else {
         return false;
     };
+
     let query = sqlx::query(sql!("running_holders"));
     let query = keys(jobs)
         .iter()
         .fold(query, |query, array| array.bind(query));
+
     let patience = if own.may_lack_connection() {
         SHORT_PATIENCE
     } else {
@@ -69,7 +75,7 @@ pub(crate) fn id_in(row: &str) -> Option<JobId> {
     row.split(' ').next()?.parse().ok()
 }
 
-/// Returns the holder in the row of each job, and gives it the priority of that job if that is higher.
+/// Parses the holder from each job's row. If a job has a higher priority than its holder, raises the holder to that priority.
 pub(crate) async fn read_and_raise(
     runner: &mut Runner<'_>,
     jobs: &[&NewJob],
@@ -80,6 +86,7 @@ pub(crate) async fn read_and_raise(
         // Otherwise a client that drops the rows would make the push repeat itself forever.
         return Err(Statement::unexpected(NAME, "one row per unique key", rows));
     }
+
     for to in [Priority::High, Priority::Normal] {
         let mut urgent = Vec::new();
         for (job, row) in jobs.iter().zip(rows) {
@@ -90,6 +97,7 @@ pub(crate) async fn read_and_raise(
                 urgent.push(*job);
             }
         }
+
         if !urgent.is_empty() {
             if runner.outside().is_some() {
                 // No other connection sees the holders that the caller's transaction has stored.
@@ -99,6 +107,7 @@ pub(crate) async fn read_and_raise(
             raise(runner, &urgent, to).await;
         }
     }
+
     Ok(rows.iter().map(|row| id_in(row)).collect())
 }
 
@@ -108,6 +117,7 @@ pub(crate) async fn raise_predecessors(runner: &mut Runner<'_>, jobs: &[NewJob])
     urgent.retain(|job| {
         Route::of(&job.body).priority == Priority::High && job.is_unique_until_started()
     });
+
     if !urgent.is_empty() {
         raise(runner, &urgent, Priority::High).await;
     }
@@ -121,24 +131,27 @@ async fn raise(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
     let Some(own) = runner.outside() else {
         return Box::pin(raise_committed(runner, jobs, to)).await;
     };
+
     let waits = !own.may_lack_connection();
     let own = Arc::clone(own);
     let jobs = Vec::from_iter(jobs.iter().copied().cloned());
     let task = tokio::spawn(async move {
         raise_committed(&mut Runner::Own(&own), &Vec::from_iter(&jobs), to).await;
     });
+
     if waits {
         let _ = timeout(PATIENCE, task).await;
     }
 }
 
-/// A failure is only logged, since the jobs of the call are stored.
+/// Runs `raise.sql`. A failure is only logged, since the jobs of the call are stored.
 async fn raise_committed(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
     let mut ordering_keys = Vec::new();
     for job in jobs {
         let raises_extras = to == Priority::High && job.is_unique_until_started();
         ordering_keys.push(job.ordering_key.as_deref().filter(|_| raises_extras));
     }
+
     let arrays = arrays_to_raise(jobs, to, ordering_keys);
     if let Err(error) = runner.values(sql::RAISE, &arrays).await {
         tracing::warn!(%error, "failed to raise the priority of a job");

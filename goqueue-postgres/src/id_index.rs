@@ -1,7 +1,7 @@
-//! Builds the indexes that find jobs by id, group and priority and that list records, while a large table is in use.
+//! Builds indexes on large tables that are in use. The indexes find jobs by id, group and priority, and list records.
 //!
 //! Such a build waits for all older transactions, which may take hours. Every statement works without the
-//! indexes, so only `migrate` waits. An interrupted build leaves an invalid index, which the next one replaces.
+//! indexes, so only `migrate` waits. An interrupted build leaves an invalid index, which the next build replaces.
 
 use std::time::Duration;
 
@@ -55,6 +55,7 @@ async fn missing(
         let complete: String = row.try_get(0)?;
         missing.retain(|(name, _)| *name != complete);
     }
+
     Ok(missing)
 }
 
@@ -67,10 +68,12 @@ pub(crate) async fn start(
     if !settings.auto_migrate {
         return;
     }
+
     let exists = timeout(settings.answer_timeout, exists(connection, settings));
     if !matches!(exists.await, Ok(Ok(false))) {
         return;
     }
+
     let settings = settings.clone();
     tokio::spawn(async move {
         let built = async {
@@ -78,6 +81,7 @@ pub(crate) async fn start(
             try_build(&mut connection, &settings).await?;
             connection.close().await.map_err(Fault::from)
         };
+
         if let Err(error) = built.await {
             tracing::warn!(%error, "{MISSING}; {FIX}");
         }
@@ -101,21 +105,24 @@ async fn try_build(
     connection: &mut PgConnection,
     settings: &PostgresConfig,
 ) -> Result<bool, Fault> {
-    // The lock would stay with one of the pooler's connections.
+    // The advisory lock below belongs to a session, so it would stay with one of the pooler's connections.
     if settings.pooler {
         tracing::warn!("{MISSING}; {FIX}");
         return Ok(true);
     }
+
     let lock =
         "SELECT WHERE pg_try_advisory_lock(716338463, 'goqueue_jobs'::regclass::oid::integer)";
     if connection.fetch_all(lock).await?.is_empty() {
         return Ok(false);
     }
+
     // A later schema of the search path may have the index of another program.
     let found = Location::read(connection, settings)
         .await?
         .found
         .unwrap_or_default();
+
     for (name, definition) in missing(connection, settings).await? {
         tracing::info!(name, "building an index");
         for statement in [
@@ -126,5 +133,6 @@ async fn try_build(
             connection.execute(AssertSqlSafe(statement)).await?;
         }
     }
+
     Ok(true)
 }

@@ -1,3 +1,5 @@
+//! Administration: counts, lists and changes jobs and dead letters.
+
 use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
@@ -21,7 +23,7 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
-/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a range of the index.
 const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";
@@ -37,10 +39,12 @@ impl Inspect for PostgresDriver {
         if self.settings().pooler {
             return Ok(None);
         }
-        // And one for notifications.
+
+        // The pool, plus one connection for notifications.
         let process = u64::from(self.settings().max_connections) + 1;
         let read = || rare(sql!("connection_limit"));
         let rows = self.connections().rows("diagnose", read).await?;
+
         let server = rows.first().map(|row| column::<i32>(row, "most"));
         let limits = |server: i32| ConnectionLimits::new(process, server.unsigned_abs().into());
         Ok(server.transpose()?.map(limits))
@@ -52,7 +56,8 @@ impl Inspect for PostgresDriver {
             .rows("list queues", || rare(sql!("queues")));
         let names: Result<Vec<String>> =
             rows.await?.iter().map(|row| column(row, "queue")).collect();
-        // An invalid name was inserted by hand.
+
+        // Skip invalid names, which can only have been inserted by hand.
         Ok(names?
             .iter()
             .filter_map(|name| QueueName::new(name).ok())
@@ -97,6 +102,7 @@ impl Inspect for PostgresDriver {
                 .bind(id.to_string())
         };
         let rows = self.connections().rows("look up a job", find).await?;
+
         let state = |row| column::<String>(row, "state")?.parse();
         rows.first().map(|row| job(row, state(row)?)).transpose()
     }
@@ -107,13 +113,16 @@ impl Inspect for PostgresDriver {
             let ids: Vec<String> = chunk.iter().map(JobId::to_string).collect();
             let change = || sqlx::query(sql!("run_now")).bind(queue.as_str()).bind(&ids);
             let rows = self.connections().rows("run jobs now", change).await?;
+
             // A job may be stored twice.
             let jobs = rows.iter().map(|row| column::<String>(row, "id"));
             changed += jobs.collect::<Result<BTreeSet<_>>>()?.len() as u64;
+
             if !rows.is_empty() {
                 self.wake([queue]).await;
             }
         }
+
         Ok(changed)
     }
 
@@ -172,6 +181,7 @@ impl Inspect for PostgresDriver {
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
         let mut purged = 0;
         let mut last_pass = None;
+
         loop {
             let purge = || {
                 rare(crate::sql::PURGE)
@@ -179,8 +189,10 @@ impl Inspect for PostgresDriver {
                     .bind(CHUNK as i64)
             };
             let rows = self.connections().rows("purge", purge).await?;
+
             let chunk: i64 = rows.first().map_or(Ok(0), |row| column(row, "purged"))?;
             purged += chunk.unsigned_abs();
+
             if chunk < CHUNK as i64
                 && !self
                     .pause_if_locked("purge", &rows, *last_pass.get_or_insert_with(Instant::now))
@@ -204,6 +216,7 @@ impl PostgresDriver {
             let remove = sqlx::query(statement).bind(queue.as_str());
             remove.bind(id.to_string())
         };
+
         let began = Instant::now();
         let rows = loop {
             let rows = self.connections().rows("remove a job", remove).await?;
@@ -211,12 +224,14 @@ impl PostgresDriver {
                 break rows;
             }
         };
+
         let Some(row) = rows.first() else {
             return Ok(Removal::Missing);
         };
         let Some(body) = column::<Option<Vec<u8>>>(row, "body")? else {
             return Ok(Removal::Running);
         };
+
         // The next job with its ordering key may be ready, at its former place in the queue.
         self.scan_starts().reset([queue]);
         self.wake([queue]).await;
@@ -236,6 +251,7 @@ impl PostgresDriver {
         {
             return Ok(false);
         }
+
         if since.elapsed() >= self.settings().answer_timeout {
             return Err(Error::Backend {
                 driver: crate::driver::NAME,
@@ -244,11 +260,12 @@ impl PostgresDriver {
                 source: "another transaction keeps a job locked; try again".into(),
             });
         }
+
         sleep((since.elapsed() / 2).min(Duration::from_millis(100))).await;
         Ok(true)
     }
 
-    /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
+    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window` scheduled jobs.
     async fn jobs_page(
         &self,
         queue: &QueueName,
@@ -265,6 +282,7 @@ impl PostgresDriver {
                 parts.ok_or_else(|| not_a_page(after))?
             }
         };
+
         let mut end: Option<String> = None;
         if state == JobState::Running && window.is_some() {
             let find = || {
@@ -276,6 +294,7 @@ impl PostgresDriver {
             let rows = self.connections().rows("list jobs", find).await?;
             end = rows.first().map(|row| column(row, "until")).transpose()?;
         }
+
         let list = || {
             let list = rare(sql!("peek"))
                 .bind(queue.as_str())
@@ -286,11 +305,14 @@ impl PostgresDriver {
                 .bind(end.as_deref().unwrap_or("infinity"))
         };
         let rows = self.connections().rows("list jobs", list).await?;
+
         let mut page = paged(page, &rows, |row| {
             let seq: i64 = column(row, "seq")?;
             let at: String = column(row, "visible_after")?;
             Ok((job(row, state)?, format!("{seq}/{at}")))
         })?;
+
+        // If the window has ended the page, the next page starts after the window.
         page.next = page.next.or(end.map(|end| format!("{}/{end}", i64::MAX)));
         Ok(page)
     }
@@ -305,11 +327,13 @@ impl PostgresDriver {
     ) -> Result<Page<DeadLetterInfo>> {
         let after = page.after.as_deref().unwrap_or(start);
         let after: JobId = after.parse().map_err(|_| not_a_page(after))?;
+
         let list = || {
             let list = rare(list).bind(queue.as_str());
             list.bind(after.to_string()).bind(limit(page))
         };
         let rows = self.connections().rows("list dead letters", list).await?;
+
         paged(page, &rows, |row| {
             let letter = letter(queue, row)?;
             let cursor = letter.id.to_string();
@@ -336,11 +360,13 @@ impl PostgresDriver {
                     .collect::<Result<_>>()?
             }
         };
+
         let mut changed = 0;
         for chunk in ids.chunks(CHUNK) {
             let change = || rare(statement).bind(queue.as_str()).bind(chunk);
             changed += self.connections().rows(operation, change).await?.len() as u64;
         }
+
         Ok(changed)
     }
 }
@@ -350,6 +376,7 @@ pub(crate) fn stats_of(rows: &[PgRow]) -> Result<QueueStats> {
     let Some(row) = rows.first() else {
         return Ok(QueueStats::default());
     };
+
     let count = |name| column::<i64>(row, name).map(i64::unsigned_abs);
     Ok(QueueStats {
         ready: count("ready")?,
@@ -374,6 +401,7 @@ fn job(row: &PgRow, state: JobState) -> Result<JobInfo> {
 fn letter(queue: &QueueName, row: &PgRow) -> Result<DeadLetterInfo> {
     let reason: String = column(row, "reason")?;
     let died_at = duration(column(row, "died_at")?).as_millis();
+
     Ok(DeadLetterInfo {
         id: job_id(row)?,
         queue: queue.clone(),
@@ -386,7 +414,7 @@ fn letter(queue: &QueueName, row: &PgRow) -> Result<DeadLetterInfo> {
     })
 }
 
-/// Returns one row more than the page has, to see whether there is another page.
+/// Returns the `LIMIT` of a page: one row more than its size, to see whether there is another page.
 pub(crate) fn limit(page: &PageRequest) -> i64 {
     i64::try_from(page.limit).map_or(i64::MAX, |limit| limit.saturating_add(1))
 }
@@ -400,6 +428,7 @@ pub(crate) fn paged<T>(
     let items = rows.iter().take(page.limit).map(item);
     let (items, cursors): (Vec<T>, Vec<String>) =
         items.collect::<Result<Vec<_>>>()?.into_iter().unzip();
+
     let next = cursors
         .into_iter()
         .last()

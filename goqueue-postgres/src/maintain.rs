@@ -1,3 +1,5 @@
+//! Periodic maintenance, which deletes expired rows.
+
 use std::time::Duration;
 
 use goqueue_core::{QueueName, Result, driver::Maintenance};
@@ -24,13 +26,16 @@ impl PostgresDriver {
                 .bind(secs(self.retention()))
                 .bind(LIMIT)
         };
+
         let mut letters = 0;
         let mut is_full = false;
         for row in self.connections().rows("maintain", delete).await? {
             letters = column(&row, "letters")?;
             is_full = [letters, column(&row, "holds")?, column(&row, "records")?].contains(&LIMIT);
         }
+
         self.connections().advance_sequences().await?;
+
         Ok(Maintenance {
             purged: letters.unsigned_abs(),
             next: if is_full { Duration::ZERO } else { INTERVAL },

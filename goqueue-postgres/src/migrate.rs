@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
-/// cannot use the tables any more. From the third on, each must tolerate its own result: see
+/// cannot use the tables any more. From the third on, each must be safe to run twice: see
 /// `restore_version.sql`.
 const MIGRATIONS: [&str; 9] = [
     include_str!("../migrations/0001_jobs.sql"),
@@ -36,7 +36,7 @@ const MIGRATIONS: [&str; 9] = [
 /// The schema version of this release.
 pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
 
-/// How often a migration tries to lock a table that is in use, and the pause in which others get it.
+/// How often a migration tries to lock a table that is in use, and the pause between tries, in which other statements can use the table.
 const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
 /// The condition under which migration 8 builds an optional index itself. That needs a lock on the records, which
@@ -55,19 +55,23 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     Box::pin(async move {
         let settings = PostgresConfig::of(&config)?;
         let options = config::connect_options(&config, &settings)?;
+
         let change = async {
             let mut connection = options.dial(settings.acquire_timeout).await?;
             check_server(&mut connection).await?;
             check_tables(&mut connection, &settings).await?;
+
             let from = migrate(&mut connection, &settings).await?;
             sequences::advance(&mut connection, settings.schema.as_deref()).await?;
             id_index::build(&mut connection, &options.effective(&settings)).await?;
             connection.close().await?;
+
             Ok(SchemaChange {
                 from: from.unsigned_abs(),
                 to: VERSION.max(from).unsigned_abs(),
             })
         };
+
         change.await.map_err(|fault: Fault| fault.during("migrate"))
     })
 }
@@ -79,6 +83,7 @@ pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
          DO $goqueue$\nDECLARE\n    callers_path text := current_setting('search_path');\n    \
          callers_timeout text := current_setting('lock_timeout');\nBEGIN\n"
     );
+
     if let Some(name) = PostgresConfig::of(config)?.schema {
         let quoted = schema::quoted(&name);
         let set = schema::set_local(Some(&name));
@@ -86,9 +91,11 @@ pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
             "IF to_regnamespace('{quoted}') IS NULL THEN CREATE SCHEMA {quoted}; END IF;\n{set}\n"
         );
     }
+
     for migration in MIGRATIONS.iter().skip(from as usize) {
         sql += &format!("\nEXECUTE $migration$\n{migration}$migration$;\n");
     }
+
     Ok(
         sql + "\nPERFORM set_config('search_path', callers_path, true), set_config('lock_timeout', callers_timeout, true);\nEND\n$goqueue$;\n"
     )
@@ -104,10 +111,12 @@ pub(crate) async fn prepare(
         let check = timeout(wait, async {
             check_server(connection).await?;
             check_tables(connection, settings).await?;
+
             let location = Location::read(connection, settings).await?;
             if let Some((warning, fix)) = location.warning() {
                 tracing::warn!("{warning}; {fix}");
             }
+
             let version = version(connection, &location).await?;
             if version == 0 && location.found.is_some() && !settings.auto_migrate {
                 return Err(Fault::Unusable(format!(
@@ -117,6 +126,7 @@ pub(crate) async fn prepare(
             Ok(version)
         });
         let from = check.await.map_err(|_| Fault::Silent(wait))??;
+
         if from < VERSION && settings.auto_migrate {
             migrate(connection, settings).await?;
         } else if from < VERSION {
@@ -127,10 +137,11 @@ pub(crate) async fn prepare(
         }
         Ok(())
     };
+
     prepare.await.map_err(|fault| fault.during("connect"))
 }
 
-/// Refuses servers on which the driver does not work. Returns the name of any other, with a warning if it is untested.
+/// Refuses servers on which the driver does not work. Otherwise returns the server's name, with a warning if the server is untested.
 pub(crate) async fn check_server(
     connection: &mut PgConnection,
 ) -> Result<(String, Option<String>), Fault> {
@@ -139,15 +150,18 @@ pub(crate) async fn check_server(
     let row = sqlx::raw_sql("SELECT version()").fetch_one(&mut *connection);
     let name: String = row.await?.try_get(0)?;
     let short = name.split(" on ").next().unwrap_or_default().to_owned();
+
     let refuse = |problem| Fault::Unusable(format!("{short}: {problem}"));
     if let Some(problem) = requirements::imitation(&name) {
         return Err(refuse(problem));
     }
     let warning = requirements::untested(&name).inspect(|warning| tracing::warn!("{warning}"));
+
     let query = "SELECT current_setting('server_version_num'), current_setting('server_encoding')";
     let row = sqlx::raw_sql(query).fetch_one(connection).await?;
     let number: &str = row.try_get(0)?;
     let encoding: &str = row.try_get(1)?;
+
     match refusal(number.parse().unwrap_or_default(), encoding) {
         Some(problem) => Err(refuse(problem)),
         None => Ok((short, warning)),
@@ -171,7 +185,8 @@ fn refusal(number: i32, encoding: &str) -> Option<String> {
             "expected PostgreSQL {major} or later; upgrade the server"
         ));
     }
-    // Others cannot store every error text.
+
+    // Other encodings cannot store every error text.
     (!matches!(encoding, "UTF8" | "SQL_ASCII")).then(|| {
         format!(
             "the database has the encoding {encoding}; create one with `createdb --encoding UTF8 --template template0`"
@@ -187,10 +202,12 @@ pub(crate) async fn version(
     let Some(found) = &location.found else {
         return Ok(0);
     };
+
     let version = "SELECT coalesce(max(version), 0) AS version, \
                    coalesce(max(compatible_with), 0) AS compatible_with FROM goqueue_schema";
     let version = AssertSqlSafe(schema::qualified(version, found));
     let row = sqlx::raw_sql(version).fetch_one(connection).await?;
+
     let version: i32 = row.try_get("version")?;
     let oldest: i32 = row.try_get("compatible_with")?;
     if oldest > VERSION {
@@ -199,6 +216,7 @@ pub(crate) async fn version(
              {VERSION}; upgrade this program"
         )));
     }
+
     Ok(version)
 }
 
@@ -211,13 +229,14 @@ async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Re
                 tracing::warn!(
                     "the migration waits for an open transaction that uses the tables of goqueue"
                 );
-                // Sends the rollback.
+                // sqlx sends the rollback of the dropped transaction only at the next use of the connection.
                 connection.ping().await?;
                 sleep(pause).await;
             }
             done => return done,
         }
     }
+
     migrate_once(connection, settings, false).await
 }
 
@@ -226,15 +245,17 @@ async fn migrate_once(
     settings: &PostgresConfig,
     is_first_try: bool,
 ) -> Result<i32, Fault> {
-    // Otherwise the database's default could hide what another program created while this one waited
+    // A stricter default isolation level could hide what another program created while this one waited
     // for the lock. Poolers do not accept the driver's session settings.
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
     let mut tx = connection.begin_with(begin).await?;
+
     // One program at a time, however long that takes. The number is arbitrary.
     let lock = "SET LOCAL statement_timeout = 0;".to_owned()
         + &session::no_time_limits(Scope::Transaction)
         + "SELECT pg_advisory_xact_lock(7163384699739890)";
     sqlx::raw_sql(AssertSqlSafe(lock)).execute(&mut *tx).await?;
+
     let location = Location::read(&mut tx, settings).await?;
     if let (Some(name), None) = (&settings.schema, &location.first) {
         let create = format!("CREATE SCHEMA IF NOT EXISTS {}", schema::quoted(name));
@@ -242,11 +263,13 @@ async fn migrate_once(
             .execute(&mut *tx)
             .await?;
     }
+
     if let Some(found) = &location.found {
         // What a migration adds belongs beside the tables, which may not be in the first schema.
         let beside = AssertSqlSafe(schema::set_local(Some(found)));
         sqlx::raw_sql(beside).execute(&mut *tx).await?;
     }
+
     let mut from = version(&mut tx, &location).await?;
     if from == 0 && location.found.is_some() {
         tracing::warn!("{NO_VERSION}; restoring its row");
@@ -255,6 +278,7 @@ async fn migrate_once(
             .await?;
         from = version(&mut tx, &location).await?;
     }
+
     for migration in MIGRATIONS.iter().skip(from.unsigned_abs() as usize) {
         let migration = if is_first_try {
             (*migration).to_owned()
@@ -265,6 +289,7 @@ async fn migrate_once(
             .execute(&mut *tx)
             .await?;
     }
+
     tx.commit().await?;
     Ok(from)
 }
@@ -277,8 +302,10 @@ mod tests {
     fn unsupported_servers_are_refused_by_name() {
         assert_eq!(refusal(150_018, "UTF8"), None);
         assert_eq!(refusal(180_001, "UTF8"), None);
+
         let latin = refusal(180_001, "LATIN1");
         assert!(latin.unwrap().contains("encoding LATIN1"));
+
         let old = refusal(130_009, "UTF8").unwrap();
         assert!(old.contains("expected PostgreSQL 15 or later"), "{old}");
     }

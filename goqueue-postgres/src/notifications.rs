@@ -5,10 +5,9 @@
 //! For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost: workers
 //! poll as well.
 //!
-//! A process may exit before it has sent that notification. So the first two calls for a queue in a second notify by themselves,
-//! and the second makes workers with a long `idle_poll` poll once more, for the calls that follow it.
+//! A process may exit before it has sent that notification. So the first two calls for a queue within a second notify before they return. The second call also asks workers with a long `idle_poll` to poll once more, which covers the calls that follow.
 //!
-//! The trigger is needed because the driver does not see those transactions commit. It notifies in at most two of them
+//! The trigger is needed because the driver does not see the program's transactions commit. The trigger notifies in at most two of them
 //! at a time, so that the others do not wait for the lock.
 //!
 //! What workers announce to each other goes through a second channel, which is named after the oid of the jobs table.
@@ -47,9 +46,9 @@ const CHANNEL: &str = "goqueue";
 const INTERVAL: Duration = Duration::from_millis(10);
 /// The longest text that the server accepts, in bytes.
 const MAX_TEXT: usize = 7_999;
-/// How often a silent connection is checked, unless workers poll less often, and how long that may take.
+/// How often a silent connection is checked, unless workers poll less often. Also the timeout of the check.
 const CHECK: Duration = Duration::from_secs(10);
-/// Separates the queues from their schema. Programs that do not know it ignore an invalid queue name.
+/// Separates the queues from their schema. Programs that do not know this separator ignore the schema as an invalid queue name.
 const IN_SCHEMA: &str = " @";
 
 /// Stands for the queues of transactions that are committing and do not notify.
@@ -60,7 +59,7 @@ const FOLLOW_UPS: [u32; 3] = [1, 4, 16];
 /// Asks workers to poll once more after [`ONCE_MORE_AFTER`]. A queue cannot have this name.
 const ONCE_MORE: &str = "+";
 const ONCE_MORE_AFTER: Duration = Duration::from_secs(1);
-/// For how long that covers the jobs of later calls.
+/// For how long after `ONCE_MORE` later calls may rely on the additional poll, and notify in the background.
 const COVERED: Duration = Duration::from_millis(500);
 
 /// The queues that other processes have to be told about.
@@ -103,7 +102,9 @@ impl Changes {
             sent.retain(|_, (at, _)| at.elapsed() < ONCE_MORE_AFTER);
             queues.iter().any(|queue| sent.contains_key(*queue))
         };
+
         self.notify(connections, once_more, &queues).await;
+
         let sent = queues
             .into_iter()
             .map(|queue| (queue.clone(), (began, once_more)));
@@ -121,6 +122,7 @@ impl Changes {
             }
         }
         drop(changed);
+
         if has_any {
             self.added.notify_one();
         }
@@ -152,6 +154,7 @@ impl Changes {
             + &self.suffix;
         // A text without a queue stands for all of them.
         let text = if text.len() <= MAX_TEXT { &text } else { start };
+
         let notify = || sqlx::query(sql!("notify")).bind(text);
         if let Err(error) = connections.rows("notify", notify).await {
             tracing::debug!(%error, "failed to notify other processes; they poll");
@@ -181,11 +184,13 @@ impl Listener {
     /// Runs until the future is dropped. Reconnects after errors.
     pub(crate) async fn run(self, servers: Servers) {
         let mut backoff = TransientBackoff::new();
-        // A replica refuses to listen.
+
+        // Each attempt tries the next server, since a replica refuses to listen.
         for turn in 0.. {
             match self.subscribe(&servers, turn).await {
                 Ok(mut listener) => {
                     backoff = TransientBackoff::new();
+
                     let others = Notify::new();
                     let once_more = Notify::new();
                     let error = tokio::select! {
@@ -193,6 +198,7 @@ impl Listener {
                         never = self.poll_once_more(&once_more) => match never {},
                         never = follow_up(&others, || self.dispatcher.wake_all()) => match never {},
                     };
+
                     self.set_listening(false);
                     tracing::debug!(%error, "connection for notifications lost; polling");
                 }
@@ -200,6 +206,7 @@ impl Listener {
                     tracing::debug!(%error, "failed to listen for notifications; polling");
                 }
             }
+
             sleep(backoff.next_pause()).await;
         }
     }
@@ -212,6 +219,7 @@ impl Listener {
         let silence = self.idle_poll.unwrap_or(self.poll_interval).max(CHECK);
         let probe = JobId::new().to_string();
         self.set_listening(self.idle_poll.is_none());
+
         loop {
             if !self.is_listening.load(Ordering::Acquire) {
                 let send = || sqlx::query(sql!("probe")).bind(probe.clone());
@@ -219,6 +227,7 @@ impl Listener {
                     tracing::debug!(%error, "failed to check that notifications arrive; polling");
                 }
             }
+
             while let Ok(received) = timeout(silence, listener.try_recv()).await {
                 match received {
                     Ok(Some(one)) if one.channel() == CHANNEL => {
@@ -230,6 +239,7 @@ impl Listener {
                     Err(error) => return error,
                 }
             }
+
             match timeout(CHECK, listener.execute("SELECT 1")).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return error,
@@ -252,12 +262,14 @@ impl Listener {
         {
             return;
         }
+
         if text.starts_with(OTHERS) {
             return others.notify_one();
         }
         if text.starts_with(ONCE_MORE) && self.idle_poll.is_some() {
             once_more.notify_one();
         }
+
         let names = text.split_whitespace();
         let queues: Vec<_> = names.filter_map(|name| QueueName::new(name).ok()).collect();
         if queues.is_empty() {
@@ -281,12 +293,13 @@ impl Listener {
         for row in &rows {
             channels.push(column(row, "channel")?);
         }
+
         let listening = subscribe(servers, turn, channels).await;
         listening.map_err(|fault| fault.during("listen"))
     }
 }
 
-/// The runtime of the listener may end while workers wait on another one. Those then poll as usual.
+/// The runtime of the listener may end while workers wait on another runtime. These workers then poll as usual.
 impl Drop for Listener {
     fn drop(&mut self) {
         self.set_listening(false);
@@ -300,14 +313,17 @@ pub(crate) async fn subscribe(
 ) -> Result<PgListener, Fault> {
     let hosts = servers.current(CHECK).await?;
     let options = &hosts[turn % hosts.len()];
+
     let pool = PgPoolOptions::new()
         .max_connections(1)
         .acquire_timeout(Duration::from_secs(5))
         .max_lifetime(None)
         .idle_timeout(None)
         .connect_lazy_with(options.clone());
+
     let mut listener = PgListener::connect_with(&pool).await?;
     listener.eager_reconnect(false);
+
     let listening = timeout(CHECK, listener.listen_all(channels)).await;
     listening.map_err(|_| sqlx::Error::PoolTimedOut)??;
     Ok(listener)
@@ -323,6 +339,7 @@ async fn follow_up(others: &Notify, wake: impl Fn()) -> Infallible {
         if timeout(pause, others.notified()).await.is_ok() {
             pauses = FOLLOW_UPS.iter();
         }
+
         wake();
         sleep(INTERVAL).await;
     }
@@ -337,9 +354,12 @@ mod tests {
         let others = Notify::new();
         let times = Mutex::new(Vec::new());
         let began = Instant::now();
+
         others.notify_one();
         let wake = || times.lock().push(began.elapsed().as_millis());
         let _ = timeout(CHECK, follow_up(&others, wake)).await;
+
+        // At once, and then after 1, 4 and 16 intervals of 10 ms.
         assert_eq!(*times.lock(), [0, 10, 50, 210]);
     }
 }

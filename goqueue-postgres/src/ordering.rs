@@ -9,7 +9,7 @@ use goqueue_core::{
 
 use crate::{connections::Connections, routing::visible_in};
 
-/// Returns whether [`push`] can store these jobs, and is of use for them.
+/// Returns whether [`push`] can store these jobs, and any of them has an ordering key.
 pub(crate) fn applies_to(jobs: &[NewJob]) -> bool {
     jobs.iter().any(|job| job.ordering_key.is_some()) && jobs.iter().all(|job| job.unique.is_none())
 }
@@ -26,9 +26,11 @@ pub(crate) async fn push(connections: &Connections, jobs: &[NewJob]) -> Result<V
             .bind(each(jobs, |job| job.ordering_key.as_deref()))
             .bind(each(jobs, |job| &job.body[..]))
             .bind(each(jobs, |job| {
+                // Whether an earlier job of this call has the same ordering key.
                 !keys.insert((&job.queue, &job.ordering_key))
             }))
     };
+
     connections.rows("push", insert).await?;
     Ok(each(jobs, |_| PushOutcome::Stored))
 }

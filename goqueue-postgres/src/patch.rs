@@ -15,6 +15,7 @@ impl PostgresDriver {
             let starts = [0].into_iter().chain(ends).take(patch.changes.len());
             let (expected_at, expected) = split(&patch.expected);
             let (changed_at, changes) = split(&patch.changes);
+
             sqlx::query(sql!("patch_record"))
                 .bind(patch.key.kind)
                 .bind(&*patch.key.id)
@@ -28,6 +29,7 @@ impl PostgresDriver {
                 .bind(changes)
                 .bind(place(patch.end()))
         };
+
         let rows = self.connections().rows("write records", statement).await?;
         let value = |row| column::<Vec<u8>>(row, "value").map(|value| patch.result(value));
         rows.first().map(value).transpose()

@@ -55,6 +55,7 @@ pub(crate) async fn push_with(
         runner.values(sql!("push"), &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
+
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
     loop {
         let missing = |at: &usize| outcomes[*at].is_none();
@@ -65,12 +66,14 @@ pub(crate) async fn push_with(
             }
             return Ok(outcomes.into_iter().flatten().collect());
         }
+
         let found =
             push_or_find(runner, left.iter().map(|at| &jobs[*at]).collect(), attempts).await;
         let found = match found {
             Err(error) if left.len() < jobs.len() => refused(&left, error),
             found => found?,
         };
+
         for (at, outcome) in left.into_iter().zip(found) {
             outcomes[at] = outcome;
         }
@@ -85,6 +88,7 @@ pub(crate) async fn push_or_find(
     attempts: &AttemptsById,
 ) -> Result<Vec<Option<PushOutcome>>> {
     let mut stored = push_unique(runner, &jobs, attempts).await?;
+
     // A job that appears twice in a batch is its own duplicate.
     let is_stored = |job: &&NewJob| job.unique.is_none() || stored.remove(&job.id);
     let is_stored: Vec<bool> = jobs.iter().map(is_stored).collect();
@@ -92,11 +96,13 @@ pub(crate) async fn push_or_find(
     let duplicates: Vec<_> = each
         .filter_map(|(job, is_stored)| (!is_stored).then_some(*job))
         .collect();
+
     // An error must not hide that the other jobs are stored.
     let found = match holders::find(runner, &duplicates).await {
         Ok(found) => Vec::from_iter(found.into_iter().map(|id| id.map(PushOutcome::Duplicate))),
         Err(error) => refused(&duplicates, error),
     };
+
     let mut found = found.into_iter();
     let outcome = |is_stored| {
         if is_stored {
@@ -126,6 +132,7 @@ async fn push_unique(
         jobs.iter().map(|job| unique_key(job)).collect(),
     ));
     arrays.push(Array::Seconds(jobs.iter().map(hold).collect()));
+
     let earlier = || jobs.iter().map(|job| attempts.get(&job.id));
     arrays.extend([
         Array::Counts(
@@ -145,6 +152,8 @@ async fn push_unique(
                 .collect(),
         ),
     ]);
+
+    // Two calls that insert the same keys in different orders could deadlock.
     let is_sorted = jobs
         .iter()
         .filter_map(|job| Some((job.queue.as_str(), unique_key(job)?)))
@@ -154,6 +163,7 @@ async fn push_unique(
     } else {
         sql::PUSH_UNIQUE
     };
+
     let keys = BTreeSet::from_iter(jobs.iter().copied().filter_map(row_key));
     let ids = runner.values_taking_keys(statement, keys, arrays).await?;
     ids.iter().map(|id| id.parse()).collect()
@@ -179,8 +189,7 @@ pub(crate) fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
 }
 
 impl PostgresDriver {
-    /// Stores a job that is due now and has no keys under a lease, unless other jobs of its queue
-    /// are ready.
+    /// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its queue are ready.
     pub(crate) async fn store_leased(
         &self,
         job: NewJob,
@@ -188,6 +197,7 @@ impl PostgresDriver {
     ) -> Result<Option<Reserved>> {
         let place = self.scan_starts().bypass(&job.queue).unwrap_or(FRONT);
         let token = random_token();
+
         let insert = || {
             sqlx::query(sql!("push_leased"))
                 .bind(job.queue.as_str())
@@ -198,16 +208,18 @@ impl PostgresDriver {
                 .bind(place)
         };
         let rows = self.connections().rows("push", insert).await?;
+
         let leased = rows.iter().find_map(|row| {
             column::<Option<i64>>(row, "token").ok()??;
             column::<i64>(row, "seq").ok()
         });
         let Some(seq) = leased else {
-            // This statement may have found a job before the start of the next search.
+            // This statement may have found a job before the start of the next scan.
             self.scan_starts().rewind(&job.queue, place);
             self.wake([&job.queue]).await;
             return Ok(None);
         };
+
         let delivery = Delivery {
             id: job.id,
             group: None,

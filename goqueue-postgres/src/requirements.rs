@@ -22,7 +22,7 @@ const IMITATIONS: [(&str, &str, &str); 3] = [
         "it does not enforce unique constraints, which the keys of jobs rely on",
     ),
 ];
-/// Such servers that are not known to be unsafe.
+/// Other servers with the protocol of PostgreSQL. They are untested, but not known to be unsafe.
 const UNTESTED: [&str; 7] = [
     "Greenplum",
     "Cloudberry",
@@ -58,6 +58,7 @@ pub(crate) async fn problem(
     let row = sqlx::raw_sql(AssertSqlSafe(query))
         .fetch_one(connection)
         .await?;
+
     let name = |column| row.try_get::<Option<String>, _>(column);
     Ok(if row.try_get("skips_triggers")? {
         Some((

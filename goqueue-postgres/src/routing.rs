@@ -53,6 +53,7 @@ impl Routing for PostgresDriver {
     async fn ready_priorities(&self, queue: &QueueName) -> Result<ReadyPriorities> {
         let sort = || sqlx::query(sql::SORT).bind(queue.as_str()).bind(MOST);
         let row = &self.connections().rows("claim", sort).await?[0];
+
         let [high, normal, low] = ["high", "normal", "low"].map(|name| column(row, name));
         Ok(ReadyPriorities::new(
             [high?, normal?, low?],
@@ -78,16 +79,18 @@ impl Routing for PostgresDriver {
                 .bind(queue)
                 .bind(search.ordering_key)
         };
+
         let mut ids = Vec::new();
         for row in self.connections().rows("read a unique key", find).await? {
             if search.matches(column(&row, "body")?) {
                 ids.push(job_id(&row)?);
             }
         }
+
         Ok(ids)
     }
 
-    /// Need not wait: no further transaction pins a job that is claimed or postponed, or has lost its key.
+    /// Ignores `waits`: once a job is claimed or postponed, or has lost its key, no further transaction pins it (see `holders.rs`).
     async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
         let start = || {
             sqlx::query(sql!("start_holders"))
@@ -97,6 +100,7 @@ impl Routing for PostgresDriver {
                 .bind(Vec::from_iter(jobs.iter().map(|job| job.frees_key)))
         };
         let row = &self.connections().rows("read a unique key", start).await?[0];
+
         let pinned: Vec<i64> = column(row, "pinned")?;
         Ok((1..)
             .take(jobs.len())
@@ -116,6 +120,7 @@ impl Routing for PostgresDriver {
                 .bind(ordering_key)
                 .bind(limit as i64)
         };
+
         let rows = self.connections().rows("list jobs", list).await?;
         rows.iter()
             .map(|row| column::<Vec<u8>>(row, "body").map(Bytes::from))

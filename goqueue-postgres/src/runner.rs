@@ -22,7 +22,7 @@ pub(crate) enum Runner<'a> {
     Own(&'a Arc<Connections>),
     /// In the caller's transaction, whose search path may lack the schema of the driver.
     Given(&'a mut PgConnection, &'a Arc<Connections>),
-    /// The same through another client than sqlx.
+    /// In the caller's transaction, through a client other than sqlx.
     Client(&'a mut dyn SqlClient, &'a Arc<Connections>),
 }
 
@@ -49,39 +49,45 @@ impl<'a> Runner<'a> {
                     statement,
                     own.schema(),
                 ))));
+
                 // Not prepared by name, since the connection may lead to a pooler.
                 let rows = query.persistent(false).fetch_all(&mut **connection).await;
                 rows.map_err(|error| Fault::from(error).during("push"))?
             }
             Self::Client(client, own) => {
+                // A `SqlClient` binds every parameter as text.
                 let sql = (1..=arrays.len()).fold(statement.to_owned(), |sql, n| {
                     sql.replace(&format!("${n}::"), &format!("${n}::text::"))
                 });
+
                 let values = arrays.iter().map(Array::to_text).collect();
                 let statement = Statement::new(qualified(&sql, own.schema()), values, true);
                 return statement.run(*client, NAME).await;
             }
         };
+
         rows.iter().map(|row| column(row, "value")).collect()
     }
 
-    /// Does the same for a statement that may wait for the key of an open transaction. Adds the parameter with its lock timeout.
+    /// Like `values`, for a statement that may wait for the key of an open transaction. Adds the parameter with its lock timeout.
     pub(crate) async fn values_taking_keys(
         &mut self,
         statement: &'static str,
         keys: BTreeSet<RowKey>,
         mut arrays: Vec<Array<'_>>,
     ) -> Result<Vec<String>> {
-        // The caller's transaction needs no permit: it waits on its own connection, and may be what the other calls wait for.
+        // The caller's transaction needs no permit: it waits on its own connection, and the calls that have the permits may be waiting for it.
         let Self::Own(own) = self else {
             arrays.push(Array::Texts(Vec::new()));
             return self.values(statement, &arrays).await;
         };
+
         let query = |lock_timeout: Option<&'static str>| {
             let query = sqlx::query(statement);
             let query = arrays.iter().fold(query, |query, array| array.bind(query));
             query.bind(lock_timeout.as_slice())
         };
+
         let rows = own.rows_taking_keys(keys, query).await?;
         rows.iter().map(|row| column(row, "value")).collect()
     }

@@ -38,6 +38,7 @@ impl Location {
         let row = sqlx::raw_sql(AssertSqlSafe(query))
             .fetch_one(connection)
             .await?;
+
         Ok(Self {
             found: row.try_get("found")?,
             first: row.try_get("first")?,
@@ -48,6 +49,7 @@ impl Location {
     pub(crate) fn warning(&self) -> Option<(String, String)> {
         let found = self.found.as_ref()?;
         let first = self.first.as_ref()?;
+
         (found != first).then(|| {
             let warning = format!(
                 "using the tables in schema `{found}`, although the `search_path` starts with `{first}`"

@@ -1,8 +1,8 @@
-//! Sequences that are behind their tables, since logical replication copies only rows. New jobs would sort before older
+//! Advances sequences that are behind their tables, which happens because logical replication copies only rows. New jobs would otherwise sort before older
 //! ones, and block their ordering keys.
 //!
-//! A running program may be switched to the copy, so each new connection checks them. Behind a pooler, the connections
-//! outlast such a switch, and maintenance checks them too.
+//! A running program may be switched to the copy, so each new connection checks the sequences. Behind a pooler, the connections
+//! outlast such a switch, so maintenance checks the sequences too.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 
@@ -16,7 +16,7 @@ use crate::{
 pub(crate) const BEHIND: &str = "GQ001";
 pub(crate) const FIX: &str = "run `goqueue migrate` as the owner of the tables";
 
-/// Advances the sequences that are behind. Fails if the user may not.
+/// Advances the sequences that are behind. Fails if the user lacks the privilege.
 pub(crate) async fn advance(
     connection: &mut PgConnection,
     schema: Option<&str>,

@@ -61,8 +61,9 @@ impl Servers {
         settings: &PostgresConfig,
     ) -> Result<Self, ConfigError> {
         let is_own = [NAME, "postgresql", "memory"].contains(&&*config.driver.scheme());
-        // Otherwise the callback is that of another server.
+        // If the configuration names another driver, its password callback belongs to another server.
         let config = if is_own { config } else { &Config::default() };
+
         let password = config.password(NAME, settings.password_file.as_deref())?;
         let credentials = Credentials::new(config.driver.clone(), password);
         Ok(Self::of(hosts_of(&pool), credentials, Some(pool), settings))
@@ -101,7 +102,7 @@ impl Servers {
         settings
     }
 
-    /// Returns whether a new connection may succeed where one has failed like this, because it has another login.
+    /// Returns whether a new connection may avoid this fault, because it may log in with other credentials.
     pub(crate) fn needs_new_login(&self, fault: &Fault) -> bool {
         fault.is_denial() && (self.0.pool.is_some() || self.0.credentials.password().is_some())
     }
@@ -119,14 +120,16 @@ impl Servers {
         if self.verifies_only_ca() {
             tls::ensure_provider();
         }
+
         let credentials = &self.0.credentials;
         let login = credentials.login(wait).await.map_err(Fault::NoLogin)?;
         let hosts = match &self.0.pool {
             Some(pool) => Ok(hosts_of(pool)),
             None => credentials.options(url::parse).await,
         };
+
         let with_login = |options: PgConnectOptions| {
-            // Poolers refuse it as a parameter of its own. The session has it.
+            // Poolers refuse `extra_float_digits` as a startup parameter. `Session` sets it instead.
             let options = options.extra_float_digits(None);
             match &login {
                 None => options,
@@ -136,6 +139,7 @@ impl Servers {
                 },
             }
         };
+
         let hosts = hosts.map_err(Fault::NoLogin)?.all;
         Ok(hosts.into_iter().map(with_login).collect())
     }
@@ -145,10 +149,11 @@ impl Servers {
         let hosts = self.current(wait).await?;
         let count = hosts.len();
         let wait = match self.0.hosts.connect_timeout {
-            // Callers would give up before the next host has its turn.
+            // With a longer timeout, callers would give up before the next host is tried.
             Some(given) if count > 1 => given.min(wait),
             given => given.unwrap_or(wait),
         };
+
         let mut faults = Vec::new();
         let in_turn = hosts.iter().enumerate().cycle();
         for (at, host) in in_turn.skip(self.0.first.load(Relaxed)).take(count) {
@@ -161,7 +166,8 @@ impl Servers {
             });
             self.0.first.store((at + 1) % count, Relaxed);
         }
-        // A wrong password says more than a host that is down.
+
+        // Prefer a permanent fault: a wrong password says more than a host that is down.
         faults.sort_by_key(Fault::is_transient);
         Err(faults.remove(0))
     }
@@ -169,6 +175,7 @@ impl Servers {
     async fn connect(&self, host: &PgConnectOptions) -> Result<PgConnection, Fault> {
         let mut connection = self.open(host).await?;
         self.0.credentials.note_success();
+
         if self.0.hosts.must_write {
             let row = sqlx::raw_sql("SHOW transaction_read_only")
                 .fetch_one(&mut connection)
@@ -178,9 +185,11 @@ impl Servers {
                 return Err(Fault::ReadOnly(address(host)));
             }
         }
+
         if self.is_pooled() {
             self.session().check_url(&mut connection).await?;
         }
+
         Ok(connection)
     }
 
@@ -189,6 +198,7 @@ impl Servers {
         if self.is_pooled() {
             return host.connect().await;
         }
+
         let connection = match self.session().added_to(host.clone()).connect().await {
             Ok(mut connection) => {
                 if self.session().is_set(&mut connection).await? {
@@ -200,6 +210,7 @@ impl Servers {
             Err(error) if refuses_options(&error) => host.connect().await?,
             Err(error) => return Err(error),
         };
+
         if !self.0.is_pooled.swap(true, Relaxed) {
             tracing::warn!("{}; {}", session::DROPPED, session::FIX);
         }

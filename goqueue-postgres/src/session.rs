@@ -15,8 +15,9 @@ pub(crate) const DROPPED: &str = "a pooler or a proxy does not pass on the drive
 pub(crate) const FIX: &str = "set `postgres.pooler = true`, and `postgres.listen_url` for notifications; or connect \
      to the server itself, which saves three round trips per statement";
 
-/// The size of the tables changes all the time: a plan that was made while they were empty would otherwise scan all
-/// of them later. The pool closes idle connections by itself.
+/// The settings that only apply to whole sessions.
+///
+/// `enable_seqscan` is off, since a plan that was made while a table was empty would scan the whole table later. `idle_session_timeout` is off, since the pool closes idle connections by itself.
 const OF_SESSIONS: [(&str, &str); 4] = [
     ("default_transaction_isolation", "read committed"),
     ("enable_seqscan", "off"),
@@ -59,17 +60,20 @@ impl Session {
             ("goqueue.notify", "off".into()),
             ("lock_timeout", config.lock_timeout().to_string()),
         ];
-        // The driver gives up first. A shorter limit of the role would fail every large call.
+
+        // The limit is long enough that the driver times out first. A shorter limit of the role would fail every large call.
         let limit = config.answer_timeout.as_millis() * 2 + config.lock_timeout();
         for name in ["statement_timeout", "idle_in_transaction_session_timeout"] {
             let limit = limit.min(i32::MAX as u128).to_string();
             settings.extend(given(name).is_none().then_some((name, limit)));
         }
+
         let mut of_url = Vec::from_iter(given("role").map(|role| ("role", role)));
         match &config.schema {
             Some(name) => settings.push(("search_path", schema::quoted(name))),
             None => of_url.extend(given("search_path").map(|path| ("search_path", path))),
         }
+
         Self { settings, of_url }
     }
 
@@ -91,10 +95,11 @@ impl Session {
     /// Returns whether a connection has the settings.
     pub(crate) async fn is_set(&self, connection: &mut PgConnection) -> sqlx::Result<bool> {
         let row = match sqlx::raw_sql(sql!("session")).fetch_one(connection).await {
-            // Such a server is refused by name later.
+            // A server that fails this query is refused later, with an error that names it.
             Err(sqlx::Error::Database(_)) => return Ok(false),
             row => row?,
         };
+
         let own = self.settings.iter().map(|(name, value)| (*name, &**value));
         Ok(OF_SESSIONS.into_iter().chain(own).all(|(name, value)| {
             let found = row.try_get::<Option<&str>, _>(name);
@@ -107,6 +112,7 @@ impl Session {
         for (name, value) in &self.of_url {
             let show = sqlx::AssertSqlSafe(format!("SHOW {name}"));
             let row = sqlx::raw_sql(show).fetch_one(&mut *connection).await?;
+
             // A pooler that tracks a setting may write it in another way.
             let bare = |text: &str| text.replace([' ', '"'], "");
             if bare(row.try_get(0)?) != bare(value) {
@@ -116,6 +122,7 @@ impl Session {
                 )));
             }
         }
+
         Ok(())
     }
 }

@@ -1,3 +1,5 @@
+//! Extends and ends leases.
+
 use std::{collections::HashSet, time::Duration};
 
 use goqueue_core::{
@@ -15,7 +17,7 @@ use crate::{
     sql,
 };
 
-/// How much a replaced token grows. `end_leases.sql` tells jobs apart by `seq # token`. The jobs of a claim share their token, so a
+/// The number that is added to a token to replace it. `end_leases.sql` tells jobs apart by `seq # token`. The jobs of a claim share their token, so a
 /// change of its low bits would give two of them the same number.
 const TOKEN_STEP: i64 = 1 << 32;
 
@@ -32,6 +34,7 @@ impl PostgresDriver {
                 .bind(tokens.clone());
             leases.bind(secs(by))
         };
+
         let rows = self.connections().rows("extend", extend).await?;
         outcomes(leases.iter(), &rows)
     }
@@ -45,6 +48,7 @@ impl PostgresDriver {
                 .bind(TOKEN_STEP)
         };
         self.connections().rows("extend", replace).await?;
+
         let mut leases = leases.to_vec();
         for lease in &mut leases {
             if let Some(old) = Delivery::of(lease) {
@@ -52,6 +56,7 @@ impl PostgresDriver {
                 lease.token = Delivery { token, ..*old }.into();
             }
         }
+
         Ok(leases)
     }
 
@@ -63,6 +68,7 @@ impl PostgresDriver {
                 .bind(tokens.clone());
             lease.bind(body.to_vec())
         };
+
         let rows = self.connections().rows("restart", restart).await?;
         Ok(if rows.is_empty() {
             LeaseOutcome::Lost
@@ -78,6 +84,7 @@ impl PostgresDriver {
         let leases = || settlements.iter().map(|one| &one.lease);
         let verdicts = || settlements.iter().map(|one| &one.verdict);
         let (seqs, tokens) = keys(leases());
+
         let left: Vec<_> = settlements.iter().map(groups::left_by).collect();
         let frees_places = left.iter().any(Option::is_some);
         let ack = if leases().filter_map(Delivery::of).any(|one| one.is_ordered) {
@@ -85,10 +92,12 @@ impl PostgresDriver {
         } else {
             sql::ACK
         };
+
         let settle = || {
             if !frees_places && verdicts().all(|verdict| *verdict == Verdict::Ack) {
                 return sqlx::query(ack).bind(seqs.clone()).bind(tokens.clone());
             }
+
             let delays: Vec<_> = verdicts().map(|verdict| delay(verdict).map(secs)).collect();
             let errors: Vec<_> = verdicts()
                 .map(|verdict| error(verdict).map(storable))
@@ -98,11 +107,13 @@ impl PostgresDriver {
                 _ => None,
             });
             let reasons: Vec<_> = reasons.collect();
+
             let statement = if frees_places {
                 sql::SETTLE_GROUPS
             } else {
                 sql::SETTLE
             };
+
             let leases = sqlx::query(statement)
                 .bind(seqs.clone())
                 .bind(tokens.clone());
@@ -113,7 +124,9 @@ impl PostgresDriver {
                 settle
             }
         };
+
         let rows = self.connections().rows("settle", settle).await?;
+
         for Settlement { lease, verdict } in settlements {
             let Some(&Delivery {
                 is_ordered, place, ..
@@ -121,17 +134,21 @@ impl PostgresDriver {
             else {
                 continue;
             };
+
             if is_ordered || delay(verdict) == Some(Duration::ZERO) {
                 // A job may be ready at its former place in the queue.
                 self.scan_starts().rewind(&lease.queue, place);
             }
+
             if is_ordered || delay(verdict).is_some() {
                 self.wake_soon([&lease.queue]);
             }
         }
+
         if frees_places {
             self.wake_soon(leases().map(|lease| &lease.queue));
         }
+
         outcomes(leases(), &rows)
     }
 }
@@ -162,6 +179,7 @@ pub(crate) fn outcomes<'a>(
 ) -> Result<Vec<LeaseOutcome>> {
     let key = |row| Ok((column::<i64>(row, "seq")?, column::<i64>(row, "token")?));
     let mut valid = rows.iter().map(key).collect::<Result<HashSet<_>>>()?;
+
     let outcome = |lease| {
         let delivery = Delivery::of(lease);
         if delivery.is_some_and(|one| valid.remove(&(one.seq, one.token))) {
@@ -170,5 +188,6 @@ pub(crate) fn outcomes<'a>(
             LeaseOutcome::Lost
         }
     };
+
     Ok(leases.map(outcome).collect())
 }

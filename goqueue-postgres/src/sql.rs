@@ -122,7 +122,7 @@ const RUN_HEAD: &str = sql!("parts/run_head");
 pub(crate) const RUNS: &str = sql!("runs", head = RUN_HEAD);
 pub(crate) const RUNS_WITH_TAG: &str = sql!("runs_with_tag", head = RUN_HEAD);
 pub(crate) const RUNS_OF_JOBS: &str = sql!("runs_of_jobs", head = RUN_HEAD);
-/// Its other slots are filled for each call.
+/// `list_runs` fills the slots `{column}` and `{condition}` for each call.
 pub(crate) const RUNS_WITH: &str = sql!("runs_with", head = RUN_HEAD);
 
 // How statements read the route of a job. `goqueue_core::job::Route` describes its bytes.
@@ -135,12 +135,13 @@ const HAS_GROUP: &str =
 
 /// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the whole length.
 ///
-/// The compiler interprets this, and calls are slow there. So most bytes are copied without one.
+/// This runs at compile time, where function calls are slow. So most bytes are copied without a call.
 const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
     let mut text: &[u8] = text.as_bytes();
     let mut value: &[u8] = &[];
     let room = out.len();
     let mut length = 0;
+
     loop {
         if let ([], [b'{', ..]) = (value, text)
             && let Some(found) = slot_at(text, slots)
@@ -148,6 +149,7 @@ const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
             (value, text) = found;
             continue;
         }
+
         let byte = match (value, text) {
             ([byte, rest @ ..], _) => {
                 value = rest;
@@ -159,6 +161,7 @@ const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
             }
             ([], []) => return length,
         };
+
         if length < room {
             out[length] = byte;
         }
@@ -180,7 +183,7 @@ const fn slot_at<'a>(
     None
 }
 
-/// That of the standard library is not `const`.
+/// Like `strip_prefix` of the standard library, which is not `const`.
 const fn strip_prefix<'a>(text: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
     match (text, prefix) {
         (_, []) => Some(text),

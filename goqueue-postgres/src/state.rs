@@ -1,3 +1,5 @@
+//! The state store: records that processes share.
+
 use std::{
     collections::HashSet,
     time::{Duration, SystemTime, UNIX_EPOCH},
@@ -52,6 +54,7 @@ impl StateStore for PostgresDriver {
                 WriteCondition::Absent => Some(NONE),
                 WriteCondition::Version(version) => Some(version.cast_signed()),
             });
+
             sqlx::query(sql!("write_records"))
                 .bind(kinds.clone())
                 .bind(ids.clone())
@@ -61,12 +64,14 @@ impl StateStore for PostgresDriver {
                 .bind(wakes.collect::<Vec<_>>())
                 .bind(replaces.collect::<Vec<_>>())
         };
+
         let rows = self.connections().rows("write records", write).await?;
         let key = |row| Ok((column(row, "kind")?, column(row, "id")?));
         let written = rows
             .iter()
             .map(key)
             .collect::<Result<HashSet<(&str, &str)>>>()?;
+
         let outcome = |key: &RecordKey| {
             if written.contains(&(key.kind, &*key.id)) {
                 WriteOutcome::Done
@@ -103,6 +108,7 @@ impl StateStore for PostgresDriver {
             take.bind(kinds.clone()).bind(ids.clone()).bind(secs(hold))
         };
         let rows = self.connections().rows("read due records", take).await?;
+
         let mut due = DueRecords {
             now: SystemTime::now(),
             records: Vec::with_capacity(keys.len()),
@@ -114,6 +120,7 @@ impl StateStore for PostgresDriver {
             let next = column::<Option<f64>>(row, "next")?.map(duration);
             due.next = [due.next, next].into_iter().flatten().min();
         }
+
         Ok(due)
     }
 
@@ -131,6 +138,7 @@ impl StateStore for PostgresDriver {
     async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
         let after = page.after.clone().unwrap_or_default();
         let (kind, id) = after.split_once('/').unwrap_or_default();
+
         let scan = || {
             rare(sql!("scan_records"))
                 .bind(kind)
@@ -138,6 +146,7 @@ impl StateStore for PostgresDriver {
                 .bind(limit(&page))
         };
         let rows = self.connections().rows("list records", scan).await?;
+
         paged(&page, &rows, |row| {
             let kind: &str = column(row, "kind")?;
             let id: &str = column(row, "id")?;
@@ -162,6 +171,7 @@ impl StateStore for PostgresDriver {
                 .bind(limit(&page))
         };
         let rows = self.connections().rows("list records", list).await?;
+
         paged(&page, &rows, |row| {
             let id: String = column(row, "id")?;
             Ok(((id.clone(), record(row)?), id))
@@ -175,7 +185,7 @@ fn split<'a>(keys: impl IntoIterator<Item = &'a RecordKey>) -> (Vec<&'a str>, Ve
     keys.into_iter().map(key).unzip()
 }
 
-/// Returns the record of a row that has none if it does not exist.
+/// Returns the record in a row; `None` if the version is NULL, which means that the record does not exist.
 fn found(row: &PgRow) -> Result<Option<Record>> {
     match column::<Option<i64>>(row, "version")? {
         None => Ok(None),

@@ -1,4 +1,6 @@
 //! Stores and removes jobs, and stores records, in the caller's own transaction.
+//!
+//! `holders.rs` explains the terms *holder*, *pin* and *extra job*.
 
 use std::slice;
 
@@ -61,7 +63,7 @@ impl PostgresDriver {
             return Ok(Removal::Running);
         }
 
-        // If a worker claims the job just now, the statement leaves it, but keeps its lock. That would
+        // If a worker claims the job just now, the statement does not delete the row, but keeps it locked. The lock would
         // block the acknowledgement. A connection without a transaction has no savepoints.
         let has_savepoint = runner.values(SAVEPOINT, &[]).await.is_ok();
         let is_taken = runner.values(sql::REMOVE_JOB_IN, &job).await? == ["0"];
@@ -97,6 +99,7 @@ impl PostgresDriver {
             expires_in,
             wakes_in,
         ];
+
         let mut runner = self.runner_on(connection)?;
         match &runner.values(sql!("insert_record"), &row).await?[..] {
             [inserted] => Ok(inserted == "1"),
@@ -113,7 +116,7 @@ impl PostgresDriver {
     }
 }
 
-/// Stores jobs in order. One with `unique_until_started` becomes an extra job if taking its key might wait.
+/// Stores jobs in order. A job with `unique_until_started` becomes an extra job if taking its key might wait.
 async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
     let until_started = jobs
@@ -124,6 +127,7 @@ async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
     if until_started.is_empty() {
         return store(runner, jobs).await;
     }
+
     if let [job] = jobs {
         let mut arrays = push::arrays(&[job]);
         arrays.push(Array::Texts(vec![push::unique_key(job)]));
@@ -131,10 +135,12 @@ async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
             return Ok(vec![PushOutcome::Stored]);
         }
     }
+
     let rows = runner
         .values(sql::TRY_KEYS, &holders::keys(&until_started))
         .await?;
     let pinned = holders::read_and_raise(runner, &until_started, &rows).await?;
+
     let mut tried = pinned.into_iter().zip(rows);
     let mut duplicates = Vec::new();
     let mut left = Vec::new();
@@ -147,6 +153,7 @@ async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
             left.push(job.clone());
         }
     }
+
     let mut stored = store(runner, &left).await?.into_iter();
     Ok(duplicates
         .into_iter()
@@ -157,15 +164,15 @@ async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
 /// Stores jobs in order.
 ///
 /// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed since the snapshot. So the jobs
-/// are stored under a savepoint, and split until that duplicate is alone. This happens after any error, because a `SqlClient` does
+/// are stored under a savepoint, and a batch that fails is halved until the failing duplicate is alone. This happens after any error, because a `SqlClient` does
 /// not report error codes.
 ///
-/// The snapshot may also show a job as waiting that is running by now. Its pin would block the call that acknowledges it, with all other
-/// jobs of that call, so it is rolled back too. The check follows the pin: a worker that claims the job later notices the pin.
+/// The snapshot may also show a job as waiting that is running by now. A pin on that job would block the call that acknowledges it, with all other jobs of that call, so the pin is rolled back too. The check follows the pin: a worker that claims the job later notices the pin.
 async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.is_empty() {
         return Ok(Vec::new());
     }
+
     let keys = jobs.iter().filter(|job| job.unique.is_some()).count();
     let is_read_committed = keys > 0 && runner.values(LEVEL, &[]).await? == ["read committed"];
     if keys == 0
@@ -175,17 +182,21 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
     {
         return push::push(runner, jobs).await;
     }
+
     if is_read_committed {
         return store_all_or_none(runner, jobs).await;
     }
+
     let mut outcomes = Vec::new();
     let mut parts = vec![jobs];
     while let Some(part) = parts.pop() {
         let pushed = push::push(runner, part).await;
         let pushed =
             pushed.and_then(|all| all.into_iter().map(checked).collect::<Result<Vec<_>>>());
+
         let duplicates = plain_duplicates(part, pushed.as_deref().unwrap_or_default());
         let pins_running = holders::is_any_running(runner.outside(), &duplicates).await;
+
         match pushed {
             Ok(stored) if !pins_running => outcomes.extend(stored),
             pushed => match (runner.values(ROLL_BACK, &[]).await, pushed, part) {
@@ -201,11 +212,13 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
                 _ => parts.extend(part.chunks(part.len().div_ceil(2)).rev()),
             },
         }
+
         runner.values(RELEASE, &[]).await?;
         if !parts.is_empty() {
             runner.values(SAVEPOINT, &[]).await?;
         }
     }
+
     Ok(outcomes)
 }
 
@@ -220,6 +233,7 @@ async fn store_all_or_none(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
         let mut left = Vec::from_iter((0..jobs.len()).filter(|at| outcomes[*at].is_none()));
         let some = Vec::from_iter(left.iter().map(|at| &jobs[*at]));
         let tried = push::push_or_find(runner, some, &AttemptsById::new()).await?;
+
         if tried.iter().all(Option::is_some) {
             for (at, outcome) in left.into_iter().zip(tried) {
                 outcomes[at] = outcome.map(checked).transpose()?;
@@ -227,13 +241,16 @@ async fn store_all_or_none(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
             runner.values(RELEASE, &[]).await?;
             return Ok(outcomes.into_iter().flatten().collect());
         }
+
         runner.values(ROLL_BACK, &[]).await?;
         runner.values(RELEASE, &[]).await?;
+
         left.retain(|at| jobs[*at].unique.is_some());
         let keyed = Vec::from_iter(left.iter().map(|at| &jobs[*at]));
         for (at, holder) in left.into_iter().zip(holders::find(runner, &keyed).await?) {
             outcomes[at] = holder.map(PushOutcome::Duplicate);
         }
+
         runner.values(SAVEPOINT, &[]).await?;
     }
 }
@@ -253,6 +270,7 @@ fn plain_duplicates<'a>(jobs: &'a [NewJob], outcomes: &[PushOutcome]) -> Vec<&'a
             duplicates.push(job);
         }
     }
+
     duplicates
 }
 
@@ -267,12 +285,14 @@ async fn store_after_conflict(
         }
         return Ok(holder.map(PushOutcome::Duplicate));
     }
+
     // The holder has ended, so the key is free unless it is held. A push would try to pin the holder of a held key, and fail again.
     runner.values(ROLL_BACK, &[]).await?;
     let held = runner
         .values(sql!("lock_hold"), &holders::keys(&[job]))
         .await?;
     runner.values(ROLL_BACK, &[]).await?;
+
     match held.first() {
         Some(holder) => Ok(Some(PushOutcome::Duplicate(holder.parse()?))),
         None => Ok(push::push(runner, slice::from_ref(job)).await?.pop()),
@@ -282,9 +302,11 @@ async fn store_after_conflict(
 /// Returns the job that has the key in the snapshot. Fails if that job has ended since.
 async fn live_holder(runner: &mut Runner<'_>, job: &NewJob) -> Result<Option<JobId>> {
     let mut arrays = holders::keys(&[job]);
+    // Sets `must_pin`, which pins the holder even if it is running.
     arrays.push(Array::Counts(vec![1]));
     runner.values(sql::PIN_HOLDERS, &arrays).await?;
-    // That lock was only the check. It would delay the end of a job that is known to be running.
+
+    // The pin only checked that the holder still exists. Keeping the lock would delay the end of a job that is known to be running.
     runner.values(ROLL_BACK, &[]).await?;
     Ok(holders::find(runner, &[job]).await?.pop().flatten())
 }

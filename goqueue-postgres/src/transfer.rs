@@ -53,7 +53,9 @@ impl Transfer for PostgresDriver {
         if jobs.is_empty() {
             return Ok(true);
         }
+
         self.remember([to]).await?;
+
         let ids = Vec::from_iter(jobs.iter().map(|job| job.id.to_string()));
         let place = |job: &MovedJob| i32::try_from(job.name_from_end).unwrap_or(i32::MAX);
         let places = Vec::from_iter(jobs.iter().map(place));
@@ -64,13 +66,15 @@ impl Transfer for PostgresDriver {
                 .bind(&ids)
                 .bind(&places)
         };
+
         let rows = self.connections().rows_unless_locked("move jobs", move_all);
         let has_moved = !rows.await?.is_empty();
         if has_moved {
-            // In the source, other jobs may have got the places of their groups.
+            // The moved jobs have left their groups, which may have unblocked other jobs of the source queue.
             self.scan_starts().reset([from]);
             self.wake([from, to]).await;
         }
+
         Ok(has_moved)
     }
 
@@ -88,8 +92,10 @@ impl Transfer for PostgresDriver {
                 .bind(vec![&priority.as_str().as_bytes()[..1]])
                 .bind(vec![offset(priority)])
         };
+
         let rows = self.connections().rows("move jobs", change).await?;
         self.scan_starts().reset([queue]);
+
         // A job may be stored twice.
         Ok(rows
             .iter()
@@ -99,6 +105,7 @@ impl Transfer for PostgresDriver {
     }
 }
 
+/// One pass of an export over a queue.
 struct Pass {
     driver: PostgresDriver,
     queue: QueueName,
@@ -125,23 +132,27 @@ impl Export for Pass {
                     .map(|row| column(row, "seq").map(i64::cast_unsigned));
                 self.snapshot.fill(limit, seqs.collect::<Result<_>>()?);
             }
+
             let seqs = self.snapshot.unread().iter().map(|seq| seq.cast_signed());
             let seqs: Vec<_> = seqs.collect();
             if seqs.is_empty() {
                 return Ok(Vec::new());
             }
+
             let read = || {
                 rare(sql!("export"))
                     .bind(seqs.clone())
                     .bind(ExportedJob::PAGE_BYTES as i64)
             };
             let rows = connections.rows(EXPORT, read).await?;
+
             self.page = rows
                 .iter()
                 .map(|row| column(row, "seq"))
                 .collect::<Result<_>>()?;
             self.snapshot
                 .pass(self.page.last().map(|seq| seq.cast_unsigned()));
+
             if !rows.is_empty() {
                 return rows.iter().map(|row| exported(row, &self.queue)).collect();
             }
@@ -150,10 +161,12 @@ impl Export for Pass {
 
     async fn remove(&mut self, positions: &[usize]) -> Result<usize> {
         self.snapshot.note_removal();
+
         let seqs: Vec<_> = positions.iter().map(|at| self.page[*at]).collect();
         let remove = || rare(crate::sql::EXPORT_REMOVE).bind(seqs.clone());
         let began = Instant::now();
         self.removed.clear();
+
         loop {
             let rows = self.driver.connections().rows(REMOVE, remove).await?;
             self.removed
@@ -181,6 +194,7 @@ fn exported(row: &PgRow, queue: &QueueName) -> Result<ExportedJob> {
         ordering_key: column(row, "ordering_key")?,
         unique: column::<Option<String>>(row, "unique_key")?.map(UniqueKey::new),
     };
+
     let mut exported = ExportedJob::new(job, column::<i64>(row, "seq")?.unsigned_abs());
     let number = |name| column::<i32>(row, name).map(|number| number.max(0).cast_unsigned());
     exported.set_attempts(

@@ -44,31 +44,36 @@ enum Roots {
     Variable,
 }
 
-/// Errors never quote the URL, since any part may be a misplaced secret.
+/// Parses a URL. Errors never quote the URL, since any part may be a misplaced secret.
 pub(crate) fn parse(url: &DriverUrl) -> Result<Hosts, String> {
     let scheme = url.scheme();
     if !SCHEMES.contains(&scheme.as_str()) {
         return Err(format!("expected {URL_FORM}, got scheme `{scheme}`"));
     }
+
     let url = DatabaseUrl::parse(url)?;
     let mut parts = Parts::default();
     parts.pass("application_name", "goqueue");
     parts.pass("user", &url.user);
     parts.pass("password", &url.password);
     parts.pass("dbname", &url.database);
+
     // With a socket as an option, this host still selects the line of the password file.
     if !url.hosts[0].0.starts_with('/') {
         parts.pass("host", &url.hosts[0].0);
     }
     (parts.hosts, parts.ports) = url.hosts.into_iter().unzip();
+
     parts.roots = match env::var("PGSSLROOTCERT").as_deref() {
         Ok("system") => Some(Roots::System),
         Ok("") | Err(_) => None,
         Ok(_) => Some(Roots::Variable),
     };
+
     for option in &url.options {
         parts.read(option)?;
     }
+
     let hosts = parts.hosts.len();
     let ports = parts.ports.len();
     if ports != 1 && ports != hosts {
@@ -76,6 +81,7 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<Hosts, String> {
             "expected one port, or one for each host, got {ports} for {hosts}"
         ));
     }
+
     let all = parts.hosts.iter().zip(parts.ports.iter().cycle());
     parts.servers.all = all
         .map(|(host, port)| parts.server(host, *port))
@@ -130,7 +136,7 @@ impl Parts {
                     "`disable`, `allow`, `prefer`, `require`, `verify-ca` or `verify-full`",
                 ));
             }
-            // Never weakens an `sslmode`.
+            // Inserted first, so that an explicit `sslmode` overrides it and is never weakened.
             ("ssl", "true") | ("requiressl", "1") => {
                 self.passed.insert(0, ("sslmode".into(), "require".into()));
             }
@@ -140,13 +146,13 @@ impl Parts {
                 self.roots = Some(Roots::File);
             }
             (key @ ("sslcert" | "sslkey"), _) => self.pass(key, option.file()?),
-            // The driver meets these anyway.
+            // The driver satisfies these options anyway.
             ("channelbinding" | "gssencmode", "prefer" | "disable")
             | ("sslminprotocolversion", "TLSv1" | "TLSv1.1" | "TLSv1.2")
             | ("sslmaxprotocolversion", "TLSv1.3")
             | ("sslcertmode", "allow")
             | ("sslsni", "1") => {}
-            // These tune a client, and the driver tunes its own.
+            // These options tune a client. The driver ignores them, and uses its own settings.
             (
                 "clientencoding"
                 | "fallbackapplicationname"
@@ -164,6 +170,7 @@ impl Parts {
             ("sslminprotocolversion", _) => return instead("set it on the server"),
             _ => option.skip(NAME, "sslmode=verify-full")?,
         }
+
         Ok(())
     }
 
@@ -172,18 +179,21 @@ impl Parts {
         query.extend_pairs(&self.passed);
         query.extend_pairs((!host.is_empty()).then_some(("host", host)));
         query.extend_pairs(port.map(|port| ("port", port.to_string())));
+
         let mut options: PgConnectOptions = format!("postgres://?{}", query.finish())
             .parse()
             .map_err(|_| format!("invalid URL; expected {URL_FORM}"))?;
+
         // The directory of a socket may be relative.
         let socket = Path::new(host).join(format!(".s.PGSQL.{}", options.get_port()));
         if host.contains('/') || (!host.is_empty() && socket.exists()) {
             options = options.socket(host);
         }
+
         Ok(self.with_roots(options.disable_statement_logging()))
     }
 
-    /// sqlx ignores the roots unless the mode asks to verify.
+    /// Applies the root certificates and a matching `sslmode`. sqlx ignores the roots unless the mode asks to verify.
     fn with_roots(&self, options: PgConnectOptions) -> PgConnectOptions {
         use PgSslMode::{Allow, Disable, Prefer, Require, VerifyCa, VerifyFull};
 
@@ -235,6 +245,7 @@ mod tests {
             assert_eq!(servers.all[0].get_username(), "app");
             assert_eq!(servers.all[0].get_database(), Some("shop"));
         }
+
         let url = read("app:a+b&c@d%23@h/shop").unwrap().all[0].to_url_lossy();
         assert_eq!(url.password(), Some("a%2Bb%26c%40d%23"));
     }

@@ -18,7 +18,7 @@ pub(crate) struct Channel {
     /// The nodes to subscribe at, in turn. A cluster forwards each text to all of them.
     nodes: Vec<ConnectionInfo>,
     connector: Connector,
-    /// If set, they name the node.
+    /// If set, the subscription goes to the primary that the sentinels name, instead of `nodes`.
     sentinels: Option<Arc<Sentinels>>,
     response_timeout: Duration,
 }
@@ -54,6 +54,7 @@ impl Channel {
         if let Some(sentinels) = &self.sentinels {
             return self.at(&sentinels.primary().await?.0).await;
         }
+
         let mut failure = "no server is known".into();
         for node in &self.nodes {
             match self.at(node).await {
@@ -61,6 +62,7 @@ impl Channel {
                 Err(error) => failure = error,
             }
         }
+
         Err(failure)
     }
 

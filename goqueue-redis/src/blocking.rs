@@ -51,6 +51,7 @@ impl Blocking for RedisDriver {
         command.arg(most);
         let reply = self.0.connection.run("list groups", &GROUP_IDS, &command);
         let (ids, is_complete): (Vec<String>, bool) = reply.await?;
+
         let ids = ids.iter().filter_map(|id| GroupId::parse(id));
         Ok((ids.collect(), is_complete))
     }
@@ -83,9 +84,11 @@ impl Blocking for RedisDriver {
             let mut command = WAKE_GROUP.command(&self.0.prefix, queue);
             command.arg(group.to_string()).arg(millis(within));
             command.arg(from).arg(passed);
+
             let connection = &self.0.connection;
             next = (connection.run("resume a group", &WAKE_GROUP, &command)).await?;
         }
+
         Ok(())
     }
 }

@@ -1,3 +1,5 @@
+//! Leases ready jobs with `lua/claim.lua`.
+
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -24,8 +26,9 @@ const MOST_BYTES: usize = 4 << 20;
 impl Inner {
     /// Claims jobs with one call per queue.
     pub(crate) async fn claim(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
-        // Before anything starts the listener again.
+        // Check first that the driver is open, since `hears` would restart the listener of a closed driver.
         let _call = self.connection.gate.enter()?;
+
         let claims = request
             .queues
             .iter()
@@ -39,8 +42,9 @@ impl Inner {
         most: usize,
         request: &ClaimRequest,
     ) -> Result<Claim> {
-        // Asked first: jobs pushed after the claim are then notified, or polled for soon.
+        // Check the subscription before claiming. A job that is pushed after the claim then causes a notification, or is found by an early poll.
         let is_notified = !request.wait.is_zero() && self.hears(queue);
+
         let token = new_token();
         let mut has_old = false;
         let mut has_more_old = false;
@@ -54,11 +58,14 @@ impl Inner {
                 .arg(has_old)
                 .arg(request.max_bytes.unwrap_or(MOST_BYTES).min(MOST_BYTES))
                 .arg(request.priority.map(Priority::as_str));
+
             match self.connection.run("claim", &CLAIM, &command).await? {
                 Some(reply) => break reply,
+                // The queue has jobs in layout 1 (see `layout.rs`). Move some of them, and claim again.
                 None => (has_old, has_more_old) = (true, self.move_some(queue).await?),
             }
         };
+
         if newer > 0 {
             self.warn_of_newer(queue);
         }
@@ -69,6 +76,8 @@ impl Inner {
         // Programs that write layout 1 notify on another channel.
         let poll_interval = self.poll_pause(is_notified && !has_old);
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
+
+        // As in `claim.lua`, each token ends in twice the job's position. The lowest bit is left for `has_keys`.
         let tokens = (token + 2..).step_by(2);
         let mut jobs = Vec::with_capacity(records.len());
         let mut without_place = Vec::new();
@@ -79,6 +88,7 @@ impl Inner {
                 jobs.push(reserved(queue, record, token));
             }
         }
+
         let has_joined = !without_place.is_empty() && self.join_groups(queue, &without_place).await;
         Ok(Claim {
             jobs,

@@ -64,16 +64,18 @@ impl Cluster {
         let current = Arc::clone(&self.current.read());
         let reply = current.connection.clone().req_packed_command(command).await;
         let reply = reply.and_then(Value::extract_error);
+
         if reply
             .as_ref()
             .is_err_and(|error| may_be_failover(error) || is_wrong_login(error))
         {
             current.failed.notify_one();
         }
+
         reply
     }
 
-    /// Sends a command to one master, on a connection of its own. Returns nil beyond the last one.
+    /// Sends a command to one master, on a connection of its own. Returns nil if there is no master with this index.
     pub(crate) async fn send_to(&self, master: usize, command: &Cmd) -> RedisResult<Value> {
         let node = self.current.read().masters.get(master).cloned();
         match node {
@@ -91,10 +93,12 @@ impl Cluster {
         loop {
             let current = Arc::clone(&self.current.read());
             current.failed.notified().await;
+
             while let Err(error) = self.replace(&current).await {
                 tracing::debug!(%error, "failed to reconnect to the cluster; retrying");
                 sleep(SEARCH_PAUSE).await;
             }
+
             drop(current);
             sleep(SEARCH_PAUSE).await;
         }
@@ -108,6 +112,7 @@ impl Cluster {
             // which would stop all calls whenever it tries to reach that master.
             try_join_all(masters.iter().map(|node| self.nodes.open(node))).await?;
         }
+
         let new = self.nodes.connect(topology).await?;
         *self.current.write() = new;
         Ok(())
@@ -128,6 +133,7 @@ impl Nodes {
         for node in &*self.reported.lock() {
             add(&mut nodes, node);
         }
+
         let (topology, _) = select_ok(nodes.iter().map(|node| Box::pin(self.ask(node)))).await?;
         self.reported.lock().clone_from(&topology.all);
         Ok(topology)
@@ -139,15 +145,17 @@ impl Nodes {
             .arg("SLOTS")
             .query_async(&mut connection)
             .await?;
-        // The user needs no permission for this.
+
+        // An error is ignored, so the user needs no permission for `CLUSTER INFO`.
         let state: RedisResult<String> = cmd("CLUSTER")
             .arg("INFO")
             .query_async(&mut connection)
             .await;
         if state.is_ok_and(|state| state.contains("cluster_state:fail")) {
-            // It may be cut off from the others, and know nothing of a failover.
+            // This node may be cut off from the others, and know nothing of a failover. Let another node reply first.
             sleep(SECOND_OPINION).await;
         }
+
         let mut masters = Vec::new();
         let mut all = Vec::new();
         for range in &slots {
@@ -162,6 +170,7 @@ impl Nodes {
                 }
             }
         }
+
         Ok(Topology {
             source: node.clone(),
             masters,
@@ -177,7 +186,8 @@ impl Nodes {
     async fn connect(&self, topology: Topology) -> RedisResult<Arc<Connected>> {
         let settings = &self.settings;
         let source = settings.connector.with_login(&topology.source).await?;
-        // The client would also retry commands whose reply was lost, and push jobs twice.
+
+        // No retries: the client would also retry commands whose reply was lost, and push jobs twice.
         let mut builder = ClusterClient::builder([source])
             .retries(0)
             .connection_timeout(settings.connect_timeout)
@@ -186,6 +196,7 @@ impl Nodes {
         if let Some(certificates) = settings.connector.certificates()? {
             builder = builder.certs(certificates);
         }
+
         let failed = Arc::new(Notify::new());
         if settings.connector.may_change() {
             // The client reconnects with the credentials that it began with, so it is replaced.
@@ -197,12 +208,14 @@ impl Nodes {
                 Ok::<_, Infallible>(())
             });
         }
-        // It connects to one node, reads the slots, and connects to the others, of which some may be silent.
+
+        // The client connects to one node, reads the slots, and connects to the others, of which some may be silent.
         let limit = settings
             .connect_timeout
             .saturating_mul(2)
             .saturating_add(settings.response_timeout);
         let connected = timeout(limit, builder.build()?.get_async_connection()).await;
+
         Ok(Arc::new(Connected {
             connection: connected.map_err(io::Error::from)??,
             masters: topology.masters,
@@ -211,17 +224,19 @@ impl Nodes {
     }
 }
 
-/// Returns the node of an entry of `CLUSTER SLOTS`. Without a host, it has that of `source`.
+/// Returns the node of an entry of `CLUSTER SLOTS`. An entry without a host has the host of `source`.
 fn reported_by(source: &ConnectionInfo, entry: &Value) -> Option<ConnectionInfo> {
     let [its_host, its_port, ..] = entry.as_sequence()? else {
         return None;
     };
+
     let mut address = source.addr().clone();
     let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) =
         &mut address
     else {
         return None;
     };
+
     *port = from_redis_value_ref(its_port).ok()?;
     match from_redis_value_ref::<Option<String>>(its_host)
         .ok()?
@@ -231,6 +246,7 @@ fn reported_by(source: &ConnectionInfo, entry: &Value) -> Option<ConnectionInfo>
         Some("?") => return None,
         Some(name) => *host = name.into(),
     }
+
     Some(source.clone().set_addr(address))
 }
 

@@ -1,7 +1,7 @@
 //! Checks that the server runs all commands that a worker needs.
 //!
 //! A script that meets a forbidden or renamed command stops halfway, and keeps its earlier writes. So a worker does not
-//! start without them. Other programs may need fewer, and are not checked.
+//! start if a command is missing. Other programs may need fewer, and are not checked.
 
 use std::sync::atomic::Ordering;
 
@@ -28,17 +28,19 @@ impl Inner {
         let Some(share) = first.filter(|_| !self.has_commands.load(Ordering::Relaxed)) else {
             return self.claim(request).await;
         };
+
         let checked = match Box::pin(self.check_commands(&share.queue)).await {
             // The node of this queue may be down while others work.
             Err(error) if error.is_transient() && self.is_cluster => false,
             checked => checked.map(|()| true)?,
         };
+
         let claims = self.claim(request).await.map_err(refusal)?;
         self.has_commands.store(checked, Ordering::Relaxed);
         Ok(claims)
     }
 
-    /// Makes the error of a read one that stops a starting worker, which reads its pauses before it claims.
+    /// Turns a denied read into a configuration error, until the commands have been checked. This stops a starting worker, which reads its pauses before its first claim.
     pub(crate) fn refuse_at_start(&self, error: Error) -> Error {
         if self.has_commands.load(Ordering::Relaxed) {
             error
@@ -53,6 +55,7 @@ impl Inner {
         script.arg(include_str!("lua/commands.lua")).arg(1);
         script.arg(key(&self.prefix, queue, "probe"));
         script.arg(Vec::from_iter(CALLS.split(", ")));
+
         let errors = self.connection.send("run a script", &script).await;
         let errors: Vec<(String, String)> = errors.map_err(refusal)?;
         let denied = errors.iter().filter(|(_, error)| is_denial(error));
@@ -60,6 +63,7 @@ impl Inner {
         if missing.is_empty() {
             return Ok(());
         }
+
         let problem = format!(
             "a worker needs commands that the user may not run, or that the server has renamed or \
              disabled: `{}`",
@@ -73,6 +77,7 @@ fn refusal(error: Error) -> Error {
     if error.is_transient() || !is_denial(&error.to_string()) {
         return error;
     }
+
     let problem = format!("the user lacks a permission, or the server lacks a command: {error}");
     ConfigError::new("driver", problem).into()
 }
@@ -89,6 +94,7 @@ mod tests {
         let others = ["HSCAN", "LMOVE", "LPOP", "LPOS", "LSET"];
         let tried = CALLS.split(", ").filter_map(|call| call.split(' ').next());
         let known = Vec::from_iter(tried.chain(others));
+
         for file in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/lua")).unwrap() {
             let source = fs::read_to_string(file.unwrap().path()).unwrap();
             for call in source.split("redis.call('").skip(1) {

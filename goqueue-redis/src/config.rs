@@ -112,6 +112,7 @@ impl Settings {
     pub(crate) fn of(config: &Config) -> Result<Self> {
         let table: RedisConfig = config.driver_table(NAME)?;
         check_prefix(&table.prefix)?;
+
         let idle_poll = config.worker.idle_poll.unwrap_or_default();
         for (key, given) in [
             ("redis.response_timeout", table.response_timeout),
@@ -123,9 +124,11 @@ impl Settings {
                 return Err(ConfigError::new(key, problem).into());
             }
         }
+
         let password = config.password(NAME, table.password_file.as_deref())?;
         let (servers, primary) = parse_url(&config.driver, password.is_some())?;
         check_certificates(&table, &servers)?;
+
         let connector = Connector::new(&table, password);
         let sentinels = |name| Sentinels::new(name, &servers, &table, &connector);
         Ok(Self {
@@ -173,6 +176,7 @@ fn check_prefix(prefix: &str) -> Result<(), ConfigError> {
     if (1..=MAX_PREFIX).contains(&prefix.len()) && prefix.bytes().all(fits) {
         return Ok(());
     }
+
     let problem = format!(
         "expected 1 to {MAX_PREFIX} ASCII letters, digits, `_`, `-`, `.` or `:`, got `{prefix}`"
     );
@@ -195,6 +199,7 @@ fn check_certificates(table: &RedisConfig, servers: &Servers) -> Result<(), Conf
             "requires a URL with TLS: `rediss://`, `rediss-cluster://` or `rediss-sentinel://`";
         return Err(ConfigError::new(*key, problem));
     }
+
     match client(servers.nodes[0].clone(), certificates(table)?) {
         Ok(_) => Ok(()),
         Err(error) => Err(ConfigError::new("redis", error.to_string())),
@@ -204,6 +209,7 @@ fn check_certificates(table: &RedisConfig, servers: &Servers) -> Result<(), Conf
 pub(crate) fn certificates(table: &RedisConfig) -> Result<Option<TlsCertificates>, ConfigError> {
     let [ca, cert, client_key] =
         certificate_files(table).map(|(key, file)| read(key, file.as_ref()));
+
     let client_tls = match (cert?, client_key?) {
         (None, None) => None,
         (Some(client_cert), Some(client_key)) => Some(ClientTlsConfig {
@@ -219,6 +225,7 @@ pub(crate) fn certificates(table: &RedisConfig) -> Result<Option<TlsCertificates
             return Err(ConfigError::new("redis.client_cert_file", problem));
         }
     };
+
     let root_cert = ca?;
     let is_any = root_cert.is_some() || client_tls.is_some();
     Ok(is_any.then_some(TlsCertificates {
@@ -232,12 +239,14 @@ fn read(key: &str, file: Option<&PathBuf>) -> Result<Option<Vec<u8>>, ConfigErro
     let read = std::fs::read(file).map_err(|error| {
         ConfigError::new(key, format!("failed to read `{}`: {error}", file.display()))
     })?;
+
     if !read.windows(11).any(|window| window == b"-----BEGIN ") {
         return Err(ConfigError::new(
             key,
             format!("`{}` is not a PEM file", file.display()),
         ));
     }
+
     Ok(Some(read))
 }
 
@@ -288,6 +297,7 @@ mod tests {
                 "config key `redis.ca_file`: requires a URL with TLS",
             ),
         ];
+
         for (line, expected) in cases {
             let error = settings(&format!("{URL}[redis]\n{line}\n")).err().unwrap();
             assert!(error.starts_with(expected), "{error}");
@@ -306,6 +316,7 @@ mod tests {
                 "`redis.ca_file`: `/dev/null` is not a PEM file",
             ),
         ];
+
         for (line, expected) in cases {
             let toml = format!("driver = \"rediss://127.0.0.1\"\n[redis]\n{line}\n");
             let error = settings(&toml).err().unwrap();

@@ -1,6 +1,6 @@
 //! The connection to a server or a cluster.
 //!
-//! A connection only works while the runtime that has opened it runs, so each runtime has its own. One on a background
+//! A connection only works while the runtime that has opened it runs, so each runtime has its own. A connection on a background
 //! runtime would add two thread switches to every call.
 
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
@@ -43,14 +43,14 @@ pub(crate) struct Connection {
     client: AnyClient,
     open: RwLock<HashMap<runtime::Id, Arc<Open>>>,
     response_timeout: Duration,
-    /// Whether the password comes from a file or a callback, which may soon have the right one.
+    /// Whether the password comes from a file or a callback, so that a rejected login may soon work again.
     password_changes: bool,
     pub(crate) gate: Gate,
 }
 
 #[expect(clippy::large_enum_variant, reason = "a driver has only one")]
 enum AnyClient {
-    /// With a key that does not exist, if the server may be a read-only replica.
+    /// The last field is set if a read-only replica is accepted. It names an unused key, for testing that the replica refuses writes.
     Server(ConnectionInfo, Connector, Option<String>),
     Sentinels(Arc<Sentinels>, Connector),
     Cluster(Arc<Nodes>),
@@ -99,9 +99,11 @@ impl Connection {
         if settings.servers.has_tls() {
             crate::tls::ensure_provider();
         }
+
         let mut client = AnyClient::new(settings);
         let mut open = client.connect(false).await;
-        // Only at the start: a program that has had a primary must not read older data after a failover.
+
+        // Accept a replica only at the start: a program that has had a primary must not read older data after a failover.
         if let (Err(error), AnyClient::Server(_, _, unused_key)) = (&open, &mut client)
             && error.detail() == Some(IS_REPLICA)
         {
@@ -111,6 +113,7 @@ impl Connection {
                 tracing::warn!("connected to a read-only replica: only calls that read will work");
             }
         }
+
         let open = open.map_err(|error| connect_error(settings, &error))?;
         Ok(Self {
             client,
@@ -146,6 +149,7 @@ impl Connection {
         if reply.as_ref().err().and_then(RedisError::code) == Some("NOSCRIPT") {
             reply = self.send_with_retries(&script.with_source(command)).await;
         }
+
         self.convert(operation, reply)
     }
 
@@ -160,7 +164,7 @@ impl Connection {
         self.convert(operation, reply)
     }
 
-    /// Sends a command to the master with this number. Returns `None` beyond the last one.
+    /// Sends a command to the master with this number. Returns `None` if there is no such master.
     pub(crate) async fn send_to<T: FromRedisValue>(
         &self,
         operation: &'static str,
@@ -175,6 +179,7 @@ impl Connection {
                 AnyConnection::Server(_) => Ok(Value::Nil),
             }
         };
+
         self.convert(operation, reply.await)
     }
 
@@ -198,25 +203,30 @@ impl Connection {
     async fn send_with_retries(&self, command: &Cmd) -> RedisResult<Value> {
         let began = Instant::now();
         let mut may_renew = self.password_changes;
+
         for pause in RETRY_PAUSES {
             match self.send_once(command).await {
                 Err(error) if is_temporary(&error) && began.elapsed() < self.response_timeout => {
                     tracing::debug!(%error, "server temporarily unavailable; retrying");
                     sleep(Duration::from_millis(pause)).await;
                 }
-                // The new connection may have another user. A script that was stopped halfway has another code.
+                // Retry once, since the new connection may log in as another user. This is safe: a script that was stopped halfway fails with another code.
                 Err(error) if may_renew && error.code() == Some("NOPERM") => may_renew = false,
                 reply => return reply,
             }
         }
+
         self.send_once(command).await
     }
 
     async fn send_once(&self, command: &Cmd) -> RedisResult<Value> {
         let open = self.current().await?;
+
+        // The guard only fires if this future is dropped before the reply arrives.
         let pending = Pending(&open.abandoned);
         let reply = open.to.send(command).await;
         mem::forget(pending);
+
         // After other errors, a cluster replaces its connection by itself.
         if let Err(error) = &reply
             && ((self.password_changes && is_forbidden(error))
@@ -224,6 +234,7 @@ impl Connection {
         {
             self.replace(Some(&open)).await?;
         }
+
         reply
     }
 
@@ -238,8 +249,9 @@ impl Connection {
 
     /// Replaces the connection of the caller's runtime, unless another call has done so. Returns the current one.
     async fn replace(&self, old: Option<&Arc<Open>>) -> RedisResult<Arc<Open>> {
-        // Boxed, since it would be part of the future of every call.
+        // Boxed, since this future would otherwise enlarge the future of every call.
         let new = Box::pin(self.client.connect(true)).await?;
+
         let is_old = |open: &Arc<Open>| old.is_some_and(|old| Arc::ptr_eq(open, old));
         let mut all = self.open.write();
         // Also forgets the runtimes that have ended.
@@ -253,6 +265,7 @@ impl Open {
         let abandoned = Arc::new(Notify::new());
         let watching = to.clone().watch(Arc::clone(&abandoned));
         let watcher = AbortOnDropHandle::new(tokio::spawn(watching));
+
         Arc::new(Self {
             to,
             abandoned,
@@ -290,6 +303,7 @@ impl AnyConnection {
                 sleep(CHECK_PAUSE).await;
             }
         };
+
         match &self {
             Self::Server(_) => check.await,
             Self::Cluster(cluster) => tokio::join!(check, cluster.follow()).0,
@@ -306,6 +320,7 @@ impl AnyClient {
                 None => Self::Server(settings.servers.nodes[0].clone(), connector, None),
             };
         }
+
         Self::Cluster(Arc::new(Nodes::new(settings)))
     }
 
@@ -325,10 +340,12 @@ impl AnyClient {
                 ));
             }
         };
+
         let server = Server::new(connector.clone(), node, unused_key);
         if !is_lazy {
             server.connected().await?;
         }
+
         Ok(Open::new(AnyConnection::Server(server), failover))
     }
 }
@@ -342,14 +359,17 @@ fn connect_error(settings: &Settings, error: &RedisError) -> Error {
     if lacks_resp3(error) {
         return ConfigError::new("driver", NO_RESP3).into();
     }
+
     // A sentinel has no databases.
     if text.contains("unknown command") && text.contains("SELECT") {
         return ConfigError::new("driver", IS_SENTINEL).into();
     }
+
     let primary = settings.sentinels.as_ref().and_then(|all| all.address());
     if error.is_timeout() && primary.is_none() {
         return to_error("connect", error.clone(), settings.connect_timeout);
     }
+
     let servers = match primary {
         Some(address) => format!("primary {address}"),
         None => settings.servers.to_string(),

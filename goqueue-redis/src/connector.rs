@@ -1,4 +1,4 @@
-//! The password and the certificates of a new connection. They are read for each one, since they may have changed.
+//! The password and the certificates of a new connection. They are read for each connection, since they may have changed.
 
 use std::{io, sync::Arc};
 
@@ -41,6 +41,7 @@ impl Connector {
         let Some(password) = &self.password else {
             return Ok(node.clone());
         };
+
         let limit = self.table.connect_timeout;
         let login = timeout(limit, password.get()).await.map_err(|_| {
             io::Error::other(format!(
@@ -48,6 +49,7 @@ impl Connector {
             ))
         })?;
         let login = login.map_err(io::Error::other)?;
+
         let mut settings = node.redis_settings().clone().set_password(login.expose());
         if let Some(user) = login.user() {
             settings = settings.set_username(user);

@@ -1,3 +1,5 @@
+//! A dead-letter sink on Redis, for workers on any driver.
+
 use std::fmt;
 
 use async_trait::async_trait;
@@ -71,6 +73,7 @@ impl DeadLetters for RedisDeadLetters {
             error: dead_error(dead.reason, &dead.error),
             body: dead.body,
         };
+
         let mut command = DEAD_STORE.command(&self.0.0.prefix, &dead.queue);
         command.arg(record);
         let () = self
@@ -78,7 +81,8 @@ impl DeadLetters for RedisDeadLetters {
             .0
             .run_push(&dead.queue, &DEAD_STORE, &command)
             .await?;
-        // There may be no worker that deletes expired ones.
+
+        // Delete expired dead letters here, since no worker may be maintaining this server.
         self.0.maintain(&[dead.queue]).await?;
         Ok(())
     }

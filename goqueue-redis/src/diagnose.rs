@@ -47,10 +47,12 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 return vec![Finding::problem("configuration", error.to_string(), fix)];
             }
         };
+
         let connection = match Connection::log_in(&config, &mut settings).await {
             Ok(connection) => connection,
             Err(error) => return vec![unreachable(&settings, &error)],
         };
+
         let mut findings = vec![reachable(&connection, &settings).await];
         if let Some(sentinels) = &settings.sentinels {
             findings.extend(sentinels.diagnose().await);
@@ -65,27 +67,31 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 "correct the URL",
             )];
         }
+
         findings.extend(info::diagnose(&connection).await);
         findings.extend(cluster(&connection, &settings).await);
         findings.push(notifications(&connection, &settings).await);
         findings.push(clock(&connection).await);
         findings.push(lease(&config, &settings));
+
         let infos = Info::of(&connection).await.unwrap_or_default();
         let policy = worst_policy(&infos);
         let driver = RedisDriver::new(connection, settings, policy.map(Into::into));
         if policy.is_none_or(|policy| Evicts::of(policy) == Evicts::ExpiringKeys) {
             findings.push(driver.0.diagnose_expiries().await);
         }
+
         findings.push(records(&driver).await);
         findings.extend(layout::diagnose(&driver).await);
         findings.push(commands(&driver).await);
         findings.push(permissions(&driver).await);
+
         explain_memory(&driver, &infos, &mut findings).await;
         findings
     })
 }
 
-/// Adds to the finding about a full server what fills it.
+/// Extends the finding about a full server with the data that takes the most memory.
 async fn explain_memory(driver: &RedisDriver, infos: &[Info], findings: &mut [Finding]) {
     let is_full =
         |one: &&mut Finding| one.check == info::MEMORY && one.status >= FindingStatus::Warning;
@@ -106,6 +112,7 @@ fn unreachable(settings: &Settings, error: &Error) -> Finding {
     let text = error.to_string();
     let primary = settings.sentinels.as_ref().and_then(|all| all.address());
     let servers = primary.unwrap_or_else(|| settings.servers.to_string());
+
     if text.contains(IS_REPLICA) {
         let fix = match settings.sentinels {
             Some(_) => "wait for the end of the failover, or correct `sentinel monitor`",
@@ -113,6 +120,7 @@ fn unreachable(settings: &Settings, error: &Error) -> Finding {
         };
         return Finding::problem("role", text, fix);
     }
+
     let fix = match error {
         _ if text.contains(DISAGREE) => "correct `sentinel monitor` on the sentinels that are wrong, or remove them from the URL".into(),
         _ if text.contains("failed to get the password") => "make the password available to this process".into(),
@@ -135,6 +143,7 @@ fn unreachable(settings: &Settings, error: &Error) -> Finding {
              that both or neither use TLS (`rediss://`)"
         ),
     };
+
     Finding::problem("reachable", text, fix)
 }
 
@@ -143,24 +152,28 @@ async fn reachable(connection: &Connection, settings: &Settings) -> Finding {
     if let Err(error) = connection.send::<()>("ping", &cmd("PING")).await {
         return unreachable(settings, &error);
     }
+
     let took = asked.elapsed();
     let timeout = settings.response_timeout;
     let found = format!("responded in {took:.1?}");
     if took < timeout / 5 {
         return Finding::good("reachable", found);
     }
+
     let found = format!("{found}; `redis.response_timeout` is {timeout:?}");
     let fix = "find out what slows the server down (`redis-cli --latency`, `SLOWLOG GET`), or raise \
                `redis.response_timeout`";
     Finding::warning("reachable", found, fix)
 }
 
-/// Checks that all slots are served. Returns nothing for a single server, as the URL says.
+/// Checks that all slots are served. Returns `None` if the URL is for a single server, and the server is not a cluster node.
 async fn cluster(connection: &Connection, settings: &Settings) -> Option<Finding> {
     const CHECK: &str = "cluster slots";
+
     let reply = connection
         .send("read slots", cmd("CLUSTER").arg("INFO"))
         .await;
+
     if !settings.servers.is_cluster {
         // A single server rejects the command.
         reply.ok()?;
@@ -168,6 +181,7 @@ async fn cluster(connection: &Connection, settings: &Settings) -> Option<Finding
         let fix = "use `redis-cluster://` in the URL";
         return Some(Finding::problem(CHECK, found, fix));
     }
+
     Some(match reply {
         Ok(text) => slots(&Info::new(String::new(), text)),
         Err(error) => {
@@ -179,6 +193,7 @@ async fn cluster(connection: &Connection, settings: &Settings) -> Option<Finding
 
 fn slots(info: &Info) -> Finding {
     const CHECK: &str = "cluster slots";
+
     let field = |name| info.field(name).unwrap_or("?");
     let found = format!(
         "state {}, {} of 16384 slots assigned, {} served, on {} nodes",
@@ -187,9 +202,11 @@ fn slots(info: &Info) -> Finding {
         field("cluster_slots_ok"),
         field("cluster_known_nodes"),
     );
+
     if field("cluster_state") == "ok" && field("cluster_slots_ok") == "16384" {
         return Finding::good(CHECK, found);
     }
+
     let fix = "run `redis-cli --cluster check HOST:PORT` to find the missing slots, and `--cluster fix` \
                to assign them: queues in unserved slots are unavailable";
     Finding::problem(CHECK, found, fix)
@@ -198,11 +215,13 @@ fn slots(info: &Info) -> Finding {
 /// Reads records in several slots, which shows whether one address has several shards.
 async fn records(driver: &RedisDriver) -> Finding {
     const CHECK: &str = "shared state";
+
     let keys = ["a", "b", "c"].map(|id| RecordKey::new("doctor", id));
     let mut read = driver.0.touch_records(&keys).await;
     if read.is_ok() {
         read = driver.list("doctor", PageRequest::first(1)).await.map(drop);
     }
+
     match read {
         Ok(()) if driver.0.is_sharded() && !driver.0.is_cluster => Finding::good(
             CHECK,
@@ -215,6 +234,7 @@ async fn records(driver: &RedisDriver) -> Finding {
 
 async fn commands(driver: &RedisDriver) -> Finding {
     const CHECK: &str = "commands";
+
     let checked = async { driver.0.check_commands(&QueueName::new(QUEUE)?).await };
     match checked.await {
         Ok(()) => Finding::good(CHECK, "all that a worker needs"),
@@ -238,9 +258,11 @@ fn grant(prefix: &str) -> String {
 /// Checks that the user may run the scripts, with a job in a queue of its own.
 async fn permissions(driver: &RedisDriver) -> Finding {
     const CHECK: &str = "permissions";
+
     let Err(error) = run_job(driver).await else {
         return Finding::good(CHECK, "a job can be pushed, claimed and acknowledged");
     };
+
     let text = error.to_string();
     let prefix = &driver.0.prefix;
     let fix = match text.as_str() {
@@ -249,6 +271,7 @@ async fn permissions(driver: &RedisDriver) -> Finding {
         text if text.contains("MISCONF") => "check the server's disk: it cannot save".into(),
         _ => grant(prefix),
     };
+
     Finding::problem(CHECK, text, fix)
 }
 
@@ -262,11 +285,14 @@ async fn run_job(driver: &RedisDriver) -> Result<()> {
         ordering_key: None,
         unique: None,
     };
+
     let run = async {
         driver.push(vec![job]).await?;
+
         let shares = vec![QueueShare::new(queue.clone(), 1)];
         let request = ClaimRequest::new(shares, Duration::from_secs(1));
         let claims = driver.0.claim(&request).await?;
+
         let jobs = claims.into_iter().flat_map(|claim| claim.jobs);
         let ack = |job: Reserved| Settlement {
             lease: job.lease,
@@ -275,28 +301,34 @@ async fn run_job(driver: &RedisDriver) -> Result<()> {
         driver.settle(jobs.map(ack).collect()).await
     };
     let result = run.await;
-    // Nothing is left, even if a call has failed.
+
+    // Delete the test queue, even if a call has failed.
     let Inner {
         connection, prefix, ..
     } = &*driver.0;
     let keys = ["ready", "running", "leases", "waiting"].map(|name| key(prefix, &queue, name));
     let operation = "delete the test job";
     let deleted: Result<()> = connection.send(operation, cmd("DEL").arg(&keys)).await;
+
     let mut forget = cmd("SREM");
     forget.arg(driver.0.queues_key()).arg(QUEUE);
     let forgotten: Result<()> = connection.send(operation, &forget).await;
+
     result.map(drop).and(deleted).and(forgotten)
 }
 
 async fn notifications(connection: &Connection, settings: &Settings) -> Finding {
     const CHECK: &str = "wake-ups";
+
     let prefix = &settings.prefix;
     let channel = format!("{prefix}:{QUEUE}");
+
     let subscribe = async {
         let nodes = match &settings.sentinels {
             Some(sentinels) => vec![sentinels.primary().await?.0],
             None => settings.servers.nodes.clone(),
         };
+
         let connect = async |node| {
             settings
                 .connector
@@ -308,11 +340,13 @@ async fn notifications(connection: &Connection, settings: &Settings) -> Finding 
         let tries = Vec::from_iter(nodes.iter().map(|node| Box::pin(connect(node))));
         let (mut subscription, _) = select_ok(tries).await?;
         subscription.subscribe(&channel).await?;
+
         let mut publish = cmd("PUBLISH");
         publish.arg(&channel).arg("");
         let () = connection.send("publish", &publish).await?;
         Ok::<_, BoxError>(())
     };
+
     let result = timeout(settings.connect_timeout, subscribe).await;
     match result.map_err(Into::into).flatten() {
         Ok(()) => Finding::good(CHECK, "idle workers can be notified"),
@@ -328,18 +362,21 @@ async fn notifications(connection: &Connection, settings: &Settings) -> Finding 
 
 async fn clock(connection: &Connection) -> Finding {
     const CHECK: &str = "clock offset";
+
     let before = SystemTime::now();
     let time = connection.send("read the time", &cmd("TIME")).await;
     let (seconds, micros): (u64, u32) = match time {
         Ok(time) => time,
         Err(error) => return Finding::unknown(CHECK, error.to_string(), "`ACL SETUSER … +time`"),
     };
+
     let server = SystemTime::UNIX_EPOCH + Duration::new(seconds, micros * 1_000);
     let behind = before.duration_since(server).unwrap_or_default();
     let ahead = server.duration_since(SystemTime::now()).unwrap_or_default();
     if behind.max(ahead) <= MAX_CLOCK_OFFSET {
         return Finding::good(CHECK, "negligible");
     }
+
     let found = if behind > ahead {
         format!("the server's clock is {behind:.1?} behind this machine's")
     } else {
@@ -353,12 +390,14 @@ async fn clock(connection: &Connection) -> Finding {
 /// Checks that a single timeout does not lose a lease: extending starts after a quarter of it.
 fn lease(config: &Config, settings: &Settings) -> Finding {
     const CHECK: &str = "lease against timeout";
+
     let lease = config.worker.lease;
     let timeout = settings.response_timeout;
     let found = format!("`worker.lease` {lease:?}, `redis.response_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);
     }
+
     let fix = format!(
         "raise `worker.lease` to {:?} or more, or lower `redis.response_timeout`: a single timeout \
          would lose every lease",

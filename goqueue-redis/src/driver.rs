@@ -1,3 +1,5 @@
+//! The Redis driver: its capabilities, its shared state and its implementation of `Driver`.
+
 use std::{
     fmt,
     sync::{
@@ -41,7 +43,7 @@ pub(crate) const BATCH: BatchLimits = BatchLimits {
     jobs: 500,
     bytes: 4 * 1024 * 1024,
     full_call: 1,
-    // The server works on one while the other one is on the network.
+    // The server works on one push while the other push is on the network.
     single_pushes: 2,
 };
 
@@ -125,11 +127,13 @@ impl RedisDriver {
         let mut settings = Settings::of(config)?;
         let connection = Connection::log_in(config, &mut settings).await?;
         let eviction_policy = check_server(&connection, &settings).await?;
+
         let readable = check_readable(&connection, &settings.prefix);
         // One silent node must not keep a program from starting.
         timeout(settings.connect_timeout, readable)
             .await
             .unwrap_or(Ok(()))?;
+
         let driver = Self::new(connection, settings, eviction_policy);
         keep_config(&driver, config).await?;
         Ok(driver)
@@ -154,6 +158,7 @@ impl RedisDriver {
         } else {
             CHECK_INTERVAL
         };
+
         Self(Arc::new(Inner {
             connection,
             listener: Listener::new(Arc::clone(&dispatcher), &settings),

@@ -30,7 +30,7 @@ const TRANSIENT_TEXTS: [&str; 3] = [
     "non local key in a cluster node",
 ];
 
-/// Parts of errors of connecting that only another configuration fixes. The client loses their codes.
+/// Substrings of the connection errors that only another configuration fixes. The client loses the codes of these errors.
 const REJECTED_TEXTS: [&str; 14] = [
     NO_RESP3,
     "No such master",
@@ -68,7 +68,7 @@ const EXPLAINED: [(&str, &str); 5] = [
 ];
 
 /// Returns whether the server responded with this code. Before version 7, errors of commands in scripts have
-/// the code `ERR` and their own one in the text.
+/// the code `ERR` and their real code in the text.
 fn has_code(error: &RedisError, code: &str) -> bool {
     let text = error.detail().unwrap_or_default();
     let mut words = text.split(|c: char| !c.is_ascii_uppercase());
@@ -93,7 +93,7 @@ fn is_transient(error: &RedisError) -> bool {
         || has_too_many_clients(error)
         || matches!(error.kind(), ErrorKind::Io | ErrorKind::Parse)
         || has_text(error, &TRANSIENT_TEXTS)
-        // Envoy has no server. Its errors have no code, so their first word is taken for one.
+        // The proxy Envoy cannot reach a server. Its errors have no code, so the client parses their first word as the code.
         || matches!(error.code().zip(error.detail()), Some(("no", "upstream host") | ("upstream", "failure")))
 }
 
@@ -185,6 +185,7 @@ pub(crate) fn to_error(operation: &'static str, error: RedisError, timeout: Dura
             after: timeout,
         };
     }
+
     let explained = EXPLAINED.iter().find(|(code, _)| has_code(&error, code));
     Error::Backend {
         driver: NAME,
@@ -271,6 +272,7 @@ mod tests {
     fn after_a_lost_connection_the_command_may_have_run() {
         let lost = RedisError::from(io::Error::from(io::ErrorKind::BrokenPipe));
         assert!(is_transient(&lost) && !is_temporary(&lost));
+
         let refused = RedisError::from(io::Error::from(io::ErrorKind::ConnectionRefused));
         assert!(is_temporary(&refused));
     }

@@ -13,7 +13,7 @@ use crate::{driver::Inner, info::Info};
 
 /// How often the policy is read again, since it may be changed at any time.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a call waits for that. A node of a cluster may be silent.
+/// How long a call waits for the policy to be read. A node of a cluster may be silent.
 const CHECK_WAIT: Duration = Duration::from_millis(500);
 
 /// The keys that a full server evicts.
@@ -48,11 +48,13 @@ pub(crate) fn check_policy(infos: &[Info], is_allowed: bool) -> Result<()> {
              `volatile-*`, or allow the command `INFO`"
         );
     }
+
     for info in infos {
         let evicts_jobs = |policy: &&str| Evicts::of(policy) == Evicts::AnyKey;
         let Some(policy) = info.policy().filter(evicts_jobs) else {
             continue;
         };
+
         if !is_allowed && info.has_memory_limit() && !info.is_replica() {
             let problem = format!(
                 "expected the maxmemory-policy `noeviction` or `volatile-*`, got `{policy}`, with \
@@ -62,6 +64,7 @@ pub(crate) fn check_policy(infos: &[Info], is_allowed: bool) -> Result<()> {
         }
         warn_of(policy);
     }
+
     Ok(())
 }
 
@@ -85,6 +88,7 @@ impl Eviction {
         self.0.lock().0 != Some(Evicts::Nothing)
     }
 
+    /// Returns whether the policy is due to be read again. If so, starts the next interval.
     fn take_check(&self) -> bool {
         let asked = &mut self.0.lock().1;
         let is_due = asked.elapsed() >= CHECK_INTERVAL;
@@ -108,6 +112,7 @@ impl Inner {
                 warn_of(policy);
             }
         }
+
         self.eviction.hides_expiries()
     }
 }

@@ -4,7 +4,7 @@
 //! Its details, payload and output are under `seq` followed by `d`, `p` and `o`. `last` is the highest `seq`.
 //!
 //! All members of the sorted set `run_index` have the score 0, so they sort as text. Each is a *listing*, a line break, the
-//! time and `seq`. The listings are `a` for all runs, and the first letter of a field followed by its value. Those for the id
+//! time and `seq`. The listings are `a` for all runs, and the first letter of a field followed by its value. The members for the id
 //! (`i…`) and for the order of adding (`s`) have no time.
 
 use async_trait::async_trait;
@@ -20,13 +20,13 @@ use crate::{
     scripts::{RUNS_ADD, RUNS_DELETE, RUNS_LIST, RUNS_OLD, RUNS_READ, Script, key},
 };
 
-/// In place of the name of a queue, which cannot have this character.
+/// Takes the place of the queue name in the keys. No queue name contains `@`.
 const SLOT: &str = "@finished";
 const READ: &str = "read finished jobs";
 
-/// `seq` and head.
+/// The `seq` and the head of a run.
 type Listed = (String, String);
-/// Also details, payload and output.
+/// The `seq`, head, details, payload and output of a run.
 type Whole = (String, String, String, Option<Bytes>, Option<Bytes>);
 
 #[async_trait]
@@ -39,6 +39,7 @@ impl FinishedStore for RedisDriver {
                 let id = head.id.to_string();
                 let lines = [&time, &id, &head.name, &head.queue, &head.outcome];
                 let lines = lines.into_iter().chain(&run.tags).map(String::as_str);
+
                 command
                     .arg(Vec::from_iter(lines).join("\n"))
                     .arg(&run.details);
@@ -47,6 +48,7 @@ impl FinishedStore for RedisDriver {
                 }
             }
         };
+
         self.run_on_runs("store finished jobs", &RUNS_ADD, add)
             .await
     }
@@ -66,6 +68,7 @@ impl FinishedStore for RedisDriver {
                 .arg(hex(before.ended_at) + &hex(before.seq))
                 .arg(limit);
         };
+
         let found: Vec<Listed> = self.run_on_runs(READ, &RUNS_LIST, list).await?;
         Ok(heads(&found).collect())
     }
@@ -77,7 +80,9 @@ impl FinishedStore for RedisDriver {
                 .arg(Vec::from_iter(jobs.iter().map(JobId::to_string)));
         };
         let found: Vec<Whole> = self.run_on_runs(READ, &RUNS_READ, read).await?;
+
         let run = |(seq, head, details, payload, output): Whole| {
+            // The tags follow the five fixed lines of the head.
             let tags = head.lines().skip(5).map(Into::into).collect();
             let mut run = StoredRun::new(parse(&seq, &head)?, tags, details);
             (run.payload, run.output) = (payload, output);
@@ -135,6 +140,7 @@ fn parse(seq: &str, head: &str) -> Option<RunHead> {
     let mut lines = head.lines();
     let position = RunPosition::new(number(lines.next()?)?, number(seq)?);
     let id = lines.next()?.parse().ok()?;
+
     let mut text = || lines.next().map(String::from);
     Some(RunHead::new(position, id, text()?, text()?, text()?))
 }

@@ -1,7 +1,6 @@
 //! A server that has reached `maxmemory`: it refuses new work, and has to let accepted work end.
 //!
-//! A script passes the limit if its first write needs no memory. All writes of records do so, and so do pushes of jobs that
-//! were waiting in a record, and of the successors of running jobs. New batches and workflows would therefore always get in, and ask for room first.
+//! A script bypasses the limit if its first write needs no memory. All writes of records use this. So do pushes of the successors of running jobs, and of *promised* jobs, which were accepted earlier and have waited in a record. New batches and workflows would therefore never be refused, so they call `check_room` first.
 
 use std::{slice, sync::Arc};
 
@@ -15,26 +14,27 @@ use redis::cmd;
 use crate::{driver::Inner, error::is_read_only, scripts::key};
 
 impl Inner {
-    /// Fails if the node of one of the queues is full or read-only, or a random one, as records go
-    /// to all nodes.
+    /// Fails if the node of one of the queues is full or read-only. Also checks a random node, since records go to all nodes.
     pub(crate) async fn check_room(&self, queues: &[QueueName]) -> Result<()> {
         let mut tags = vec![random_token().to_string()];
         if self.is_sharded() {
             tags.extend(queues.iter().map(ToString::to_string));
         }
+
         let calls = tags.iter().map(async |tag| {
-            // It writes nothing, but a full server refuses it.
+            // This command writes nothing, but a full server refuses it.
             let mut write = cmd("SETRANGE");
             write.arg(key(&self.prefix, tag, "probe")).arg(0).arg("");
             self.connection.send::<()>("push", &write).await
         });
+
         // Other errors are left to the calls that follow.
         let mut errors = join_all(calls).await.into_iter().filter_map(Result::err);
         let refusal = errors.find(|error| error.is_backend_full() || is_read_only(error));
         refusal.map_or(Ok(()), Err)
     }
 
-    /// Stores the promised ones of the jobs that a full server has refused.
+    /// Stores the promised jobs that a full server has refused, bypassing its limit.
     pub(crate) async fn push_promised(
         &self,
         jobs: &[NewJob],
@@ -48,16 +48,19 @@ impl Inner {
             }
             pushed => pushed?,
         };
+
         let is_left = |(job, outcome): &(&NewJob, &mut PushOutcome)| {
             matches!(outcome, PushOutcome::Refused(error) if error.is_backend_full())
                 && job.is_promised()
         };
         let mut left: Vec<_> = jobs.iter().zip(&mut outcomes).filter(is_left).collect();
+
         for left in left.chunk_by_mut(same_queue) {
             let queue = &left[0].0.queue;
             let none = AttemptsById::new();
             let jobs = left.iter().map(|(job, _)| *job).collect();
-            // After an error they stay refused, and the outcomes of the others still count.
+
+            // After an error these jobs stay refused, and the outcomes of the other jobs still count.
             if let Ok(stored) = self
                 .push_any(queue, jobs, &none, Some(Position::Back))
                 .await
@@ -67,6 +70,7 @@ impl Inner {
                 }
             }
         }
+
         Ok(outcomes)
     }
 

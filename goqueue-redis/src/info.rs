@@ -79,8 +79,7 @@ impl FromRedisValue for Infos {
     }
 }
 
-/// Checks the settings that endanger jobs, when connecting. Returns the `maxmemory-policy`, on a
-/// cluster an unsafe one if a node has it.
+/// Checks the settings that endanger jobs, when connecting. Returns the `maxmemory-policy`; on a cluster, the least safe policy of any node.
 pub(crate) async fn check_server(
     connection: &Connection,
     settings: &Settings,
@@ -94,6 +93,7 @@ pub(crate) async fn check_server(
         // The user may lack the permission. Everything else works without it.
         Err(_) => Vec::new(),
     };
+
     for info in &infos {
         if info.is_sentinel() {
             return Err(ConfigError::new("driver", IS_SENTINEL).into());
@@ -107,6 +107,7 @@ pub(crate) async fn check_server(
             return Err(ConfigError::new("driver", problem).into());
         }
     }
+
     check_policy(&infos, settings.allows_eviction)?;
     Ok(worst_policy(&infos).map(Into::into))
 }
@@ -126,6 +127,7 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
         (MEMORY, memory),
         ("persistence", persistence),
     ];
+
     let worst = |(name, check): (&'static str, Check)| {
         let infos = match &infos {
             Ok(infos) => infos,
@@ -134,7 +136,8 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
                 return Finding::unknown(name, error.to_string(), fix);
             }
         };
-        // The replicas of a cluster have the settings of their master, or others on purpose.
+
+        // Skip the replicas of a cluster: their settings either match their master's, or differ on purpose.
         let is_master = |info: &&Info| info.node.is_empty() || !info.is_replica();
         let masters = infos.iter().filter(is_master);
         let findings = masters.filter_map(|info| {
@@ -144,6 +147,7 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
             }
             Some(finding)
         });
+
         let worst = findings.max_by_key(|finding| finding.status);
         worst.unwrap_or_else(|| {
             Finding::unknown(
@@ -153,6 +157,7 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
             )
         })
     };
+
     checks.into_iter().map(worst).collect()
 }
 
@@ -162,6 +167,7 @@ fn version(info: &Info) -> Option<Finding> {
         Some(valkey) => format!("Valkey {valkey}"),
         None => format!("Redis {version}"),
     };
+
     if info.old_version().is_some() {
         let fix = "upgrade to Redis 6.2 or later, or to Valkey";
         return Some(Finding::problem("version", found, fix));
@@ -171,10 +177,12 @@ fn version(info: &Info) -> Option<Finding> {
 
 fn role(info: &Info) -> Option<Finding> {
     const CHECK: &str = "role";
+
     if info.field("role")? == "slave" {
         let fix = "connect to the primary, or to an address that follows a failover";
         return Some(Finding::problem(CHECK, "read-only replica", fix));
     }
+
     let replicas = info.field("connected_slaves").unwrap_or("0");
     Some(Finding::good(
         CHECK,
@@ -184,6 +192,7 @@ fn role(info: &Info) -> Option<Finding> {
 
 fn eviction_policy(info: &Info) -> Option<Finding> {
     const CHECK: &str = "eviction policy";
+
     let policy = info.policy()?;
     let fix = "`CONFIG SET maxmemory-policy noeviction`, and the same in redis.conf or at the \
                provider: this policy deletes jobs when the server is full";
@@ -197,12 +206,14 @@ fn eviction_policy(info: &Info) -> Option<Finding> {
 
 fn memory(info: &Info) -> Option<Finding> {
     const CHECK: &str = MEMORY;
+
     let mib = |name| Some(info.field(name)?.parse::<u64>().ok()? >> 20);
     let used = mib("used_memory")?;
     let limit = mib("maxmemory")?;
     if info.field("maxmemory") == Some("0") {
         return Some(Finding::good(CHECK, format!("{used} MiB used, no limit")));
     }
+
     let found = format!("{used} of {limit} MiB used");
     let fix = "raise `maxmemory`: a full server rejects new jobs";
     Some(match used * 10 {
@@ -214,6 +225,7 @@ fn memory(info: &Info) -> Option<Finding> {
 
 fn persistence(info: &Info) -> Option<Finding> {
     const CHECK: &str = "persistence";
+
     if info.field("aof_enabled")? != "1" {
         let fix = "`CONFIG SET appendonly yes`, and the same in redis.conf: without it, a restart \
                    loses all jobs since the last snapshot";
@@ -223,6 +235,7 @@ fn persistence(info: &Info) -> Option<Finding> {
         };
         return Some(Finding::warning(CHECK, found, fix));
     }
+
     if info.field("aof_last_write_status")? != "ok" {
         let found = "the server failed to write the append-only file";
         return Some(Finding::problem(
@@ -231,6 +244,7 @@ fn persistence(info: &Info) -> Option<Finding> {
             "check the server's disk and log",
         ));
     }
+
     Some(Finding::good(CHECK, "append-only file"))
 }
 
@@ -244,6 +258,7 @@ mod tests {
             let info = Info::new(String::new(), format!("redis_version:{version}\r\n"));
             info.old_version().is_some()
         };
+
         assert!(old("6.0.16") && old("5.0.14"));
         assert!(!old("6.2.0") && !old("7.0.15") && !old("unstable"));
     }

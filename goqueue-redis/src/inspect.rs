@@ -1,3 +1,5 @@
+//! Administration: counts, lists and changes jobs and dead letters.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -26,7 +28,7 @@ use crate::{
 const PAGE: usize = 500;
 /// How many jobs are made due at the same time.
 const AT_ONCE: usize = 100;
-/// The same without the index. Each search may keep the server busy, and more of them would time out behind each other.
+/// How many jobs are searched for at the same time without the index of ids. Each search may keep the server busy, so further searches would time out while they wait.
 pub(crate) const SEARCHES: usize = 4;
 
 /// What `find.lua` does with a job that is not running.
@@ -62,6 +64,7 @@ impl Inspect for RedisDriver {
         let mut smembers = cmd("SMEMBERS");
         smembers.arg(self.0.queues_key());
         let names: Vec<Bytes> = self.0.connection.send("list queues", &smembers).await?;
+
         let names = names
             .into_iter()
             .filter_map(|name| QueueName::new(str::from_utf8(&name).ok()?).ok());
@@ -77,6 +80,7 @@ impl Inspect for RedisDriver {
             .connection
             .run("read stats", &STATS, &command)
             .await?;
+
         let (ready, scheduled, running, dead, oldest_ready): (_, _, _, _, Option<u64>) = reply;
         Ok(QueueStats {
             ready,
@@ -97,12 +101,14 @@ impl Inspect for RedisDriver {
         if !self.0.connection.is_to_replica() {
             self.0.catch_up(queue).await?;
         }
+
         let after = page.after.as_deref().map(peek_cursor).transpose()?;
         let mut search_from = None;
         let (now, next, records) = loop {
             let mut command = PEEK.command(&self.0.prefix, queue);
             command.arg(state.to_string()).arg(limit(&page)?);
             command.arg(after).arg(search_from);
+
             let reply = self.0.connection.run("list jobs", &PEEK, &command).await?;
             let (now, next, records, rest): (u64, Option<String>, Vec<Record>, Option<u64>) = reply;
             if rest.is_none() {
@@ -110,6 +116,7 @@ impl Inspect for RedisDriver {
             }
             search_from = rest;
         };
+
         let info = |record: Record| {
             let attempts = record.attempts + u32::from(state == JobState::Running);
             job_info(record, state, attempts, now)
@@ -131,13 +138,15 @@ impl Inspect for RedisDriver {
                 [_] => (0, 0),
                 _ => self.0.run_indexed_now(queue, ids).await?,
             };
-            // The next one alone, since it builds the index if the queue can have one.
+
+            // Search for the next job alone, since that search builds the index if the queue can have one.
             let (next, rest) = ids[done..].split_at((ids.len() - done).min(1));
             changed += count + self.0.run_each_now(queue, next).await?;
             for ids in rest.chunks(SEARCHES) {
                 changed += self.0.run_each_now(queue, ids).await?;
             }
         }
+
         Ok(changed)
     }
 
@@ -184,7 +193,8 @@ impl Inspect for RedisDriver {
         self.0.move_all(queue).await?;
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
-        // No more than there are now: concurrent pushes must not keep it from ending.
+
+        // Stop at the present number of jobs, so that concurrent pushes cannot keep the purge from ending.
         let stats = self.stats(queue).await?;
         let mut deleted = 0;
         while deleted < stats.ready + stats.scheduled {
@@ -194,6 +204,7 @@ impl Inspect for RedisDriver {
                 number => deleted += number,
             }
         }
+
         Ok(deleted)
     }
 }
@@ -226,6 +237,7 @@ impl Inner {
         let mut cursor = 0_u64;
         let mut has_built = false;
         let mut job = None;
+
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
             command.arg(id.as_uuid()).arg(action as u8);
@@ -236,15 +248,19 @@ impl Inner {
                 2
             };
             command.arg(part).arg(cursor).arg(so_far);
+
             let reply = self.connection.run("find a job", &FIND, &command).await?;
             let found: Option<(u64, Option<u64>, Record, bool)>;
             (part, cursor, found) = reply;
+
+            // The script asks for a move from layout 1 with -1, and for the index with -2. The search then starts over.
             if part == -1 {
                 self.move_all(queue).await?;
             }
             if part < 0 {
                 part = 1;
             }
+
             if let Some((now, lease, mut record, is_blocked)) = found {
                 // A job whose lease has expired is ready, after one more attempt.
                 record.due = lease.unwrap_or(record.due);
@@ -254,17 +270,20 @@ impl Inner {
                     None => JobState::Scheduled,
                 };
                 let attempts = record.attempts + u32::from(lease.is_some());
+
                 let standing = match (is_blocked, record.ordering_key.starts_with('\u{1}')) {
                     (false, false) => Standing::Free,
                     (false, true) => Standing::Placed,
                     (true, true) => Standing::BehindGroup,
                     (true, false) => Standing::BehindKey(None),
                 };
+
                 // After a deletion, another copy may turn out to be running.
                 if job.is_none() || matches!(action, Action::Delete | Action::DeleteKeepingHold) {
                     job = Some((job_info(record, state, attempts, now), standing));
                 }
             }
+
             if part > 0 && !has_built {
                 has_built = true;
                 self.build_index(queue).await;
@@ -273,6 +292,7 @@ impl Inner {
                 }
             }
         }
+
         Ok(job)
     }
 
@@ -283,9 +303,10 @@ impl Inner {
         Ok(found.filter(|job| job.state == JobState::Scheduled).count() as u64)
     }
 
-    /// Likewise with one call, as far as the index knows them. First returns how many of the ids that were.
+    /// Makes jobs due with one call, as long as the index knows their ids. Returns how many ids it has handled, and how many jobs were not due before.
     async fn run_indexed_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<(usize, u64)> {
         let mut command = FIND.command(&self.prefix, queue);
+        // Action 3 of `find.lua` takes its ids after the other arguments.
         command.arg("").arg(3).arg(1).arg(0).arg(false);
         command.arg(Vec::from_iter(ids.iter().map(JobId::as_uuid)));
         self.connection.run("find a job", &FIND, &command).await
@@ -312,6 +333,7 @@ impl Inner {
         let after = page.after.as_deref().map(cursor).transpose()?;
         let limit = limit(page)?;
         let ids = self.dead_ids(queue, is_newest_first, after, limit).await?;
+
         let next = ids
             .last()
             .filter(|_| ids.len() == limit)
@@ -337,6 +359,7 @@ impl Inner {
             Some(id) => [b"(", &id.as_uuid().as_bytes()[..]].concat(),
             None => first.into(),
         };
+
         let mut ids: Vec<Uuid> = Vec::new();
         // Layout 1 first, since dead letters move from there meanwhile.
         for key in [
@@ -348,6 +371,7 @@ impl Inner {
             range.arg("LIMIT").arg(0).arg(limit);
             ids.append(&mut self.connection.send("list dead letters", &range).await?);
         }
+
         ids.sort_unstable();
         ids.dedup();
         if is_newest_first {
@@ -363,11 +387,13 @@ impl Inner {
             for id in &ids[records.len()..] {
                 command.arg(id.as_uuid());
             }
+
             let read = self
                 .connection
                 .run("list dead letters", &DEAD_READ, &command);
             records.append(&mut read.await?);
         }
+
         let records = records.into_iter().flatten();
         Ok(records.map(|record| dead_letter(queue, record)).collect())
     }
@@ -388,6 +414,7 @@ impl Inner {
                 .run("change dead letters", script, &command)
                 .await
         };
+
         self.move_all(queue).await?;
         let mut number = 0;
         match which {
@@ -408,6 +435,7 @@ impl Inner {
                 }
             }
         }
+
         Ok(number)
     }
 }
@@ -436,8 +464,7 @@ fn dead_letter(queue: &QueueName, record: Record) -> DeadLetterInfo {
     }
 }
 
-/// Parses the `next` value of the previous page.
-/// Returns the parts of a cursor of `lua/peek.lua`.
+/// Parses the `next` value of the previous page into the parts of a cursor of `lua/peek.lua`.
 fn peek_cursor(text: &str) -> Result<(u8, u32, u64, f64)> {
     let parse = || {
         let mut parts = text.splitn(4, '.');
@@ -452,6 +479,7 @@ fn peek_cursor(text: &str) -> Result<(u8, u32, u64, f64)> {
                 .filter(|score: &f64| !score.is_nan())?,
         ))
     };
+
     parse().ok_or_else(|| not_a_cursor(text))
 }
 
@@ -475,5 +503,6 @@ pub(crate) fn limit(page: &PageRequest) -> Result<usize> {
             allowed: "at least 1",
         });
     }
+
     Ok(page.limit.min(PAGE))
 }

@@ -36,10 +36,12 @@ pub(crate) async fn run(driver: &RedisDriver, search: &KeySearch<'_>) -> Result<
         blocked: HashSet::new(),
         found: Vec::new(),
     };
+
     let Some(number) = run.number_of_key().await? else {
         return Ok(Vec::new());
     };
     run.read_blocked(number).await?;
+
     // A known job that is not blocked is the first of its key.
     if search.known.is_none_or(|id| run.blocked.contains(&id))
         && let Some(first) = run.first_job().await?
@@ -47,6 +49,7 @@ pub(crate) async fn run(driver: &RedisDriver, search: &KeySearch<'_>) -> Result<
     {
         run.found.push(first.id);
     }
+
     Ok(run.found)
 }
 
@@ -72,17 +75,20 @@ impl Run<'_> {
         let mut range = self.command("ZRANGEBYSCORE", "blocked");
         range.arg(number).arg(number).arg("LIMIT").arg(0).arg(PAGE);
         let members: Vec<Bytes> = self.send(&range).await?;
-        // Further pages of a range would skip jobs when earlier ones leave.
+
+        // More than one page needs `ZSCAN`, since paging by offset would skip jobs when earlier jobs leave.
         if members.len() < PAGE {
             self.add_blocked(members);
             return Ok(());
         }
+
         let mut cursor = 0;
         loop {
             let mut scan = self.command("ZSCAN", "blocked");
             scan.arg(cursor).arg("COUNT").arg(PAGE);
             let (next, members): (u64, Vec<(Bytes, Bytes)>) = self.send(&scan).await?;
             self.add_blocked(members.into_iter().map(|(member, _)| member));
+
             if next == 0 {
                 return Ok(());
             }
@@ -110,26 +116,31 @@ impl Run<'_> {
                 .and_then(|job| job.ordering_key);
             key.is_some_and(|key| key == self.search.ordering_key)
         };
+
         for _ in 0..PASSES {
             let states = [JobState::Running, JobState::Scheduled, JobState::Ready];
             let mut lists = VecDeque::from(states.map(|state| (state, None)));
             while let Some((state, after)) = lists.pop_front() {
                 let request = PageRequest { limit: PAGE, after };
                 let page = self.driver.peek(self.search.queue, state, request).await?;
+
                 // A job that was blocked is the first of its key by now if it runs.
                 let is_first = |job: &JobInfo| {
                     (state == JobState::Running || !self.blocked.contains(&job.id)) && has_key(job)
                 };
                 let first = page.items.into_iter().find(is_first);
-                // A job that has ended meanwhile would never be met.
+
+                // Also stop if the ordering key has no jobs left, since the search would never find the job.
                 if first.is_some() || self.number_of_key().await?.is_none() {
                     return Ok(first);
                 }
+
                 if page.next.is_some() {
                     lists.push_back((state, page.next));
                 }
             }
         }
+
         Ok(None)
     }
 }

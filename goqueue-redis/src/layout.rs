@@ -1,4 +1,4 @@
-//! Data that other versions of goqueue have stored: moving that of layout 1, and recognizing newer data.
+//! Data that other versions of goqueue have stored. A *layout* is a version of the keys and their format. This module moves data from layout 1, and recognizes newer data.
 
 use goqueue_core::{
     Config, QueueName, Result,
@@ -44,13 +44,16 @@ pub(crate) fn old_key(prefix: &str, queue: &QueueName, name: &str) -> String {
 pub fn migrate(config: Config) -> MigrateFuture {
     Box::pin(async move {
         let driver = RedisDriver::connect(&config.without_other_backends()).await?;
+
         let mut from = LAYOUT;
         for queue in driver.queues().await? {
             if !driver.0.formats(&queue).await?.has_old() {
                 continue;
             }
+
             from = 1;
             driver.0.move_all(&queue).await?;
+
             let left = driver.0.formats(&queue).await?;
             if left.has_old() {
                 tracing::warn!(
@@ -59,6 +62,7 @@ pub fn migrate(config: Config) -> MigrateFuture {
                 );
             }
         }
+
         driver.0.protect_records().await?;
         Ok(SchemaChange { from, to: LAYOUT })
     })
@@ -69,6 +73,7 @@ pub(crate) async fn check_readable(connection: &Connection, prefix: &str) -> Res
     let key = format!("{prefix}:min_layout");
     let mut get = cmd("GET");
     get.arg(&key);
+
     // An error is no reason to refuse: the node with this key may be down while others work.
     match connection
         .send::<Option<u32>>("read the layout", &get)
@@ -85,7 +90,7 @@ pub(crate) async fn check_readable(connection: &Connection, prefix: &str) -> Res
     }
 }
 
-/// What a queue has in other formats. The numbers are those of layout 1.
+/// What a queue has in other formats. The counts refer to the data in layout 1.
 struct Formats {
     waiting: u64,
     running: u64,
@@ -118,6 +123,7 @@ impl Inner {
         let command = FORMATS.command(&self.prefix, queue);
         let reply = self.connection.run("read formats", &FORMATS, &command);
         let (waiting, running, dead, held_keys, has_newer) = reply.await?;
+
         Ok(Formats {
             waiting,
             running,
@@ -131,14 +137,17 @@ impl Inner {
 /// Reports each queue with data in another format. Changes nothing.
 pub(crate) async fn diagnose(driver: &RedisDriver) -> Vec<Finding> {
     const UPGRADE: &str = "upgrade goqueue; this version leaves the data unchanged";
+
     let unknown = |found| Finding::unknown(CHECK, found, "fix the cause, and check again");
     if let Err(error) = check_readable(&driver.0.connection, &driver.0.prefix).await {
         return vec![Finding::problem(CHECK, error.to_string(), UPGRADE)];
     }
+
     let queues = match driver.queues().await {
         Ok(queues) => queues,
         Err(error) => return vec![unknown(error.to_string())],
     };
+
     let mut findings = Vec::new();
     for queue in queues {
         let formats = match driver.0.formats(&queue).await {
@@ -152,10 +161,12 @@ pub(crate) async fn diagnose(driver: &RedisDriver) -> Vec<Finding> {
                 continue;
             }
         };
+
         if formats.has_newer {
             let found = format!("queue `{queue}` has jobs that a newer goqueue stored");
             findings.push(Finding::warning(CHECK, found, UPGRADE));
         }
+
         if formats.has_old() {
             let found = format!(
                 "queue `{queue}` has data in layout 1: {} waiting, {} running, {} dead, {} held by \
@@ -167,6 +178,7 @@ pub(crate) async fn diagnose(driver: &RedisDriver) -> Vec<Finding> {
             findings.push(Finding::warning(CHECK, found, fix));
         }
     }
+
     if findings.is_empty() {
         findings.push(Finding::good(CHECK, format!("layout {LAYOUT}")));
     }

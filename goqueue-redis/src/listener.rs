@@ -17,11 +17,11 @@ use crate::{config::Settings, connector::Connector, sentinel::Sentinels, task::T
 const SILENCE: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 
 /// Subscribes to the channels of queues that reservations wait for, and wakes the reservations.
-/// Starts with the first one, since a producer needs no subscription.
+/// Starts with the first reservation, since a producer needs no subscription.
 pub(crate) struct Listener {
     settings: Settings,
     announcements: String,
-    /// Each task has a state of its own, since the one that it replaces may still run for a moment.
+    /// Each task has a state of its own, since the previous task may still run for a moment.
     current: Mutex<(Task, Arc<Shared>)>,
 }
 
@@ -30,7 +30,7 @@ struct Shared {
     /// The nodes to subscribe at, in turn. A cluster forwards notifications to all of them.
     nodes: Vec<ConnectionInfo>,
     connector: Connector,
-    /// If set, they name the node.
+    /// If set, the subscription goes to the primary that the sentinels name, instead of `nodes`.
     sentinels: Option<Arc<Sentinels>>,
     response_timeout: Duration,
     silence: Duration,
@@ -65,6 +65,7 @@ impl Listener {
             *shared = Shared::new(Arc::clone(&shared.dispatcher), &self.settings);
             Arc::clone(shared).run()
         });
+
         let mut channels = shared.channels.lock();
         let channel = channels.entry(channel).or_insert_with(|| {
             shared.has_new.notify_one();
@@ -105,6 +106,7 @@ impl Shared {
     async fn run(self: Arc<Self>) {
         let mut backoff = TransientBackoff::new();
         let mut is_first = true;
+
         for node in self.nodes.iter().cycle() {
             let result = match &self.sentinels {
                 Some(sentinels) => self.listen_at_primary(sentinels, &mut backoff).await,
@@ -115,6 +117,7 @@ impl Shared {
             {
                 tracing::warn!(%error, "pub/sub connection lost; falling back to polling");
             }
+
             is_first = false;
             sleep(backoff.next_pause()).await;
         }
@@ -141,13 +144,15 @@ impl Shared {
         let client = self.connector.client(node).await?;
         let connecting = timeout(self.response_timeout, client.get_async_pubsub());
         let (mut commands, mut messages) = connecting.await??.split();
+
         timeout(
             self.response_timeout,
             commands.subscribe(&self.announcements),
         )
         .await??;
+
         if self.has_idle_poll {
-            // Pushes ignore that they may not publish, and their jobs would wait for the next poll.
+            // Check that notifications arrive. A push ignores a missing permission to publish, so its job would wait for the long `idle_poll`.
             let mut other = self
                 .connector
                 .open(node, &self.connector.timeouts())
@@ -159,6 +164,7 @@ impl Shared {
                 .await?;
             timeout(self.response_timeout, messages.next()).await?;
         }
+
         loop {
             let new = self.not_subscribed();
             if !new.is_empty() {
@@ -166,6 +172,7 @@ impl Shared {
                 self.subscribed(&new);
                 backoff.reset();
             }
+
             tokio::select! {
                 message = messages.next() => match message {
                     Some(message) => self.forward(&message),
@@ -208,6 +215,7 @@ impl Shared {
                 any = true;
             }
         }
+
         any
     }
 

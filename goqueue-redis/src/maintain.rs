@@ -1,3 +1,5 @@
+//! Periodic maintenance: promotes due jobs, recovers expired leases and deletes old dead letters.
+
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -19,10 +21,12 @@ impl Inner {
     pub(crate) async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         // A closed driver rejects the call also if there are no queues.
         let _pass = self.connection.gate.enter()?;
+
         let mut all = Maintenance {
             next: INTERVAL,
             ..Maintenance::default()
         };
+
         let in_use = self.in_use(queues).await?;
         let passes = in_use
             .into_iter()
@@ -34,6 +38,7 @@ impl Inner {
             all.purged += pass.purged;
             all.next = all.next.min(pass.next);
         }
+
         Ok(all)
     }
 
@@ -45,12 +50,14 @@ impl Inner {
                 in_use.push(only);
                 continue;
             }
+
             let found = self
                 .ask_each("maintain", (&IN_USE, KEYS), queues, true)
                 .await?;
             let each = queues.iter().zip(found);
             in_use.extend(each.filter_map(|(queue, exists)| exists.then_some(queue)));
         }
+
         Ok(in_use)
     }
 
@@ -67,6 +74,7 @@ impl Inner {
         let mut command = MAINTAIN.command(&self.prefix, queue);
         command.arg(millis(self.retention));
         let reply = self.connection.run("maintain", &MAINTAIN, &command).await?;
+
         let (promoted, recovered, purged, has_more, has_old) = reply;
         let pass = Maintenance {
             promoted,

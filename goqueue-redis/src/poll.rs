@@ -48,6 +48,7 @@ impl Inner {
         self.poll_interval.saturating_mul(3).max(NOTIFIED_FOR)
     }
 
+    /// Returns whether notifications for a queue arrive. If not, subscribes to them.
     pub(crate) fn hears(&self, queue: &QueueName) -> bool {
         self.listener
             .hears(key(&self.prefix, queue, "waiting"), queue)
@@ -67,7 +68,7 @@ impl Inner {
         if self.is_sharded() { 1 } else { MAX_QUEUES }
     }
 
-    /// Runs a script that has an answer for each queue. All get `otherwise` if the call shows that the server has shards.
+    /// Runs a script that has an answer for each queue. Returns `otherwise` for every queue if the call shows that the server has shards.
     pub(crate) async fn ask_each<T: FromRedisValue + Clone>(
         &self,
         operation: &'static str,
@@ -86,12 +87,14 @@ impl Inner {
     }
 
     async fn poll(&self, queues: &[QueueName]) -> Result<Vec<Duration>> {
-        // Asked first: jobs pushed after the poll are then notified, or polled for soon.
+        // Check the subscriptions before polling. A job that is pushed after the poll then causes a notification, or is found by an early poll.
         let pause = |queue| {
+            // Without a recent renewal the pause is zero, so that a claim renews the key `waiting`.
             let is_renewed = self.renewals.is_within(queue, self.notified_for() / 3);
             self.poll_pause(self.hears(queue)) * u32::from(is_renewed)
         };
         let pauses: Vec<_> = queues.iter().map(pause).collect();
+
         let millis = self.ask_each("claim", (&POLL, KEYS), queues, 0_u64).await?;
         let next = |(millis, pause)| Duration::from_millis(millis).min(pause);
         Ok(millis.into_iter().zip(pauses).map(next).collect())
@@ -101,15 +104,17 @@ impl Inner {
 #[async_trait]
 impl Polling for RedisDriver {
     async fn poll(&self, queues: &[QueueName], _: Duration) -> Result<Vec<Duration>> {
-        // Before anything starts the listener again.
+        // Check first that the driver is open, since `hears` would restart the listener of a closed driver.
         let _call = self.0.connection.gate.enter()?;
+
         let most = self.0.queues_per_call();
         let chunks = || queues.chunks(most);
         let mut answers = join_all(chunks().map(|queues| self.0.poll(queues))).await;
         if answers.iter().all(Result::is_err) {
             answers.pop().transpose()?;
         }
-        // One node that fails must not stop the others. The claim finds its error again.
+
+        // One node that fails must not stop the others. Its queues are claimed at once, and that claim meets the error again.
         let or_now = |(answer, queues): (Result<_>, &[_])| {
             answer.unwrap_or_else(|_| vec![Duration::ZERO; queues.len()])
         };

@@ -37,7 +37,7 @@ use crate::{
 
 /// How often the name of a queue is added to the set of all queues, in case a failover has lost it.
 const REGISTER_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a finished push waits for that. The set may be on a silent node of a cluster.
+/// How long a finished push waits for the name to be added. The set may be on a silent node of a cluster.
 const REGISTER_WAIT: Duration = Duration::from_millis(100);
 
 /// The queues that were added to the set of all queues in the current interval.
@@ -76,6 +76,7 @@ impl Inner {
                 .push_to(&first.queue, jobs.iter().collect(), past_limit)
                 .await;
         }
+
         // The error of one queue applies only to its jobs: the others may be stored.
         let push_or_refuse = async |queue, jobs: Vec<&NewJob>| {
             let number = jobs.len();
@@ -87,6 +88,7 @@ impl Inner {
                     Ok((0..number).map(refused).collect())
                 })
         };
+
         call_per_group(jobs, |job| &job.queue, push_or_refuse).await
     }
 
@@ -116,9 +118,11 @@ impl Inner {
             for job in &jobs {
                 command.arg(Record::new(job, now));
             }
+
             let () = self.run_push(queue, &PUSH, &command).await?;
             return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
         }
+
         self.push_any(queue, jobs, &AttemptsById::new(), past_limit)
             .await
     }
@@ -149,12 +153,15 @@ impl Inner {
             Position::Front => "front",
             _ => "back",
         }));
+
         let (holders, urgent): (Vec<Option<Uuid>>, Vec<usize>) =
             self.run_push(queue, &PUSH_ANY, &command).await?;
+
         let raises = urgent
             .into_iter()
             .filter_map(|at| Some(self.raise(holders[at]?.into(), jobs[at])));
         join_all(Vec::from_iter(raises)).await;
+
         let outcome = |holder| match holder {
             Some(id) => PushOutcome::Duplicate(JobId::from(id)),
             None => PushOutcome::Stored,
@@ -169,6 +176,7 @@ impl Inner {
         } else {
             Action::RaiseToHigh
         };
+
         if let Err(error) = self.locate(&duplicate.queue, holder, action).await {
             tracing::warn!(%error, job = %holder, "failed to raise the priority of a job");
         }
@@ -186,6 +194,7 @@ impl Inner {
             .arg(Record::new(&job, now()))
             .arg(&token.to_be_bytes())
             .arg(millis(lease));
+
         let is_leased: bool = match self.run_push(&job.queue, &PUSH_LEASED, &command).await {
             Ok(is_leased) => is_leased,
             Err(error) => {
@@ -194,6 +203,7 @@ impl Inner {
                     .map(|()| None);
             }
         };
+
         Ok(is_leased.then(|| Reserved {
             body: job.body,
             attempt: 1,
@@ -218,9 +228,11 @@ impl Inner {
         if self.registered.lock().contains(queue) {
             return pushing.await;
         }
+
         let mut register = cmd("SADD");
         register.arg(self.queues_key()).arg(queue.as_str());
         let registering = pin!(self.connection.send("push", &register));
+
         let (registered, pushed) = match select(registering, pin!(pushing)).await {
             Either::Left((registered, pushing)) => (registered, pushing.await),
             Either::Right((pushed, registering)) if !self.is_cluster => (registering.await, pushed),
@@ -230,13 +242,15 @@ impl Inner {
                 Err(_) => return pushed,
             },
         };
+
         match registered {
             Ok(()) => {
                 self.registered.lock().queues.insert(queue.clone());
             }
-            // Only the list of queues is incomplete until the next push.
+            // The push is not affected. The list of queues is only incomplete until the next push.
             Err(error) => tracing::debug!(%error, %queue, "failed to register the queue"),
         }
+
         pushed
     }
 }

@@ -57,19 +57,23 @@ impl Record {
             let text = (length <= record.len()).then(|| record.split_to(length))?;
             Some(String::from_utf8_lossy(&text).into_owned())
         };
+
         if record.len() < HEADER || record.get_u8() != FORMAT {
             return None;
         }
+
         let due = record.get_uint(6);
         let id = Uuid::from_u128(record.get_u128()).into();
         let lost = record.get_u8();
         let attempts = u32::try_from(record.get_uint(3)).ok()?;
+
         let length = record.try_get_u16().ok()?.into();
         let ordering_key = text(&mut record, length)?;
         let length = record.try_get_u16().ok()?.into();
         let unique_key = text(&mut record, length)?;
         let length = record.try_get_u32().ok()? as usize;
         let error = text(&mut record, length)?;
+
         Some(Self {
             due,
             id,
@@ -100,11 +104,13 @@ impl ToRedisArgs for Record {
         } = self;
         let size = HEADER + ordering_key.len() + unique_key.len() + error.len() + body.len();
         let mut record = out.bufmut_for_next_arg(size);
+
         record.put_u8(FORMAT);
         record.put_uint(self.due, 6);
         record.put_u128(self.id.as_uuid().as_u128());
         record.put_u8(self.lost);
         record.put_uint(self.attempts.into(), 3);
+
         // A queue rejects keys of more than 256 bytes.
         record.put_uint(ordering_key.len() as u64, 2);
         record.put_slice(ordering_key.as_bytes());

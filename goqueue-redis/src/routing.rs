@@ -1,6 +1,6 @@
 //! Groups, priorities, and the calls for debouncing. `lua/keys.lua` and `lua/priority.lua` describe the storage.
 //!
-//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
+//! A group has as many *places* as its concurrency, and only a job with a place may run. A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
 //! job ready, and the limit of the group still holds.
 
 use async_trait::async_trait;
@@ -25,6 +25,7 @@ impl Inner {
         for lease in leases {
             command.arg(&stored(lease));
         }
+
         let joined: Result<()> = self.connection.run("claim", &JOIN, &command).await;
         if let Err(error) = &joined {
             tracing::warn!(%error, "failed to add jobs to their groups; they run when their leases expire");
@@ -52,6 +53,7 @@ impl Routing for RedisDriver {
     async fn key_holder(&self, queue: &QueueName, key: &str) -> Result<Option<JobId>> {
         let mut command = UNIQUE_KEY.command(&self.0.prefix, queue);
         command.arg(key);
+
         let holder: Option<Uuid> = self
             .0
             .connection

@@ -23,7 +23,7 @@ macro_rules! scripts {
             pub(crate) static $name: Script = Script {
                 keys: $keys,
                 source: concat!(
-                    // Stays nil in scripts without this key.
+                    // `ids` stays nil in scripts without this key.
                     "local ids\n",
                     "local ", $keys, " = unpack(KEYS)\n",
                     include_str!("lua/common.lua"),
@@ -202,6 +202,7 @@ impl Script {
     pub(crate) fn with_source(&self, command: &Cmd) -> Cmd {
         let mut with_source = cmd("EVAL");
         with_source.arg(self.source);
+        // Skip `EVALSHA` and the hash.
         for arg in command.args_iter().skip(2) {
             if let Arg::Simple(arg) = arg {
                 with_source.arg(arg);
@@ -244,10 +245,12 @@ where
             None => groups.push((group, vec![at])),
         }
     }
+
     let calls = groups
         .iter()
         .map(|(group, positions)| call(*group, positions.iter().map(|at| &items[*at]).collect()));
     let results: Result<Vec<_>> = join_all(calls).await.into_iter().collect();
+
     let positions = groups.iter().flat_map(|(_, positions)| positions);
     let mut results: Vec<_> = positions.zip(results?.into_iter().flatten()).collect();
     results.sort_unstable_by_key(|(at, _)| **at);

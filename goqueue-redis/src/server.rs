@@ -1,4 +1,4 @@
-//! One connection to one server. Once lost it stays so, and the next one gets the credentials of its time.
+//! One connection to one server. It never reconnects: a new `Server` replaces it, and reads the current credentials.
 
 use std::{
     collections::HashMap,
@@ -40,6 +40,7 @@ impl Server {
             flag.fetch_or(push.kind == PushKind::Disconnection, Ordering::Relaxed);
             Ok::<_, Infallible>(())
         };
+
         let connect = async move {
             let config = connector
                 .timeouts()
@@ -49,6 +50,7 @@ impl Server {
             check_role(&mut connection, unused_key).await?;
             Ok(connection)
         };
+
         Self {
             connection: connect.boxed().shared(),
             is_lost,
@@ -91,6 +93,7 @@ async fn check_role(
     ) {
         return Ok(());
     }
+
     if let Some(key) = unused_key {
         // A write that changes nothing. `INFO` and `CONFIG` need permissions that a reader may lack.
         let reply = connection.send_packed_command(cmd("DEL").arg(key)).await?;
@@ -101,6 +104,7 @@ async fn check_role(
             return Ok(());
         }
     }
+
     Err(make_extension_error(
         "READONLY".into(),
         Some(IS_REPLICA.into()),

@@ -1,3 +1,5 @@
+//! Extends and ends leases.
+
 use std::time::Duration;
 
 use goqueue_core::{
@@ -33,6 +35,7 @@ impl Inner {
         for lease in &leases {
             command.arg(&stored(lease));
         }
+
         let lost = self.connection.run("extend", &EXTEND, &command).await?;
         Ok(outcomes(leases.len(), lost))
     }
@@ -53,6 +56,7 @@ impl Inner {
         for (old, new) in old.iter().zip(&leases) {
             command.arg(&stored(old)).arg(&stored(new));
         }
+
         let () = self
             .connection
             .run("extend", &REPLACE_TOKENS, &command)
@@ -63,6 +67,7 @@ impl Inner {
     pub(crate) async fn restart(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {
         let mut command = RESTART.command(&self.prefix, &lease.queue);
         command.arg(&stored(lease)).arg(body);
+
         let is_done: bool = self.connection.run("restart", &RESTART, &command).await?;
         Ok(if is_done {
             LeaseOutcome::Done
@@ -98,6 +103,7 @@ impl Inner {
                 command.arg(name).arg(millis(delay)).arg(error);
             }
         }
+
         let lost = self.connection.run("settle", script, &command).await?;
         Ok(outcomes(settlements.len(), lost))
     }
@@ -120,7 +126,7 @@ fn verdict_args(lease: &Lease, verdict: &Verdict) -> (&'static str, Duration, St
 }
 
 /// Returns a lease as it is stored: the id of the job and the token. A lease of another driver has
-/// no number, and becomes one that does not exist.
+/// no numeric token, so its result matches no stored lease.
 pub(crate) fn stored(lease: &Lease) -> [u8; 24] {
     let token = lease.token.as_number().unwrap_or_default();
     let mut stored = [0; 24];
@@ -143,7 +149,7 @@ fn has_keys(lease: &Lease) -> bool {
     lease.token.as_number().is_some_and(|token| token & 1 == 1)
 }
 
-/// Converts the positions of lost leases, from 1.
+/// Returns the outcomes of `number` leases, given the 1-based positions of the lost leases.
 fn outcomes(number: usize, lost: Vec<usize>) -> Vec<LeaseOutcome> {
     let mut outcomes = vec![LeaseOutcome::Done; number];
     for position in lost {

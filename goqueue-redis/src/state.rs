@@ -62,6 +62,7 @@ impl StateStore for RedisDriver {
         } else {
             ""
         };
+
         let add_args = |command: &mut Cmd, write: &RecordWrite| {
             match write.condition {
                 WriteCondition::Always => command.arg("*"),
@@ -74,6 +75,7 @@ impl StateStore for RedisDriver {
                 command.arg(after.unwrap_or_default());
             }
         };
+
         let are_done = match self.0.list_and_write(&writes, mode, add_args).await? {
             Some(is_done) => vec![is_done],
             None => {
@@ -83,6 +85,7 @@ impl StateStore for RedisDriver {
                     .await?
             }
         };
+
         let outcome = |is_done| {
             if is_done {
                 WriteOutcome::Done
@@ -95,6 +98,7 @@ impl StateStore for RedisDriver {
 
     async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
         const OPERATION: &str = "write records";
+
         let delete = |keys: &[RecordKey]| {
             let mut delete = cmd("DEL");
             delete.arg(Vec::from_iter(
@@ -103,6 +107,7 @@ impl StateStore for RedisDriver {
             async move { self.0.connection.send::<()>(OPERATION, &delete).await }
         };
         self.0.in_chunks(&keys, delete).await?;
+
         let unlists = keys.chunk_by(|a, b| a.kind == b.kind).map(async |keys| {
             let mut unlist = cmd("ZREM");
             unlist.arg(self.0.lasting_key(keys[0].kind));
@@ -121,6 +126,7 @@ impl StateStore for RedisDriver {
         for (at, bytes) in patch.expected.iter().chain(&patch.changes) {
             command.arg(at).arg(&bytes[..]);
         }
+
         let run = self
             .0
             .connection
@@ -130,7 +136,7 @@ impl StateStore for RedisDriver {
     }
 
     fn ordered_writes(&self) -> usize {
-        // Those of one call of the script.
+        // Only the writes within one call of the script are ordered.
         if self.0.is_sharded() { 1 } else { MAX_RECORDS }
     }
 
@@ -147,6 +153,7 @@ impl StateStore for RedisDriver {
             .0
             .run_on_records(&STATE_DUE, &keys, |key| key, millis(hold), |_, _| {})
             .await?;
+
         let now = replies.iter().map(|(now, ..)| *now).max();
         let next = replies.iter().filter_map(|(_, next, _)| *next).min();
         let stored = replies.into_iter().flat_map(|(.., stored)| stored);
@@ -166,6 +173,7 @@ impl StateStore for RedisDriver {
             .0
             .run_on_records(&STATE_TIMES, &keys, |key| key, "", |_, _| {})
             .await?;
+
         let write = |(key, (stored, expires_in, wakes_in)): (_, WithTimes)| {
             let Stored {
                 record, expires, ..
@@ -180,6 +188,7 @@ impl StateStore for RedisDriver {
                 wakes_in: wakes_in.map(Duration::from_millis),
             })
         };
+
         let found = keys.into_iter().zip(found.into_iter().flatten());
         Ok(Page {
             items: found.filter_map(write).collect(),
@@ -194,8 +203,10 @@ impl StateStore for RedisDriver {
         range.arg(self.0.lasting_key(kind)).arg(start).arg("+");
         range.arg("LIMIT").arg(0).arg(limit);
         let ids: Vec<String> = self.0.connection.send("list records", &range).await?;
+
         let keys: Vec<_> = ids.iter().map(|id| RecordKey::new(kind, id)).collect();
         let stored = self.0.read_records(&keys).await?;
+
         let next = ids.last().filter(|_| ids.len() == limit).cloned();
         let lasting = |(id, stored): (_, Option<Stored>)| {
             let stored = stored.filter(|stored| !stored.expires)?;
@@ -224,11 +235,12 @@ impl Inner {
         after: Option<&str>,
         count: usize,
     ) -> Result<Page<RecordKey>> {
-        // The number of a server, and its own cursor.
+        // A cursor consists of the number of a server and that server's `SCAN` cursor.
         let after = after.unwrap_or("0.0");
         let (server, at) = after.split_once('.').unwrap_or((after, ""));
         let server: usize = cursor(server)?;
         let at: u64 = cursor(at)?;
+
         let start = format!("{}:{{", self.prefix);
         let escaped: String = start.chars().flat_map(|one| ['\\', one]).collect();
         let mut scan = cmd("SCAN");
@@ -236,6 +248,7 @@ impl Inner {
             .arg("MATCH")
             .arg(format!("{escaped}*}}:2:state:*"));
         scan.arg("COUNT").arg(count);
+
         let reply = self.connection.send_to("list records", server, &scan);
         let Some((at, names)): Option<(u64, Vec<String>)> = reply.await? else {
             return Ok(Page {
@@ -243,6 +256,7 @@ impl Inner {
                 next: None,
             });
         };
+
         let key = |name: &String| {
             let (id, kind) = name.strip_prefix(&start)?.rsplit_once("}:2:state:")?;
             Some(RecordKey::stored(kind, id)).filter(|key| *key != turn_key())
@@ -260,17 +274,20 @@ impl Inner {
 
     async fn read_chunk(&self, keys: &[RecordKey]) -> Result<Vec<Option<Stored>>> {
         const OPERATION: &str = "read records";
+
         let keys = Vec::from_iter(keys.iter().map(|key| self.record_key(key)));
         if !self.eviction.hides_expiries() {
             let mut get = cmd("MGET");
             let values: Vec<Option<Bytes>> =
                 self.connection.send(OPERATION, get.arg(&keys)).await?;
-            // A value that is no record counts as none, so that the others can be read.
+
+            // An invalid value counts as a missing record, so that the other records can be read.
             let records = Vec::from_iter(values.into_iter().map(|value| Stored::decode(value?)));
             if !records.iter().flatten().any(|one| one.has_hidden_expiry) {
                 return Ok(records);
             }
         }
+
         let command = STATE_READ.on_keys(keys);
         self.connection.run(OPERATION, &STATE_READ, &command).await
     }
@@ -281,7 +298,7 @@ impl Inner {
         read.await.map(drop)
     }
 
-    /// Lists and writes a single record with one call. Returns `None` if that is not possible.
+    /// Adds a single record to the list of its kind and writes it, with one call. Returns `None` if that is not possible.
     async fn list_and_write(
         &self,
         writes: &[RecordWrite],
@@ -292,6 +309,7 @@ impl Inner {
             [write] if is_lasting(write) && !self.is_sharded() => write,
             _ => return Ok(None),
         };
+
         let keys = [
             self.record_key(&write.key),
             self.lasting_key(write.key.kind),
@@ -299,6 +317,7 @@ impl Inner {
         let mut command = STATE_WRITE.on_keys(keys.into());
         add_args(command.arg(mode), write);
         command.arg(&write.key.id);
+
         let run = self.connection.run("write records", &STATE_WRITE, &command);
         match run.await {
             Err(error) if is_cross_slot(&error) => {
@@ -309,14 +328,14 @@ impl Inner {
         }
     }
 
-    /// Adds records that never expire to the lists of their kinds. These are in other slots of a cluster. The records
-    /// follow, so that none is missing in its list.
+    /// Adds records that never expire to the lists of their kinds. The lists are in other slots of a cluster. The caller writes the records afterwards, so that no stored record is missing from its list.
     async fn list_lasting(&self, writes: &[RecordWrite]) -> Result<()> {
         let lasting: Vec<_> = writes
             .iter()
             .filter(|write| is_lasting(write))
             .map(|write| &write.key)
             .collect();
+
         let calls = lasting.chunk_by(|a, b| a.kind == b.kind).map(async |keys| {
             let list = self.lasting_key(keys[0].kind);
             let members = Vec::from_iter(keys.iter().map(|key| (0, key.id.as_str())));
@@ -335,6 +354,7 @@ impl Inner {
                 added => added,
             }
         });
+
         join_all(calls).await.into_iter().collect()
     }
 
@@ -357,7 +377,7 @@ impl Inner {
         .await
     }
 
-    /// Makes calls for a bounded number of records each. With shards that is one, since each may be in another slot. The
+    /// Makes calls for a bounded number of records each. With shards a call has one record, since each record may be in another slot. The
     /// client of a cluster could split `MGET`, but leaves out nodes that it has not reached.
     async fn in_chunks<'a, T, R, F: Future<Output = Result<R>>>(
         &self,
@@ -366,10 +386,11 @@ impl Inner {
     ) -> Result<Vec<R>> {
         let most = if self.is_sharded() { 1 } else { MAX_RECORDS };
         let replies = join_all(items.chunks(most).map(&call)).await;
+
         let mut all = Vec::with_capacity(replies.len());
         for (reply, chunk) in replies.into_iter().zip(items.chunks(most)) {
             match reply {
-                // Only this shows that one address has shards. The call has changed nothing.
+                // Only this error reveals that there are shards behind a single address. The call has changed nothing.
                 Err(error) if chunk.len() > 1 && is_cross_slot(&error) => {
                     self.has_shards.store(true, Ordering::Relaxed);
                     // In turn, since the caller may rely on the order of its writes.
@@ -380,6 +401,7 @@ impl Inner {
                 reply => all.push(reply?),
             }
         }
+
         Ok(all)
     }
 }
@@ -403,6 +425,7 @@ fn encode(write: &RecordWrite) -> Vec<u8> {
     let Some(record) = &write.record else {
         return Vec::new();
     };
+
     let mut stored = Vec::with_capacity(HEADER + record.value.len());
     stored.put_u64(record.version);
     stored.put_uint(NEVER, 6);
@@ -422,9 +445,11 @@ impl Stored {
         if stored.len() < HEADER {
             return None;
         }
+
         let version = stored.get_u64();
         let time = stored.get_uint(6);
         let expires = stored.get_u8() == 1;
+
         Some(Self {
             expires,
             has_hidden_expiry: expires && (HIDDEN..NEVER).contains(&time),

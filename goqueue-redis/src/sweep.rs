@@ -1,7 +1,7 @@
-//! Looks after the records on a server that evicts keys with an expiry.
+//! Maintains the records on a server that evicts keys with an expiry. `state.rs` explains *hidden* expiries.
 //!
 //! A *pass* scans all records. It deletes those whose hidden expiry has passed, and hides the expiries that earlier releases
-//! have set. Workers take turns with its steps, and a record holds its position. Passes take about a twentieth of the
+//! have set. A pass consists of short *steps*. Workers take turns running them, and a record stores the position of the pass. Passes take about a twentieth of the
 //! time, or more while they find much to do.
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,7 +23,7 @@ const PAGE: usize = 1_000;
 const STEP: Duration = Duration::from_millis(250);
 /// The pause after a step, as a multiple of its duration.
 const REST: u32 = 20;
-/// For how many seconds passes go on after a change to `noeviction`. They give the expiries back to the server.
+/// For how many seconds passes go on after a change to `noeviction`. These passes turn hidden expiries back into expiries of the server.
 const AFTER_CHANGE: u64 = 3_600;
 
 /// Returns the key of the record with the position.
@@ -53,17 +53,19 @@ impl RedisDriver {
         if Instant::now() < *self.0.next_sweep.lock() {
             return false;
         }
+
         let pause = self.take_turn().await.unwrap_or_else(|error| {
             if !error.is_transient() && self.0.eviction.hides_expiries() {
                 tracing::warn!(%error, "failed to delete expired records; retrying");
             }
             CHECK_INTERVAL
         });
+
         *self.0.next_sweep.lock() = Instant::now() + pause.min(CHECK_INTERVAL);
         pause.is_zero()
     }
 
-    /// Returns the time until the next step.
+    /// Runs the next step if this worker gets the turn. Returns the time until the next step.
     async fn take_turn(&self) -> Result<Duration> {
         let hides = self.0.hides_expiries().await;
         let mut due = self.due(vec![turn_key()], CHECK_INTERVAL).await?;
@@ -73,24 +75,29 @@ impl RedisDriver {
             (None, None) if hides => WriteCondition::Absent,
             (None, next) => return Ok(next.unwrap_or(CHECK_INTERVAL)),
         };
-        // When expiries were last hidden, in seconds, and the cursor.
+
+        // The record contains the time at which expiries were last hidden, in seconds, and the cursor.
         let text = turn.map(|turn| String::from_utf8_lossy(&turn.value).into_owned());
         let fields = text.as_deref().and_then(|text| text.split_once(' '));
         let (hidden_at, cursor) = fields.unwrap_or_default();
+
         let now = due.now.duration_since(UNIX_EPOCH).unwrap_or_default();
         let (sweep, hidden_at) = if hides {
             (Sweep::Hide, now.as_secs())
         } else {
             (Sweep::Reveal, hidden_at.parse().unwrap_or_default())
         };
+
         let began = Instant::now();
         let after = (!cursor.is_empty()).then(|| cursor.to_owned());
         let swept = self.0.sweep_pages(sweep, after, STEP).await?;
+
         let pause = match swept.next {
             None => CHECK_INTERVAL,
             Some(_) if swept.changed * 10 > swept.records => Duration::ZERO,
             Some(_) => began.elapsed() * REST,
         };
+
         let is_over = swept.next.is_none() && now.as_secs() > hidden_at + AFTER_CHANGE;
         let record = Record::new(format!("{hidden_at} {}", swept.next.unwrap_or_default()));
         let write = RecordWrite {
@@ -98,6 +105,7 @@ impl RedisDriver {
             wakes_in: Some(pause),
             ..RecordWrite::new(turn_key(), condition, (!is_over).then_some(record))
         };
+
         self.write(vec![write]).await?;
         Ok(pause)
     }
@@ -117,6 +125,7 @@ impl Inner {
         const CHECK: &str = "evictable records";
         const FIX: &str = "run `goqueue migrate` or a worker, and upgrade all programs: earlier \
                            versions store records that this maxmemory-policy evicts";
+
         match self.sweep_pages(Sweep::Count, None, STEP * 8).await {
             Err(error) => Finding::unknown(CHECK, error.to_string(), "allow the command `SCAN`"),
             Ok(swept) if swept.changed > 0 => {
@@ -142,16 +151,19 @@ impl Inner {
             Sweep::Reveal => "reveal",
             Sweep::Count => "count",
         };
+
         let began = Instant::now();
         let mut swept = Swept {
             next: after,
             ..Swept::default()
         };
+
         loop {
             let page = self.record_keys(swept.next.as_deref(), PAGE).await?;
             let changed: Vec<usize> = self
                 .run_on_records(&STATE_SWEEP, &page.items, |key| key, word, |_, _| {})
                 .await?;
+
             swept.records += page.items.len();
             swept.changed += changed.iter().sum::<usize>();
             swept.next = page.next;

@@ -13,7 +13,7 @@ use std::{
 use tokio::runtime::{self, Handle};
 use tokio_util::task::AbortOnDropHandle;
 
-/// `None` if it could not be started. Tasks then stay where they are.
+/// The background runtime. `None` if it could not be started; tasks then stay on their present runtime.
 static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
     let (sender, started) = mpsc::channel();
     let run = move || -> io::Result<()> {
@@ -23,6 +23,7 @@ static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
         let _ = sender.send(runtime.handle().clone());
         runtime.block_on(pending())
     };
+
     let thread = thread::Builder::new().name("goqueue-io".into()).spawn(run);
     thread.ok().and_then(|_| started.recv().ok())
 });
@@ -46,6 +47,7 @@ impl Task {
                 _ => return,
             },
         };
+
         self.0 = Some((next.id(), AbortOnDropHandle::new(next.spawn(start()))));
     }
 

@@ -34,6 +34,7 @@ impl Transfer for RedisDriver {
         self.0.move_all(queue).await?;
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
+
         Ok(Some(Box::new(Pass {
             inner: Arc::clone(&self.0),
             queue: queue.clone(),
@@ -70,16 +71,20 @@ impl Transfer for RedisDriver {
         if jobs.is_empty() {
             return Ok(true);
         }
+
         let mut command = MOVE.on_both(&self.0.prefix, [from, to]);
         command.arg(format!("\"{from}\"")).arg(format!("\"{to}\""));
         for job in jobs {
             command.arg(job.id.as_uuid()).arg(job.name_from_end);
         }
+
+        // A negative reply means that the source queue has no index of ids.
         let mut reply: i8 = self.0.run_push(to, &MOVE, &command).await?;
         if reply < 0 {
             self.0.build_index(from).await;
             reply = self.0.run_push(to, &MOVE, &command).await?;
         }
+
         if reply < 0 {
             return Err(Error::Backend {
                 driver: NAME,
@@ -88,6 +93,7 @@ impl Transfer for RedisDriver {
                 source: "the queue has no index of ids, as after a purge or on a full server; try again in a minute".into(),
             });
         }
+
         Ok(reply == 1)
     }
 
@@ -105,6 +111,7 @@ impl Transfer for RedisDriver {
         let has_changed = |job: &JobInfo| {
             job.state != JobState::Running && Route::with_priority(&job.body, priority).is_some()
         };
+
         let mut changed = 0;
         for ids in ids.chunks(SEARCHES) {
             let found = try_join_all(Vec::from_iter(
@@ -113,10 +120,12 @@ impl Transfer for RedisDriver {
             .await?;
             changed += found.into_iter().flatten().filter(has_changed).count() as u64;
         }
+
         Ok(changed)
     }
 }
 
+/// One pass of an export over a queue.
 struct Pass {
     inner: Arc<Inner>,
     queue: QueueName,
@@ -136,10 +145,12 @@ impl Export for Pass {
         if !self.has_more {
             return Ok(Vec::new());
         }
+
         for (place, _) in self.page.drain(..).flatten() {
             self.kept_ready += usize::from(place >= 0);
             self.kept_scheduled += usize::from(place == SCHEDULED);
         }
+
         let mut command = EXPORT.command(&self.inner.prefix, &self.queue);
         command.arg(self.kept_ready).arg(self.kept_scheduled);
         command
@@ -148,8 +159,10 @@ impl Export for Pass {
         let reply = self.inner.connection.run("export jobs", &EXPORT, &command);
         let (now, is_full, listed): (u64, bool, Vec<Listed>) = reply.await?;
         self.has_more = is_full;
+
         let exported = |(place, value, record, is_newer): Listed| {
             self.page.push(Some((place, value)));
+
             let key = |key: String| Some(key).filter(|key| !key.is_empty());
             // The time of a ready job may be from the clock of its producer.
             let due = if place >= 0 { now } else { record.due };
@@ -161,11 +174,13 @@ impl Export for Pass {
                 ordering_key: key(record.ordering_key),
                 unique: key(record.unique_key).map(UniqueKey::new),
             };
+
             let mut exported = ExportedJob::new(job, record.due);
             exported.set_attempts(record.attempts, record.lost.into(), key(record.error));
             exported.must_stay = is_newer;
             exported
         };
+
         Ok(listed.into_iter().map(exported).collect())
     }
 
@@ -178,9 +193,11 @@ impl Export for Pass {
                 sent.push(*at);
             }
         }
+
         let connection = &self.inner.connection;
         let reply = connection.run("remove moved jobs", &EXPORT_REMOVE, &command);
         let deleted: Vec<usize> = reply.await?;
+
         self.removed = Vec::from_iter(deleted.iter().filter_map(|nth| sent.get(*nth).copied()));
         Ok(self.removed.len())
     }

@@ -40,6 +40,7 @@ pub(crate) fn form_encoded(url: &DriverUrl) -> Option<String> {
 fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
     let scheme = url.scheme();
     let rest = url.expose().split_once("://").map_or("", |(_, rest)| rest);
+
     if scheme == "redis+unix" {
         let options = url.options();
         let unknown = |key: &&&str| !["db", "user", "pass"].contains(*key);
@@ -48,7 +49,8 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
                 "unknown option `{option}`: expected `db`, `user` or `pass`"
             ));
         }
-        // These stand for themselves, as in the passwords of the other forms.
+
+        // `+` and `#` are literal characters, as in the passwords of the other URL forms.
         let rest = rest.replace('+', "%2B").replace('#', "%23");
         return Ok(Servers {
             nodes: vec![server(&format!("{scheme}://{rest}"), "", "")?],
@@ -67,6 +69,7 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
     if hosts.contains(['?', '#']) {
         return Err("expected no options: set them in the table `[redis]`".into());
     }
+
     let (scheme, is_cluster) = match scheme.strip_suffix("-cluster") {
         Some(scheme) => (scheme, true),
         None => (scheme.as_str(), false),
@@ -74,6 +77,7 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
     if !is_cluster && hosts.contains(',') {
         return Err("expected one host, got several: use `redis-cluster://` for a cluster".into());
     }
+
     let nodes = hosts
         .split(',')
         .map(|host| server(&format!("{scheme}://{host}"), user, password));
@@ -81,6 +85,7 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
     if is_cluster && nodes.iter().any(|node| node.redis_settings().db() != 0) {
         return Err("expected no database: a cluster has only database 0".into());
     }
+
     Ok(Servers { nodes, is_cluster })
 }
 
@@ -92,14 +97,17 @@ fn server(url: &str, user: &str, password: &str) -> Result<ConnectionInfo, Strin
         let set = url.set_username(user).and(url.set_password(password));
         set.map_err(|()| "missing host")?;
     }
+
     let server = url
         .into_connection_info()
         .map_err(|error| error.to_string())?;
+
     // With RESP3 the client notices a lost connection immediately, not at the next call.
     let settings = server.redis_settings().clone();
     let settings = settings
         .set_protocol(ProtocolVersion::RESP3)
         .set_lib_name("goqueue", env!("CARGO_PKG_VERSION"));
+
     Ok(server
         .set_redis_settings(settings)
         .set_tcp_settings(TcpSettings::default().set_nodelay(true)))
@@ -157,6 +165,7 @@ mod tests {
         ] {
             let parsed = Servers::parse(&DriverUrl::new(url), false).unwrap();
             assert_eq!(parsed.to_string(), servers);
+
             let settings = parsed.nodes[0].redis_settings();
             let login = (settings.username(), settings.password(), settings.db());
             assert_eq!(login, (user, password, database), "{url}");

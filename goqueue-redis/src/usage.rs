@@ -1,4 +1,4 @@
-//! Says what takes the memory of a server that is full, or nearly so.
+//! Finds out which data takes the memory of a server that is full, or nearly so.
 
 use goqueue_core::{Result, driver::Inspect};
 use redis::cmd;
@@ -39,6 +39,7 @@ pub(crate) async fn largest(driver: &RedisDriver, infos: &[Info]) -> Result<(Str
             part.what
         )
     });
+
     let found = Vec::from_iter(shown).join(", ");
     Ok((found, parts.swap_remove(0).fix))
 }
@@ -68,6 +69,7 @@ async fn parts(driver: &RedisDriver) -> Result<Vec<Part>> {
             fix: format!("let workers run the jobs, or delete them with `goqueue purge {queue}`"),
         });
     }
+
     Ok(parts)
 }
 
@@ -78,8 +80,10 @@ async fn size(driver: &RedisDriver, tag: &str, names: &[&str]) -> Result<u64> {
         let mut usage = cmd("MEMORY");
         usage.arg("USAGE").arg(key(&driver.0.prefix, tag, name));
         usage.arg("SAMPLES").arg(100);
+
         let size: Option<u64> = driver.0.connection.send("measure a key", &usage).await?;
         bytes += size.unwrap_or_default();
     }
+
     Ok(bytes)
 }

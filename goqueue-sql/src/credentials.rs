@@ -25,7 +25,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Creates the credentials of a URL, whose own password `password` replaces.
+    /// Creates the credentials of a URL. If `password` is given, it replaces the password in the URL.
     #[must_use]
     pub fn new(url: DriverUrl, password: Option<Password>) -> Self {
         Self {
@@ -35,7 +35,7 @@ impl Credentials {
         }
     }
 
-    /// Returns the file or the callback, if there is one.
+    /// Returns the password file or callback, if there is one.
     #[must_use]
     pub fn password(&self) -> Option<&Password> {
         self.password.as_ref()
@@ -62,6 +62,7 @@ impl Credentials {
         let Some(password) = &self.password else {
             return Ok(None);
         };
+
         match timeout(wait, password.get()).await {
             Ok(login) => login.map(Some).map_err(|error| error.to_string()),
             Err(_) => Err(format!(
@@ -75,7 +76,7 @@ impl Credentials {
         self.has_worked.store(true, Relaxed);
     }
 
-    /// Returns whether a rejected login may succeed later. A server and a file never change at the same instant.
+    /// Returns whether a rejected login may succeed later. When credentials are rotated, the server and the file never change at the same instant.
     #[must_use]
     pub fn may_be_renewed(&self) -> bool {
         let has_files = |url: DatabaseUrl| {
@@ -83,6 +84,7 @@ impl Credentials {
             url.password.is_empty()
                 || keys.any(|key| matches!(&*key, "sslcert" | "sslrootcert" | "sslca"))
         };
+
         self.has_worked.load(Relaxed)
             && (self.password.is_some() || DatabaseUrl::parse(&self.url).map_or(true, has_files))
     }

@@ -7,7 +7,7 @@ macro_rules! enqueue_in {
     ($driver:ty, $database:ty, $connection:ty) => {
         $crate::enqueue_in!($driver, $database);
 
-        /// The kind of a connection of sqlx.
+        /// Marks the implementation of `StoreIn` for a bare connection of sqlx.
         #[derive(Debug)]
         pub enum Bare {}
 

@@ -12,7 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// One that has locked the row and one waiting for it, so that the server is never idle in between.
+/// One call holds the row lock and a second call waits for it, so that the server is never idle in between.
 const CALLS_PER_KEY: usize = 2;
 
 /// A table, a queue or topic, and a key in it.
@@ -30,6 +30,7 @@ impl KeyPermits {
             of: Arc::clone(self),
             permits: Vec::with_capacity(keys.len()),
         };
+
         for key in keys {
             let calls = Arc::clone(
                 self.0
@@ -37,12 +38,15 @@ impl KeyPermits {
                     .entry(key.clone())
                     .or_insert_with(|| Arc::new(Semaphore::new(CALLS_PER_KEY))),
             );
+
+            // Record the key before waiting, so that `Drop` cleans up its entry if this future is cancelled.
             held.permits.push((key, None));
             let permit = calls.acquire_owned().await;
             if let Some((_, place)) = held.permits.last_mut() {
                 *place = permit.ok();
             }
         }
+
         Arc::new(held)
     }
 }
@@ -93,12 +97,15 @@ mod tests {
     fn calls_beyond_a_few_wait_for_their_key_alone_and_leave_nothing_behind() {
         let permits = Arc::new(KeyPermits::default());
         let acquire = |names: &[&str]| permits.acquire(keys(names)).now_or_never();
+
         let first = acquire(&["a", "b"]).unwrap();
         let second = acquire(&["a"]).unwrap();
         assert!(acquire(&["a", "c"]).is_none());
         assert!(acquire(&["b", "c"]).is_some());
+
         drop(first);
         assert!(acquire(&["a", "c"]).is_some());
+
         drop(second);
         assert!(permits.0.lock().is_empty());
     }

@@ -11,6 +11,7 @@ use percent_encoding::percent_decode_str;
 #[must_use]
 pub fn config_of_pool(config: &Config, driver: &str, database: Option<&str>) -> Config {
     config.warn_of_unread("with_pool", "with_pool(pool, &Config::load()?)");
+
     let url = &config.driver;
     let unset = Config::default().driver;
     let is_same = url.scheme().starts_with(driver)
@@ -18,6 +19,7 @@ pub fn config_of_pool(config: &Config, driver: &str, database: Option<&str>) -> 
     if is_same || *url == unset {
         return config.clone();
     }
+
     tracing::warn!(
         "`with_pool` does not apply `driver` ({url}): it uses the database of the pool, which is another one"
     );

@@ -1,11 +1,10 @@
 //! A driver's connections. sqlx's own pool pings the server after every use, which would add a round
 //! trip to every job.
 //!
-//! That costs more than storing the job, so the drivers use this pool even if they are created from a pool of sqlx.
+//! The ping costs more than storing the job, so the drivers use this pool even if they are created from a pool of sqlx.
 //! When one connection fails, all are replaced, since the others lead to the same server.
 //!
-//! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would hold most of those that
-//! the server has. So beyond two connections, a few calls a second wait briefly for one. Real load exceeds that at once.
+//! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would hold most of the server's connections. So once the pool has two connections, a few calls per second wait briefly for a free connection before they open another. Real load exceeds that rate at once, and the pool grows.
 //!
 //! A connection only works while the runtime that has opened it runs. Tests and some web servers share a pool among several runtimes,
 //! any of which may end. Such a pool opens its connections on a background runtime, which lasts as long as the process.
@@ -41,13 +40,13 @@ const TRUSTED_FOR: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time between two checks for expired connections.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// This many connections are opened without waiting for another one.
+/// Up to this size, the pool opens a connection without waiting for a busy one to be released.
 const FEW: usize = 2;
 /// How long a call waits for a connection in use before it opens another one.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// The most calls in a second that wait in this way.
+/// The maximum number of calls per second that wait for `PATIENCE`.
 const MAX_PATIENT: u32 = 8;
-/// How often the connections are replaced for missing privileges, and in what time.
+/// The rate limit for replacing the connections because of missing privileges: a count, and its time window.
 const RENEWALS: (u32, Duration) = (5, Duration::from_secs(5));
 
 /// The runtime for the connections of pools that several runtimes use. `None` if it could not be started; such a pool
@@ -61,6 +60,7 @@ static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
         let _ = sender.send(runtime.handle().clone());
         runtime.block_on(pending())
     };
+
     let thread = thread::Builder::new().name("goqueue-io".into()).spawn(run);
     thread.ok().and_then(|_| started.recv().ok())
 });
@@ -114,9 +114,9 @@ pub struct Pool<C: Connector> {
     lock_waits: Semaphore,
     /// When the present second began, and how many calls have waited in it.
     patient: Mutex<(Instant, u32)>,
-    /// The same for [`RENEWALS`].
+    /// When the present window of [`RENEWALS`] began, and how many renewals were requested in it.
     renewals: Mutex<(Instant, u32)>,
-    /// The task that closes expired connections. It runs on the runtime of the connections, and ends with that.
+    /// The task that closes expired connections. It runs on the runtime of the connections, and ends with that runtime.
     checks: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
@@ -146,6 +146,7 @@ impl<C: Connector> Manager<C> {
         if entry.used.elapsed() < TRUSTED_FOR {
             return true;
         }
+
         let ping = Box::pin(C::ping(&mut entry.connection));
         let works = timeout(self.limits.ping_timeout, ping).await == Ok(true);
         if !works {
@@ -163,9 +164,11 @@ impl<C: Connector> managed::Manager for Manager<C> {
         let discarded = self.discarded.lock().clone();
         // Read after `discarded`, which `choose_home` cancels after it has changed the home.
         let home = self.home.lock().clone().unwrap_or_else(Handle::current);
+
         // Boxed: connecting needs a large future, which would otherwise be part of every call. Hiding its type also
         // saves the compiler from proving for each caller that it is `Send`.
         let connection = TokioContext::new(self.connector.connect().boxed(), home).await?;
+
         let now = Instant::now();
         Ok(Entry {
             connection,
@@ -179,6 +182,7 @@ impl<C: Connector> managed::Manager for Manager<C> {
         if entry.discarded.is_cancelled() {
             return Err(RecycleError::message("discarded"));
         }
+
         if self.check(entry).await {
             return Ok(());
         }
@@ -196,6 +200,7 @@ impl<C: Connector> Pool<C> {
             home: Mutex::default(),
             discarded: Mutex::default(),
         };
+
         let inner = managed::Pool::builder(manager)
             .max_size(limits.max_connections as usize)
             // Connections that are not needed stay unused, and expire.
@@ -203,6 +208,7 @@ impl<C: Connector> Pool<C> {
             .runtime(Runtime::Tokio1)
             .build()
             .expect("the runtime is set");
+
         Self {
             inner,
             released: Notify::new(),
@@ -219,15 +225,17 @@ impl<C: Connector> Pool<C> {
     /// If a new connection cannot be opened.
     pub async fn acquire(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
         self.choose_home();
+
         if !wait.is_zero() && self.would_grow() && self.is_patient() {
             let free = async {
                 while self.would_grow() {
                     self.released.notified().await;
                 }
             };
-            // Boxed, since it would be part of every call.
+            // Boxed, since this future would otherwise enlarge the future of every call.
             let _ = Box::pin(timeout(PATIENCE, free)).await;
         }
+
         let mut timeouts = Timeouts::new();
         timeouts.wait = Some(wait);
         match self.inner.timeout_get(&timeouts).await {
@@ -238,7 +246,7 @@ impl<C: Connector> Pool<C> {
     }
 
     /// Returns a permit to wait on the server for a row that the program's own transaction may have locked. There are fewer permits
-    /// than connections, so that workers always get one of those. A call without a permit must not wait, and tries again later.
+    /// than connections, so that workers always get a connection. A call without a permit must not wait, and tries again later.
     pub fn permit_to_wait(&self) -> Option<SemaphorePermit<'_>> {
         self.lock_waits.try_acquire().ok()
     }
@@ -249,12 +257,14 @@ impl<C: Connector> Pool<C> {
         let current = Handle::current();
         let home = &self.inner.manager().home;
         let is_home = |runtime: &Handle| home.lock().as_ref().map(Handle::id) == Some(runtime.id());
+
         let is_running = checks.as_ref().is_some_and(|task| !task.is_finished());
         let next = if is_running && !is_home(&current) {
             BACKGROUND.as_ref().unwrap_or(&current)
         } else {
             &current
         };
+
         if !is_running || !is_home(next) {
             *home.lock() = Some(next.clone());
             self.discard_all();
@@ -286,6 +296,7 @@ impl<C: Connector> Pool<C> {
         let Some(mut entry) = connection.0.take() else {
             return;
         };
+
         entry.used = Instant::now();
         if entry.used - entry.opened >= self.inner.manager().limits.max_lifetime
             && let Ok(runtime) = Handle::try_current()
@@ -294,6 +305,7 @@ impl<C: Connector> Pool<C> {
         } else {
             drop(entry);
         }
+
         self.released.notify_one();
     }
 
@@ -304,8 +316,7 @@ impl<C: Connector> Pool<C> {
         drop(self.inner.retain(|_, _| false));
     }
 
-    /// Replaces all connections after this one has lacked a privilege, since new ones may log in as another user. That is
-    /// limited, so that a privilege that every user lacks does not cost a login per call.
+    /// Replaces all connections after `denied` has lacked a privilege, since new connections may log in as another user. This is rate-limited, so that a privilege that every user lacks does not cost a login per call.
     pub fn renew(&self, denied: &mut Pooled<C>) {
         if !denied.entry().discarded.is_cancelled() && is_within(&self.renewals, RENEWALS) {
             self.discard_all();
@@ -331,6 +342,7 @@ fn is_within(counter: &Mutex<(Instant, u32)>, (most, window): (u32, Duration)) -
     if since.elapsed() >= window {
         (*since, *calls) = (Instant::now(), 0);
     }
+
     *calls = calls.saturating_add(1);
     *calls <= most
 }

@@ -12,8 +12,7 @@ use tokio::time::Instant;
 /// Passing fewer dead entries than this costs next to nothing.
 const MANY: usize = 1_000;
 
-/// Returns the time between scans from the front that each take `time`. They get a twentieth of all
-/// time, and up to a quarter if late jobs would otherwise wait long.
+/// Returns the interval between scans from the front, given that one takes `time`. These scans use 5% of the time. They use up to 25% if the jobs before the scan start would otherwise wait longer than 400 ms.
 fn interval(time: Duration) -> Duration {
     (time * 20).min(Duration::from_millis(400)).max(time * 4)
 }
@@ -61,7 +60,7 @@ impl<P: Copy> Scan<P> {
         self.start
     }
 
-    /// Returns the time until a scan will see the jobs before the start of this one, if it has a start.
+    /// Returns the time until the next scan from the front; `None` if this scan starts at the front.
     pub fn until_front(&self) -> Option<Duration> {
         self.start.map(|_| self.next_from_front - self.began)
     }
@@ -86,16 +85,19 @@ impl<P: Copy + PartialOrd> ScanStarts<P> {
             last_from_front: began,
             interval: Duration::ZERO,
         });
+
         if known.rewound.is_some() {
             known.at = known.position();
             known.rewound = None;
             known.version += 1;
         }
+
         let is_recent = began < known.last_from_front + known.interval;
         let start = known.at.filter(|_| known.found >= MANY && is_recent);
         if start.is_none() {
             known.last_from_front = began;
         }
+
         Scan {
             start,
             version: known.version,
@@ -110,10 +112,12 @@ impl<P: Copy + PartialOrd> ScanStarts<P> {
         let Some(known) = starts.get_mut(queue) else {
             return;
         };
+
         known.found = known.found.saturating_add(found);
         if scan.start.is_none() {
             known.interval = interval(scan.began.elapsed());
         }
+
         if known.version != scan.version {
             return;
         }
@@ -186,6 +190,7 @@ mod tests {
         for n in 0..50 {
             assert_eq!(scan(&starts, n + 1, 1).await, (n % 20 != 0).then_some(n));
         }
+
         starts.forget(&queue());
         assert_eq!(scan(&starts, 51, 1).await, None);
         assert_eq!(scan(&starts, 52, 1).await, None);
@@ -196,10 +201,12 @@ mod tests {
         let starts = ScanStarts::default();
         scan(&starts, 50, MANY).await;
         let [slow, slower] = [(); 2].map(|()| starts.begin(&queue()));
+
         starts.rewind(&queue(), 30);
         starts.rewind(&queue(), 40);
         starts.end(&queue(), slow, 60, 1);
         assert_eq!(scan(&starts, 35, 1).await, Some(30));
+
         starts.end(&queue(), slower, 70, 1);
         starts.rewind(&queue(), 99);
         assert_eq!(scan(&starts, 36, 1).await, Some(35));
@@ -210,6 +217,7 @@ mod tests {
         let starts = ScanStarts::default();
         scan(&starts, 50, MANY - 2).await;
         advance(interval(TIME)).await;
+
         assert_eq!([(); 2].map(|()| starts.bypass(&queue())), [None, Some(50)]);
         assert_eq!(scan(&starts, 51, 1).await, None);
     }
@@ -218,6 +226,7 @@ mod tests {
     async fn a_scan_knows_when_the_next_one_starts_at_the_front() {
         let starts = ScanStarts::default();
         scan(&starts, 50, MANY).await;
+
         advance(starts.begin(&queue()).until_front().unwrap()).await;
         let next = starts.begin(&queue());
         assert_eq!((next.start(), next.until_front()), (None, None));
@@ -227,6 +236,7 @@ mod tests {
     async fn a_scan_in_progress_does_not_pass_jobs_that_were_found_before_it() {
         let starts = ScanStarts::default();
         scan(&starts, 50, MANY).await;
+
         let slow = starts.begin(&queue());
         starts.reset([&queue()]);
         starts.end(&queue(), slow, 60, 1);

@@ -1,4 +1,4 @@
-//! The rows that a pass of a mover reads.
+//! The rows that one pass over a queue reads, when its jobs move to another backend.
 //!
 //! Rows do not become visible in the order of their numbers. A pass that continued after the last number would skip the
 //! row of a transaction that was still open, and then find a later row of the same client. So one statement lists the
@@ -51,7 +51,7 @@ impl Snapshot {
         self.read += at.map_or(unread.len(), |at| at + 1);
     }
 
-    /// Notes that jobs were removed. Another pass follows, so this one needs no longer list.
+    /// Notes that jobs were removed. Another pass follows, so this pass does not have to list further rows.
     pub fn note_removal(&mut self) {
         self.is_last = true;
     }
@@ -66,17 +66,21 @@ mod tests {
         let all: Vec<u64> = (0..2 * FIRST_LIMIT as u64 + 7).collect();
         let mut snapshot = Snapshot::default();
         let mut found = Vec::new();
+
         loop {
             if let Some(limit) = snapshot.wanted() {
                 snapshot.fill(limit, all.iter().copied().take(limit).collect());
             }
+
             let page: Vec<_> = snapshot.unread().iter().copied().take(300).collect();
             if page.is_empty() {
                 break;
             }
+
             snapshot.pass(page.last().copied());
             found.extend(page);
         }
+
         assert_eq!(found, all);
     }
 }

@@ -13,7 +13,7 @@ pub fn ensure_provider() {
     #[cfg(goqueue_ring)]
     use rustls::crypto::ring::default_provider;
 
-    // Fails if the program has chosen one.
+    // Fails if the program has already installed a provider, which then stays.
     let _ = default_provider().install_default();
 }
 
@@ -25,6 +25,7 @@ pub fn system_roots() -> Vec<u8> {
     for error in found.errors {
         tracing::warn!(%error, "failed to read root certificates");
     }
+
     let mut pem = String::new();
     for root in found.certs {
         // sqlx would refuse all roots because of one that it cannot parse.
@@ -34,5 +35,6 @@ pub fn system_roots() -> Vec<u8> {
             pem.push_str("\n-----END CERTIFICATE-----\n");
         }
     }
+
     pem.into_bytes()
 }

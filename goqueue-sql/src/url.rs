@@ -44,10 +44,12 @@ impl DatabaseUrl {
         if rest.contains('#') {
             return Err("the URL contains `#`; in a password, write it as `%23`".into());
         }
+
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
+
         let cause = |problem| {
             if path.contains('@') || query.contains('@') {
                 format!("{problem}, or {UNENCODED}")
@@ -55,10 +57,12 @@ impl DatabaseUrl {
                 problem
             }
         };
+
         let path = path.trim_start_matches('/');
         if path.contains('/') {
             return Err(cause("the URL's path is not a database name".into()));
         }
+
         let options = form_urlencoded::parse(query.as_bytes()).into_owned();
         let options: Vec<_> = options
             .map(|(name, value)| UrlOption { name, value })
@@ -66,6 +70,7 @@ impl DatabaseUrl {
         if options.iter().any(|option| option.name.contains('@')) {
             return Err(UNENCODED.into());
         }
+
         Ok(Self {
             user: decoded(user)?,
             password: decoded(password)?,
@@ -95,10 +100,12 @@ impl DatabaseUrl {
 fn host(text: &str) -> Result<(String, Option<u16>), String> {
     let parts = text.rsplit_once(':').filter(|_| !text.ends_with(']'));
     let (name, port) = parts.unwrap_or((text, ""));
+
     let is_ipv6 = name.starts_with('[') && name.ends_with(']');
     if !is_ipv6 && name.contains([':', '[', ']', '(', '<', '$', ' ']) {
         return Err("invalid URL: expected a host name, or an IPv6 address in brackets".into());
     }
+
     Ok((decoded(name)?, DatabaseUrl::port(port)?))
 }
 
@@ -119,7 +126,7 @@ pub struct UrlOption {
 }
 
 impl UrlOption {
-    /// Returns the name in lower case without `-` and `_`, in which clients differ.
+    /// Returns the name in lower case without `-` and `_`, since clients spell the same option differently.
     #[must_use]
     pub fn key(&self) -> String {
         self.name.to_ascii_lowercase().replace(['-', '_'], "")
@@ -141,6 +148,7 @@ impl UrlOption {
         if path.exists() {
             return Ok(value);
         }
+
         let problem = unexpanded(path).unwrap_or_else(|| format!("file `{value}` not found"));
         Err(format!("option `{name}`: {problem}"))
     }
@@ -159,19 +167,22 @@ impl UrlOption {
         if value.contains('@') {
             return Err(UNENCODED.into());
         }
+
         let advice = format!("settings belong in the `[{driver}]` table");
         if let "prefix" | "automigrate" = &*key {
             return Err(format!("unknown option `{name}`: {advice}"));
         }
+
         let is_off = matches!(&*key, "ssl" | "tls" | "usessl" | "requiressl")
             && parse_flag(&value) == Some(false);
-        // The value gives away a misspelt `sslmode`.
+        // Such a value suggests that the name is a misspelt `sslmode`.
         let is_mode = value.starts_with("require") || value.starts_with("verify");
         if is_mode || (!is_off && SECURITY.iter().any(|part| key.contains(part))) {
             return Err(format!(
                 "unsupported security option `{name}`: remove it, and use `{secure}` to require TLS and verify the server"
             ));
         }
+
         if WARNED.lock().insert(key) {
             tracing::warn!("ignoring option `{name}` of the URL; {advice}");
         }

@@ -15,7 +15,7 @@ use crate::{SqliteDriver, push::job_id, time, writer::Tx};
 
 const LIMIT: i64 = QuickStats::LIMIT.cast_signed();
 
-/// Returns the `group_key` of each group, with this end.
+/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a place in the group (see `groups.rs`), and `-` the blocked jobs.
 fn keys(queue: &QueueName, groups: &[GroupId], end: &str) -> Vec<String> {
     Vec::from_iter(groups.iter().map(|id| format!("{queue} {id}{end}")))
 }
@@ -29,7 +29,7 @@ fn ready_counts(
     queue: &QueueName,
     held: &[GroupId],
 ) -> rusqlite::Result<ReadyCounts> {
-    // Names and ids have no character that JSON escapes.
+    // The `Debug` output is a valid JSON array, since names and ids have no character that JSON escapes.
     let held = format!("{:?}", keys(queue, held, "+"));
     let mut count = connection.prepare_cached(sql!("ready_counts"))?;
     count.query_row(params![queue.as_str(), time::now(), LIMIT, held], |row| {
@@ -55,6 +55,7 @@ fn group_ids(
     let mut next = connection.prepare(sql!("next_group"))?;
     let mut after = String::new();
     let mut ids = Vec::new();
+
     for _ in 0..most {
         let id = next.query_row([queue, after.as_str()], |row| row.get(0));
         match id.optional()? {
@@ -63,11 +64,13 @@ fn group_ids(
         }
         ids.extend(GroupId::parse(&after));
     }
+
     let mut blocked = connection.prepare(sql!("blocked_groups"))?;
     let params = params![queue, LIMIT, most as i64];
     for id in blocked.query_map(params, |row| row.get::<_, String>(0))? {
         ids.extend(GroupId::parse(&id?));
     }
+
     Ok((ids, false))
 }
 
@@ -87,6 +90,7 @@ impl Blocking for SqliteDriver {
             let found = connection.query_row(sql!("standing"), params, standing);
             found.optional()
         };
+
         self.read("look up a job", find).await
     }
 
@@ -104,6 +108,7 @@ impl Blocking for SqliteDriver {
     ) -> Result<Vec<GroupCounts>> {
         let keys = keys(queue, groups, "");
         let limit = i64::try_from(most).unwrap_or(i64::MAX);
+
         let count_all = move |connection: &Connection| {
             let mut statement = connection.prepare(sql!("count_group"))?;
             let mut count =
@@ -115,6 +120,7 @@ impl Blocking for SqliteDriver {
             };
             keys.iter().map(counts).collect()
         };
+
         self.read("list groups", count_all).await
     }
 
@@ -132,6 +138,7 @@ impl Blocking for SqliteDriver {
             };
             keys.iter().map(body).collect()
         };
+
         self.read("list groups", find_all).await
     }
 
@@ -144,6 +151,7 @@ impl Blocking for SqliteDriver {
             }
             Ok(())
         };
+
         self.writer().run("resume a group", wake).await
     }
 }

@@ -1,3 +1,5 @@
+//! Leases ready jobs.
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,7 +11,7 @@ use rusqlite::params;
 
 use crate::{column::count, groups, push::job_id, routing, time, writer::Tx};
 
-/// How many jobs a claim passes to their groups before it lets other calls run.
+/// How many jobs a claim adds to their groups before it lets other calls run.
 const MOST_JOINED: usize = 1_000;
 
 /// The contents of a lease token.
@@ -40,12 +42,14 @@ pub(crate) fn claim(tx: &mut Tx<'_>, request: &ClaimRequest) -> rusqlite::Result
     let until = tx.now + time::micros(request.lease);
     let range = routing::range(request.priority, tx.now);
     let bytes = request.max_bytes.unwrap_or(usize::MAX);
+
     let claims = request.queues.iter().map(|from| {
         for _ in 0..=MOST_JOINED / from.share.max(1) {
             if let Some(claim) = claim_from(tx, from, range, until, bytes)? {
                 return Ok(claim);
             }
         }
+
         Ok(Claim {
             has_more: true,
             ..Claim::default()
@@ -54,7 +58,7 @@ pub(crate) fn claim(tx: &mut Tx<'_>, request: &ClaimRequest) -> rusqlite::Result
     claims.collect()
 }
 
-/// Returns `None` if some of the first jobs had to ask for a place in their groups.
+/// Leases the first ready jobs of a queue. Returns `None` if some of them first had to ask for a place in their groups (see `groups.rs`); the caller then tries again.
 fn claim_from(
     tx: &Tx<'_>,
     from: &QueueShare,
@@ -67,6 +71,7 @@ fn claim_from(
     let mut jobs = Vec::new();
     let mut seqs = Vec::new();
     let mut without_place = Vec::new();
+
     let mut ready = tx.connection.prepare_cached(sql!("ready"))?;
     let limit = i64::try_from(from.share).unwrap_or(i64::MAX);
     let mut rows = ready.query(params![queue, last, limit, first])?;
@@ -81,6 +86,7 @@ fn claim_from(
             is_ordered: row.get("is_ordered")?,
             group: Route::of(&body).group,
         };
+
         seqs.push(seq);
         bytes_left = bytes_left.saturating_sub(body.len());
         if let Some(group) = delivery.group
@@ -88,6 +94,7 @@ fn claim_from(
         {
             without_place.push((seq, group));
         }
+
         jobs.push(Reserved {
             body,
             attempt: count(row, "attempt")? + 1,
@@ -99,8 +106,10 @@ fn claim_from(
             },
         });
     }
+
     // Ends the query before its rows change.
     drop(rows);
+
     let mut has_joined = false;
     for (seq, group) in without_place {
         has_joined |= groups::join(tx.connection, &from.queue, group, seq)?;
@@ -108,16 +117,19 @@ fn claim_from(
     if has_joined {
         return Ok(None);
     }
+
     let mut lease = tx.connection.prepare_cached(sql!("lease"))?;
     for seq in seqs {
         lease.execute([seq, until, token])?;
     }
+
     let next = if jobs.is_empty() {
         let mut next = tx.connection.prepare_cached(sql!("next_due"))?;
         next.query_row(params![queue, tx.now], |row| row.get::<_, Option<i64>>(0))?
     } else {
         None
     };
+
     Ok(Some(Claim {
         has_more: jobs.len() == from.share || bytes_left == 0,
         jobs,

@@ -1,4 +1,4 @@
-//! Stores and removes jobs, and stores records, in a transaction of another client than `rusqlite`. Jobs take the statements of a push.
+//! Stores and removes jobs, and stores records, in a transaction of another client than `rusqlite`. Jobs are stored with the same statements as in `push.rs`.
 
 use std::{path::Path, slice};
 
@@ -22,6 +22,7 @@ pub(crate) async fn push_in(
     let Connection::Client(client) = connection else {
         return Err(Connection::mismatch(NAME));
     };
+
     // A write comes first: a transaction that has only read cannot wait for another writer.
     let mut last = None;
     for job in jobs {
@@ -30,11 +31,13 @@ pub(crate) async fn push_in(
         }
     }
     check_client(*client, path).await?;
+
     let mut outcomes = Vec::with_capacity(jobs.len());
     let now = time::now();
     for job in jobs {
         outcomes.push(store(*client, now, job).await?);
     }
+
     Ok(outcomes)
 }
 
@@ -47,6 +50,7 @@ pub(crate) async fn remove_in(
     let Connection::Client(client) = connection else {
         return Err(Connection::mismatch(NAME));
     };
+
     let uuid = id.as_uuid();
     let queue = Text(queue.as_str());
     let id = Blob(uuid.as_bytes());
@@ -88,12 +92,14 @@ pub(crate) async fn insert_record_in(
     let Connection::Client(client) = connection else {
         return Err(Connection::mismatch(NAME));
     };
+
     let at = |after| time::now() + time::micros(after);
     let [expires_at, wakes_at] = lifetime.times().map(|after| Number(after.map_or(0, at)));
     let kind = Text(key.kind);
     let id = Text(&key.id);
     let value = Blob(&record.value);
-    // The write comes first here too.
+
+    // Write before `check_client` reads: a transaction that has only read cannot wait for another writer.
     let row = [
         kind,
         id,
@@ -104,6 +110,7 @@ pub(crate) async fn insert_record_in(
     ];
     run(*client, sql!("insert_record"), &row).await?;
     check_client(*client, path).await?;
+
     match &run(*client, "SELECT CAST(changes() AS TEXT) AS value", &[]).await?[..] {
         [inserted] => Ok(inserted == "1"),
         rows => Err(Statement::unexpected(NAME, "one row", rows)),
@@ -123,6 +130,7 @@ pub(crate) fn check_file(file: &str, path: &Path) -> Result<()> {
     if Path::new(file) == path {
         return Ok(());
     }
+
     let problem = format!(
         "the transaction is on `{file}`, but the jobs of this queue are in `{}`",
         path.display()
@@ -135,6 +143,7 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
     let queue = Text(job.queue.as_str());
     let id = Blob(uuid.as_bytes());
     let key = Text(job.unique.as_ref().map_or("", |unique| &unique.key));
+
     if job.unique.is_some() {
         let find = concat!("SELECT hex(id) AS value FROM (", sql!("key_holder"), ")");
         if let Some(holder) = run(client, find, &[queue, key, Number(now)]).await?.first() {
@@ -144,24 +153,28 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
             return Ok(PushOutcome::Duplicate(holder.into()));
         }
     }
+
     let due = Number(now + time::micros(job.delay));
     let ordering_key = Text(job.ordering_key.as_deref().unwrap_or_default());
     let zero = Number(0);
     let body = Blob(&job.body);
     let row = [queue, due, zero, zero, id, ordering_key, key, body];
     run(client, sql!("insert"), &row).await?;
+
     if !Route::of(&job.body).priority.is_normal() {
         run(client, sql!("set_priority"), &[Number(now)]).await?;
     }
+
     // Last, so that a commit after an interrupted call never leaves a key without its job.
     if let Some(unique) = job.unique.as_ref().filter(|unique| !unique.hold.is_zero()) {
         let until = Number(now + time::micros(unique.hold));
         run(client, sql!("hold_key"), &[queue, key, id, until]).await?;
     }
+
     Ok(PushOutcome::Stored)
 }
 
-/// Gives the waiting job with a key the priority of its duplicate, if that is higher.
+/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is higher.
 async fn raise(
     client: &mut dyn SqlClient,
     now: i64,
@@ -171,17 +184,20 @@ async fn raise(
     let queue = Text(duplicate.queue.as_str());
     let priority = Route::of(&duplicate.body).priority;
     let offset = Number(routing::offset(priority));
+
     let find = concat!(
         "SELECT seq || ' ' || hex(body) AS value FROM (",
         sql!("lower_holder"),
         ")"
     );
     let holder = run(client, find, &[queue, key, offset]).await?.pop();
+
     let raised = holder.and_then(|holder| {
         let (seq, body) = holder.split_once(' ')?;
         let body = Route::raised(&hex::decode(body).ok()?, priority)?;
         Some((seq.parse().ok()?, body))
     });
+
     if let Some((seq, body)) = raised {
         let values = [Number(seq), offset, Blob(&body), Number(now)];
         run(client, sql!("new_priority"), &values).await?;
@@ -209,5 +225,6 @@ async fn run(client: &mut dyn SqlClient, sql: &str, values: &[Value<'_>]) -> Res
         statement.sql = statement.sql.replace(&format!("?{n}"), &converted);
         statement.values.push(text);
     }
+
     statement.run(client, NAME).await
 }

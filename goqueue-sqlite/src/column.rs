@@ -4,7 +4,7 @@ use rusqlite::Row;
 
 /// Returns a counter, within the range to which `lease.sql` limits it.
 pub(crate) fn count(row: &Row<'_>, column: &str) -> rusqlite::Result<u32> {
-    // A sum that overflows is a float.
+    // Read as a float, since SQLite turns an integer sum that overflows into a float.
     Ok(row.get::<_, f64>(column)?.clamp(0.0, 1e9) as u32)
 }
 

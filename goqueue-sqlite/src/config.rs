@@ -62,11 +62,13 @@ impl Default for SqliteConfig {
 impl SqliteConfig {
     pub(crate) fn of(config: &Config) -> Result<Self> {
         let table: Self = config.driver_table(NAME)?;
+
         let allowed = Duration::from_millis(1)..=Duration::from_secs(1);
         if !allowed.contains(&table.poll_interval) {
             let problem = format!("expected 1ms to 1s, got {:?}", table.poll_interval);
             return Err(ConfigError::new(format!("{NAME}.poll_interval"), problem).into());
         }
+
         Ok(table)
     }
 }
@@ -93,6 +95,7 @@ fn check_exists(config: &Config) -> Result<()> {
     if path.try_exists().unwrap_or(true) {
         return Ok(());
     }
+
     let path = std::path::absolute(&path).unwrap_or(path);
     let problem = format!("there is no database at `{}`", path.display());
     Err(ConfigError::new("driver", problem).into())
@@ -105,7 +108,7 @@ fn connect(config: Config) -> ConnectFuture {
     })
 }
 
-/// Warns about a file whose name has a line end too. Earlier versions kept it as part of the URL.
+/// Warns if there is a file with the same name plus a trailing line break or space. Earlier versions kept such a character as part of the URL.
 pub(crate) fn warn_of_stray_file(path: &Path) {
     let path = path.display();
     for (end, encoded) in [('\r', "%0D"), ('\n', "%0A"), (' ', "%20")] {
@@ -120,12 +123,14 @@ pub(crate) fn warn_of_stray_file(path: &Path) {
 /// Returns the path in a URL.
 pub(crate) fn path_of(url: &DriverUrl) -> Result<PathBuf, ConfigError> {
     let refuse = |problem: String| Err(ConfigError::new("driver", problem));
+
     let Some((scheme, path)) = url.expose().split_once("://") else {
         return refuse(format!("expected {URL_FORM}"));
     };
     if !scheme.eq_ignore_ascii_case(NAME) {
         return refuse(format!("expected {URL_FORM}, got scheme `{scheme}`"));
     }
+
     let (path, _) = path.split_once('?').unwrap_or((path, ""));
     for option in url.options() {
         match option {
@@ -145,12 +150,14 @@ pub(crate) fn path_of(url: &DriverUrl) -> Result<PathBuf, ConfigError> {
             }
         }
     }
+
     let Ok(path) = percent_decode_str(path).decode_utf8() else {
         return refuse("the file name is not valid UTF-8".into());
     };
     if let Some(problem) = unexpanded(Path::new(&*path)) {
         return refuse(format!("{problem}, as in `sqlite:///home/me/jobs.db`"));
     }
+
     let may_create = url.options().get("mode") != Some(&"rw");
     match &*path {
         "" => refuse(format!("the URL has no file name; expected {URL_FORM}")),
@@ -214,6 +221,7 @@ mod tests {
             let config = Config::from_toml(&format!("[sqlite]\n{toml}")).unwrap();
             SqliteConfig::of(&config)
         };
+
         for (toml, expected) in [
             (
                 "poll_interval = \"0ms\"",
@@ -227,6 +235,7 @@ mod tests {
             let problem = table(toml).unwrap_err().to_string();
             assert!(problem.contains(expected), "{toml}: {problem}");
         }
+
         let set = table("synchronous = \"normal\"\npoll_interval = \"20ms\"").unwrap();
         assert_eq!(set.synchronous, Synchronous::Normal);
         assert_eq!(set.poll_interval, Duration::from_millis(20));

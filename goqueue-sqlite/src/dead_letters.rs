@@ -1,3 +1,5 @@
+//! A dead-letter sink in a SQLite file, for workers on any driver.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -59,6 +61,7 @@ fn store(tx: &mut Tx<'_>, letter: &DeadLetter) -> rusqlite::Result<()> {
     let (ordering_key, unique_key) = letter.keys();
     let queue = letter.queue.as_str();
     tx.execute(sql!("remember_queue"), [queue])?;
+
     let died_at = time::micros(Duration::from_millis(letter.died_at));
     let params = params![
         queue,

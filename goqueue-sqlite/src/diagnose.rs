@@ -17,7 +17,7 @@ use crate::{
 
 /// The largest file whose content is checked, in bytes. The check reads all of it.
 const MAX_CHECKED: u64 = 1 << 30;
-/// The size of the write-ahead log above which a program seems to keep it from being emptied.
+/// A write-ahead log above this size suggests that a program keeps the log from being emptied.
 const MAX_LOG: u64 = 256 << 20;
 /// How much is written to find out whether the disk has room, in bytes.
 const TEST_WRITE: i64 = 256 << 10;
@@ -37,6 +37,7 @@ pub(crate) fn diagnose(config: Config) -> DiagnoseFuture {
                 )];
             }
         };
+
         let findings = blocking(move || all(&path)).await;
         findings.unwrap_or_else(|error| {
             vec![Finding::problem(
@@ -52,6 +53,7 @@ fn all(path: &Path) -> Vec<Finding> {
     if let Err((problem, fix)) = folder::check(path) {
         return vec![Finding::problem("file", problem, fix)];
     }
+
     if !path.exists() {
         let found = format!(
             "`{}` will be created when a program connects",
@@ -62,17 +64,21 @@ fn all(path: &Path) -> Vec<Finding> {
             library(rusqlite::version_number()),
         ];
     }
+
     let mut findings = Vec::new();
     let checked = file::open_existing(path).and_then(|mut connection| {
         findings.push(schema(&connection)?);
         findings.extend(shared(&connection)?);
+
         let lock = lock(path, &mut connection)?;
         let is_free = lock.status == FindingStatus::Good;
         findings.push(lock);
         findings.extend(is_free.then(|| writes(path, &mut connection)));
+
         findings.push(content(path, &connection)?);
         Ok(())
     });
+
     findings.insert(
         0,
         match checked {
@@ -86,6 +92,7 @@ fn all(path: &Path) -> Vec<Finding> {
             }
         },
     );
+
     findings.push(log(path));
     findings.push(library(rusqlite::version_number()));
     findings
@@ -94,6 +101,7 @@ fn all(path: &Path) -> Vec<Finding> {
 fn schema(connection: &Connection) -> rusqlite::Result<Finding> {
     let schema = migrate::Schema::read(connection)?;
     let version = schema.version;
+
     Ok(if schema.is_too_new() {
         let known = migrate::VERSION;
         let found = format!("version {version} is newer than this program, which knows {known}");
@@ -126,6 +134,7 @@ fn shared(connection: &Connection) -> rusqlite::Result<Option<Finding>> {
     let others = "SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'table' \
                   AND name NOT GLOB 'goqueue_*' AND name NOT GLOB 'sqlite_*')";
     let is_shared: bool = connection.query_row(others, [], |row| row.get(0))?;
+
     Ok(is_shared.then(|| {
         Finding::unknown(
             "shared file",
@@ -148,9 +157,11 @@ pub(crate) fn library(number: i32) -> Finding {
     let minor = number / 1_000 % 1_000;
     let patch = number % 1_000;
     let version = format!("SQLite {major}.{minor}.{patch}");
+
     if number >= 3_051_003 {
         return Finding::good("library", version);
     }
+
     Finding::warning(
         "library",
         format!(
@@ -183,6 +194,7 @@ fn lock(path: &Path, connection: &mut Connection) -> rusqlite::Result<Finding> {
 /// Writes to the disk in a transaction that it rolls back. A full disk still grants the lock.
 fn writes(path: &Path, connection: &mut Connection) -> Finding {
     const CHECK: &str = "writes";
+
     let mut write = || {
         let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
         let create = "CREATE TABLE goqueue_doctor AS SELECT zeroblob(?1)";
@@ -207,6 +219,7 @@ fn content(path: &Path, connection: &Connection) -> rusqlite::Result<Finding> {
         let fix = format!("sqlite3 '{}' 'PRAGMA quick_check'", path.display());
         return Ok(Finding::unknown("content", found, fix));
     }
+
     let first = "PRAGMA quick_check(1)";
     let found: String = connection.query_row(first, [], |row| row.get(0))?;
     Ok(match &*found {
@@ -220,10 +233,12 @@ fn log(path: &Path) -> Finding {
     let mut log = path.as_os_str().to_owned();
     log.push("-wal");
     let size = size_of(&PathBuf::from(log));
+
     let found = format!("{} KiB", size >> 10);
     if size <= MAX_LOG {
         return Finding::good("write-ahead log", found);
     }
+
     Finding::warning(
         "write-ahead log",
         format!("{found}: a program keeps an old read transaction open, so it cannot be emptied"),

@@ -1,3 +1,5 @@
+//! The SQLite driver: its capabilities and its implementation of `Driver`.
+
 use std::{fmt, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -89,11 +91,13 @@ impl SqliteDriver {
         let path = config::path_of(&config.driver)?;
         config::warn_of_stray_file(&path);
         let connection = blocking(move || migrate::open(&path, settings.synchronous)).await??;
-        // `goqueue doctor` only sees the library that the command itself contains.
+
+        // Check the version of SQLite here too: `goqueue doctor` only sees its own library, not the program's.
         let library = library(rusqlite::version_number());
         if let Some(fix) = library.fix {
             tracing::warn!("{}; {fix}", library.found);
         }
+
         // SQLite's own form of the path is absolute and contains no links.
         let path = connection.path().unwrap_or_default().into();
         let dispatcher = Arc::new(Dispatcher::new());
@@ -104,6 +108,7 @@ impl SqliteDriver {
             dispatcher,
             retention: config.dead_letter.retention,
         }));
+
         keep_config(&driver, config).await?;
         Ok(driver)
     }

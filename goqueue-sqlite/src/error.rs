@@ -1,3 +1,5 @@
+//! Converts the errors of SQLite, and suggests fixes.
+
 use std::{path::Path, sync::Arc};
 
 use goqueue_core::{BoxError, Error, config::ConfigError};
@@ -12,6 +14,7 @@ pub(crate) fn during(operation: &'static str, error: Arc<rusqlite::Error>) -> Er
         let problem = "the file was deleted or replaced while it was in use; restart this program";
         return ConfigError::new("driver", problem).into();
     }
+
     let transient = is_transient(&error);
     let source = if is_locked(&error) {
         "another program has kept the file locked for 5s; keep its transactions short".into()
@@ -26,6 +29,7 @@ pub(crate) fn connecting(path: &Path, error: rusqlite::Error) -> Error {
     if is_locked(&error) {
         return during("connect", Arc::new(error));
     }
+
     let cause = match &error {
         // Without the statement, which can be a whole migration.
         rusqlite::Error::SqlInputError { msg, .. } => msg.clone(),
@@ -44,7 +48,7 @@ pub(crate) fn failed(operation: &'static str, transient: bool, source: BoxError)
     }
 }
 
-/// Returns the error for a file that no longer has its name. SQLite itself would continue to write to
+/// Returns the error for a file that was deleted or replaced. SQLite itself would continue to write to
 /// the deleted file.
 pub(crate) fn moved() -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_READONLY_DBMOVED), None)

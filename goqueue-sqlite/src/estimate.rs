@@ -11,11 +11,12 @@ use rusqlite::{Connection, OptionalExtension, Result, Row, params};
 
 use crate::time;
 
-/// Returns `None` if the jobs have to be counted.
+/// Counts or estimates the jobs of a queue. Returns `None` if the caller has to count all of them.
 pub(crate) fn estimate(connection: &Connection, queue: &QueueName) -> Result<Option<QuickStats>> {
     let queue = queue.as_str();
     let now = time::now();
     let limit = QuickStats::LIMIT.cast_signed();
+
     let mut limited = connection.prepare_cached(sql!("limited_stats"))?;
     let counted = limited.query_row(params![queue, now, limit], |row| {
         let since: Option<i64> = row.get("since")?;
@@ -30,16 +31,19 @@ pub(crate) fn estimate(connection: &Connection, queue: &QueueName) -> Result<Opt
     if counted.is_exact() {
         return Ok(Some(counted));
     }
+
     let mut range = connection.prepare_cached(sql!("sample_range"))?;
     let range = range.query_row([], |row| Ok((number(row, "low")?, number(row, "high")?)));
     let Some((low, high)) = range.optional()? else {
         return Ok(None);
     };
+
     let (weight, rows) = StateSample::rows(low, high);
     let mut sample = connection.prepare_cached(sql!("sample"))?;
     let low = low.cast_signed();
     let rows = format!("{rows:?}");
     let weight = weight.cast_signed();
+
     let sample = sample.query_map(params![queue, now, low, rows, weight], |row| {
         let state = row
             .get::<_, String>("state")?
@@ -51,6 +55,7 @@ pub(crate) fn estimate(connection: &Connection, queue: &QueueName) -> Result<Opt
             number(row, "hits")?,
         ))
     })?;
+
     Ok(counted.with_sample(&sample.collect::<Result<Vec<_>>>()?))
 }
 

@@ -19,9 +19,11 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
         path,
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE,
     )?;
+
     // On macOS, a plain `fsync` leaves the data in the cache of the drive. Other systems ignore this.
     connection.pragma_update(None, "fullfsync", true)?;
     switch_to_wal(&connection)?;
+
     connection.pragma_update(
         None,
         "synchronous",
@@ -31,6 +33,7 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
         },
     )?;
     connection.pragma_update(None, "journal_size_limit", LOG_SIZE)?;
+
     Ok(connection)
 }
 
@@ -63,7 +66,7 @@ fn with_flags(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Returns what distinguishes a file from one that replaces it. `None` if there is no file.
+/// Returns the device and inode of a file, which change if the file is replaced. `None` if there is no file.
 #[cfg(unix)]
 pub(crate) fn identity(path: &Path) -> Option<(u64, u64)> {
     use std::os::unix::fs::MetadataExt;
@@ -91,8 +94,7 @@ thread_local! {
 /// Waits before another attempt to get a lock, until [`PATIENCE`] is over.
 ///
 /// SQLite's own handler waits up to 100 ms, and so rarely gets the lock while other programs write all
-/// the time. Some of them pause only for microseconds between transactions. Beside such a program, two of
-/// three test runs failed with attempts every millisecond, and none with more frequent ones after 0.2 s.
+/// the time. Some of them pause only for microseconds between transactions. One attempt per millisecond misses these pauses: beside such a program, two of three test runs failed. So the attempts become more frequent after 0.2 s, with which no run failed.
 fn wait_for_lock(attempts: i32) -> bool {
     if attempts == 0 {
         BEGAN.set(Instant::now());

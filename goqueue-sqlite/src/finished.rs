@@ -1,3 +1,5 @@
+//! Stores, lists and deletes the runs of finished jobs.
+
 use async_trait::async_trait;
 use goqueue_core::{
     JobId, Result,
@@ -25,6 +27,7 @@ impl FinishedStore for SqliteDriver {
     ) -> Result<Vec<RunHead>> {
         let statement = list_statement(with.map(|(field, _)| field));
         let value = with.map(|(_, value)| value.to_owned());
+
         let list = move |connection: &Connection| {
             let (ended_at, seq) = numbers(before);
             let mut list = connection.prepare(&statement)?;
@@ -46,6 +49,7 @@ impl FinishedStore for SqliteDriver {
             }
             Ok(runs)
         };
+
         self.read(READ, read).await
     }
 
@@ -55,12 +59,13 @@ impl FinishedStore for SqliteDriver {
         keep: u64,
         limit: usize,
     ) -> Result<Vec<RunPosition>> {
-        // On the writer's connection, since opening one takes longer than this.
+        // Use the writer's connection, since opening a connection takes longer than this query.
         let find = move |tx: &mut Tx<'_>| {
             let params = [ended_before.cast_signed(), keep.cast_signed(), limit as i64];
             let mut find = tx.connection.prepare_cached(sql!("old_runs"))?;
             find.query_map(params, position)?.collect()
         };
+
         self.writer().run(READ, find).await
     }
 
@@ -90,6 +95,7 @@ fn add(tx: &Tx<'_>, run: &StoredRun) -> rusqlite::Result<()> {
     let tags = run.tags.join("\n");
     let payload = run.payload.as_deref();
     let output = run.output.as_deref();
+
     let row = params![
         ended_at,
         id,
@@ -102,10 +108,12 @@ fn add(tx: &Tx<'_>, run: &StoredRun) -> rusqlite::Result<()> {
         output
     ];
     tx.execute(sql!("add_run"), row)?;
+
     let seq = tx.connection.last_insert_rowid();
     for tag in &run.tags {
         tx.execute(sql!("add_run_tag"), params![tag, ended_at, seq])?;
     }
+
     Ok(())
 }
 
@@ -115,9 +123,11 @@ fn delete(tx: &Tx<'_>, at: RunPosition) -> rusqlite::Result<u64> {
     let tags: Option<String> = delete
         .query_row([ended_at, seq], |row| row.get(0))
         .optional()?;
+
     for tag in tags.iter().flat_map(|tags| tags.lines()) {
         tx.execute(sql!("delete_run_tag"), params![tag, ended_at, seq])?;
     }
+
     Ok(tags.is_some().into())
 }
 
@@ -134,6 +144,7 @@ fn head(row: &Row<'_>) -> rusqlite::Result<RunHead> {
     let name = row.get("name")?;
     let queue = row.get("queue")?;
     let outcome = row.get("outcome")?;
+
     Ok(RunHead::new(
         position(row)?,
         job_id(row.get("id")?),
@@ -153,6 +164,7 @@ fn run(row: &Row<'_>) -> rusqlite::Result<StoredRun> {
         row.get::<_, Option<Vec<u8>>>(column)
             .map(|bytes| bytes.map(Into::into))
     };
+
     let mut run = StoredRun::new(head(row)?, tags, row.get("details")?);
     (run.payload, run.output) = (bytes("payload")?, bytes("output")?);
     Ok(run)
@@ -170,6 +182,7 @@ mod tests {
         let steps = |runs: u32| {
             let mut connection = Connection::open_in_memory().unwrap();
             migrate(&mut connection).unwrap();
+
             // Only the oldest runs have the values that are asked for.
             let fill = format!(
                 "WITH RECURSIVE all_runs (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM all_runs WHERE n < {runs}),
@@ -178,6 +191,7 @@ mod tests {
                 INSERT INTO goqueue_finished_tags SELECT tags, ended_at, seq FROM goqueue_finished"
             );
             connection.execute_batch(&fill).unwrap();
+
             let fields = [
                 RunField::Tag,
                 RunField::Name,
@@ -192,6 +206,7 @@ mod tests {
                 list.get_status(StatementStatus::VmStep)
             }))
         };
+
         assert_eq!(steps(100), steps(20_000));
     }
 }

@@ -33,10 +33,12 @@ pub(crate) fn check(file: &Path) -> Result<(), (String, String)> {
         let problem = format!("directory `{name}` does not exist");
         return Err((problem, format!("mkdir -p '{name}'")));
     }
+
     if file.is_dir() {
         let problem = format!("expected a file, got directory `{}`", file.display());
         return Err((problem, "add a file name to the URL".into()));
     }
+
     if let Some(system) = kind_of(&folder).and_then(network_name) {
         let problem =
             format!("`{name}` is on a network file system ({system}), where SQLite loses data");
@@ -44,6 +46,7 @@ pub(crate) fn check(file: &Path) -> Result<(), (String, String)> {
                    between machines";
         return Err((problem, fix.into()));
     }
+
     // SQLite opens a file without write permission for reading, and fails only when it writes.
     let unwritable = [&folder, file]
         .into_iter()
@@ -53,6 +56,7 @@ pub(crate) fn check(file: &Path) -> Result<(), (String, String)> {
         let problem = format!("this user cannot write to `{name}`");
         return Err((problem, format!("run as its owner, or: chmod u+w '{name}'")));
     }
+
     Ok(())
 }
 
@@ -95,6 +99,7 @@ mod tests {
     fn network_file_systems_are_recognized() {
         assert_eq!(network_name(0x6969), Some("NFS"));
         assert_eq!(network_name(0xff53_4d42), Some("CIFS"));
+
         // ext4, and the file system of containers.
         assert_eq!(network_name(0xef53), None);
         assert_eq!(network_name(0x794c_7630), None);

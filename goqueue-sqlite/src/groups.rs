@@ -1,4 +1,4 @@
-//! The places of groups. `0005_routes.sql` describes how they are stored.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run. `0005_routes.sql` describes how places are stored.
 //!
 //! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
 //! job ready, and the limit of the group still holds.
@@ -24,7 +24,7 @@ pub(crate) fn join(
     Ok(is_new)
 }
 
-/// Gives the free places to blocked jobs. They are ready as of `at`, or keep their position in the queue.
+/// Gives the free places to blocked jobs. These jobs are ready as of `at`; without `at`, they keep their position in the queue.
 pub(crate) fn fill(
     connection: &Connection,
     queue: &QueueName,
@@ -33,6 +33,7 @@ pub(crate) fn fill(
 ) -> rusqlite::Result<()> {
     let key = key(queue, group);
     let mut next = connection.prepare_cached(sql!("next_of_group"))?;
+
     while let Some((seq, free @ 1..)) = next.query_row([&key], free_places).optional()? {
         connection
             .prepare_cached(sql!("give_place"))?
@@ -41,6 +42,7 @@ pub(crate) fn fill(
             break;
         }
     }
+
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Tests that the steps of statements do not grow with the backlog.
+//! Tests that the work of statements, counted in steps of SQLite's virtual machine, does not grow with the backlog.
 
 use goqueue_core::{
     QueueName,
@@ -12,6 +12,7 @@ use crate::{estimate::estimate, migrate::migrate, peek::peek};
 fn tables(jobs: u32, values: &str) -> Connection {
     let mut connection = Connection::open_in_memory().unwrap();
     migrate(&mut connection).unwrap();
+
     let fill = format!(
         "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {jobs})
         INSERT INTO goqueue_jobs (seq, queue, visible_after, ordering_key, token, attempt, id, body)
@@ -39,7 +40,8 @@ fn finding_and_deleting_an_ordered_job_take_the_same_steps_in_any_backlog() {
             statement.exists(params_from_iter(values)).unwrap();
             statement.get_status(StatementStatus::VmStep)
         };
-        // The first of its key, a blocked one, and one that is gone.
+
+        // The first job of the ordering key, a blocked job, and a job that does not exist.
         [1, 10, 0].map(|n| {
             let queue = Value::Text("q".into());
             let id = Value::Blob(format!("{n:016}").into());
@@ -50,6 +52,7 @@ fn finding_and_deleting_an_ordered_job_take_the_same_steps_in_any_backlog() {
             ]
         })
     });
+
     assert_eq!(short, long);
 }
 
@@ -57,18 +60,22 @@ fn finding_and_deleting_an_ordered_job_take_the_same_steps_in_any_backlog() {
 fn an_estimate_takes_the_same_steps_in_any_backlog() {
     // One old job, far from the others.
     let connection = tables(22_000, "iif(n = 1, 1, 1000000 + n), 'q', n, NULL");
+
     let [long, short] = [22_000, 11_000].map(|jobs: u32| {
         let delete = "DELETE FROM goqueue_jobs WHERE seq > 1000000 + ?1";
         connection.execute(delete, [jobs]).unwrap();
+
         let counts = counts(&connection).unwrap();
         assert_eq!(counts.estimated, [JobState::Ready]);
         assert!(counts.stats.ready.abs_diff(jobs.into()) < 20, "{counts:?}");
+
         let statements = [sql!("limited_stats"), sql!("sample_range"), sql!("sample")];
         statements
             .map(|text| steps(&connection, text))
             .iter()
             .sum::<i32>()
     });
+
     assert!(short > 0 && long < short + short / 20, "{short}, {long}");
 }
 
@@ -103,6 +110,7 @@ fn a_listing_takes_the_same_steps_in_any_backlog() {
                 steps(&connection, sql!("peek"))
             })
         });
+
         assert!(short == long && short[0] > 0, "{jobs}: {short:?}, {long:?}");
     }
 }
@@ -113,14 +121,17 @@ fn quick_pages_have_each_running_job_once() {
     connection
         .execute_batch("UPDATE goqueue_jobs SET token = 1, attempt = seq WHERE seq % 7 = 0")
         .unwrap();
+
     let mut after = (i64::MIN, 0);
     let mut found = Vec::new();
     loop {
         let page = peek(&connection, "q", JobState::Running, after, 5, Some(3)).unwrap();
         found.extend(page.items.iter().map(|job| job.attempts));
+
         let Some(next) = page.next else { break };
         let (at, seq) = next.split_once('.').unwrap();
         after = (at.parse().unwrap(), seq.parse().unwrap());
     }
+
     assert_eq!(found, [7, 14, 21, 28, 35, 42, 49]);
 }

@@ -1,3 +1,5 @@
+//! Administration: counts, lists and changes jobs and dead letters.
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use goqueue_core::{
@@ -21,7 +23,7 @@ use crate::{
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
-/// The number of scheduled jobs that a quick listing of running ones passes. They share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -115,6 +117,7 @@ impl Inspect for SqliteDriver {
                 connection.query_row(sql!("find_dead_letter"), params, |row| letter(row, &queue));
             letter.optional()
         };
+
         self.read("read a dead letter", find).await
     }
 
@@ -136,6 +139,7 @@ impl Inspect for SqliteDriver {
                 .writer()
                 .run("purge", move |tx| purge(tx, &queue))
                 .await?;
+
             purged += chunk as u64;
             if chunk < CHUNK {
                 return Ok(purged);
@@ -160,6 +164,7 @@ impl SqliteDriver {
                 id.as_uuid().into_bytes()
             }
         };
+
         let queue = queue.clone();
         let limit = page.limit;
         let list = move |connection: &_| dead_letters(connection, list, &queue, &after, limit);
@@ -182,6 +187,7 @@ impl SqliteDriver {
                     .await?
             }
         };
+
         self.change_each(operation, queue, &ids, change).await
     }
 
@@ -207,8 +213,10 @@ impl SqliteDriver {
                 }
                 Ok(changed)
             };
+
             changed += self.writer().run(operation, change_all).await?;
         }
+
         Ok(changed)
     }
 }
@@ -225,6 +233,7 @@ fn queues(connection: &Connection) -> rusqlite::Result<Vec<QueueName>> {
 fn stats(connection: &Connection, queue: &QueueName) -> rusqlite::Result<QueueStats> {
     let now = time::now();
     let mut stats = QueueStats::default();
+
     let mut states = connection.prepare(sql!("stats"))?;
     let mut states = states.query(params![queue.as_str(), now])?;
     while let Some(row) = states.next()? {
@@ -240,6 +249,7 @@ fn stats(connection: &Connection, queue: &QueueName) -> rusqlite::Result<QueueSt
             _ => stats.dead = jobs,
         }
     }
+
     Ok(stats)
 }
 
@@ -293,12 +303,14 @@ pub(crate) fn remove(
     if job.state == JobState::Running {
         return Ok(Removal::Running);
     }
+
     let name = queue.as_str();
     let bytes = id.as_uuid().into_bytes();
     if !keeps_hold {
         tx.execute(sql!("free_key_of_job"), params![name, bytes])?;
     }
     tx.execute(sql!("delete_job"), params![name, bytes])?;
+
     // The next job with its ordering key may be ready.
     tx.wake(queue);
     Ok(Removal::Removed(job.body))
@@ -346,6 +358,7 @@ fn requeue(tx: &mut Tx<'_>, queue: &QueueName, id: JobId) -> rusqlite::Result<bo
     if tx.execute(sql!("requeue"), params![name, bytes, tx.now])? == 0 {
         return Ok(false);
     }
+
     tx.execute(sql!("set_priority"), [tx.now])?;
     tx.execute(sql!("retake_key"), params![name, bytes])?;
     tx.wake(queue);
@@ -365,11 +378,13 @@ fn purge(tx: &mut Tx<'_>, queue: &QueueName) -> rusqlite::Result<usize> {
         Ok((row.get("id")?, text(row, "unique_key")?))
     })?;
     let purged: Vec<([u8; 16], Option<String>)> = purged.collect::<rusqlite::Result<_>>()?;
+
     for (id, key) in &purged {
         if let Some(key) = key {
             tx.execute(sql!("free_key"), params![queue, key, id])?;
         }
     }
+
     Ok(purged.len())
 }
 

@@ -1,3 +1,5 @@
+//! Periodic maintenance, which deletes expired rows.
+
 use std::time::Duration;
 
 use goqueue_core::{QueueName, driver::Maintenance};
@@ -21,6 +23,7 @@ pub(crate) fn maintain(
         next: INTERVAL,
         ..Maintenance::default()
     };
+
     let died_before = tx.now - time::micros(retention);
     for queue in queues {
         let queue = queue.as_str();
@@ -29,14 +32,17 @@ pub(crate) fn maintain(
             params![queue, died_before, LIMIT as i64],
         )?;
         let freed = tx.execute(sql!("drop_held_keys"), params![queue, tx.now, LIMIT as i64])?;
+
         done.purged += dropped as u64;
         if dropped == LIMIT || freed == LIMIT {
             done.next = Duration::ZERO;
         }
     }
+
     let expired = tx.execute(sql!("drop_records"), params![tx.now, LIMIT as i64])?;
     if expired == LIMIT {
         done.next = Duration::ZERO;
     }
+
     Ok(done)
 }

@@ -40,6 +40,7 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     Box::pin(async move {
         let settings = SqliteConfig::of(&config)?;
         let path = path_of(&config.driver)?;
+
         let migrate = move || open_and_migrate(&path, settings.synchronous);
         let (_, change) = blocking(migrate).await??;
         Ok(change)
@@ -57,11 +58,13 @@ pub(crate) fn migration_sql(from: u32) -> String {
 fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection, SchemaChange)> {
     folder::check(path)
         .map_err(|(problem, fix)| ConfigError::new("driver", format!("{problem}; {fix}")))?;
+
     let connected = file::open(path, synchronous).and_then(|mut connection| {
         let from = migrate(&mut connection)?;
         Ok((connection, from))
     });
     let (connection, from) = connected.map_err(|error| connecting(path, error))?;
+
     if from.is_too_new() {
         let problem = format!(
             "`{}` was written by a newer version of goqueue: it needs a program that knows schema \
@@ -71,6 +74,7 @@ fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection
         );
         return Err(ConfigError::new("driver", problem).into());
     }
+
     let (from, to) = (from.version, from.version.max(VERSION));
     Ok((connection, SchemaChange { from, to }))
 }
@@ -81,16 +85,19 @@ pub(crate) fn migrate(connection: &mut Connection) -> rusqlite::Result<Schema> {
     if !from.needs_migration() {
         return Ok(from);
     }
+
     let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
-    // Another process may have been faster.
+    // Read again under the write lock, since another process may have migrated meanwhile.
     let from = Schema::read(&transaction)?;
     if from.lacks_row {
         let restore = "INSERT INTO goqueue_schema (version) VALUES (?1)";
         transaction.execute(restore, [from.oldest_reader])?;
     }
+
     for migration in MIGRATIONS.iter().skip(from.version as usize) {
         transaction.execute_batch(migration)?;
     }
+
     transaction.commit()?;
     Ok(from)
 }
@@ -116,8 +123,11 @@ impl Schema {
         if !exists("goqueue_schema")? {
             return Ok(Self::default());
         }
+
         let stored = "SELECT max(version) FROM goqueue_schema";
         let stored: Option<u32> = connection.query_row(stored, [], |row| row.get(0))?;
+
+        // The view `goqueue_format` exists from version 3 on. Earlier versions are recognized by their tables.
         let (version, oldest_reader): (u32, u32) = if exists("goqueue_format")? {
             let format = "SELECT version, oldest_reader FROM goqueue_format";
             connection.query_row(format, [], |row| row.try_into())?
@@ -126,6 +136,7 @@ impl Schema {
         } else {
             (1, 1)
         };
+
         Ok(Self {
             version: version.max(stored.unwrap_or_default()),
             oldest_reader: oldest_reader.max(stored.unwrap_or_default()),

@@ -26,6 +26,7 @@ pub(crate) fn move_jobs(
     let mut copies = BTreeMap::new();
     let mut attempts = AttemptsById::new();
     let mut by_key = BTreeMap::<String, i64>::new();
+
     for moved in jobs {
         let before = copies.len();
         let mut find = tx.connection.prepare_cached(sql!("copies"))?;
@@ -40,6 +41,7 @@ pub(crate) fn move_jobs(
                 return Ok(false);
             };
             job.body = body.into();
+
             if let Some(unique) = &mut job.unique {
                 let mut holder = tx.connection.prepare_cached(sql!("key_holder"))?;
                 if holder.exists(params![to.as_str(), unique.key, tx.now])? {
@@ -47,22 +49,28 @@ pub(crate) fn move_jobs(
                 }
                 unique.hold = time::until(row.get("held_until")?, tx.now);
             }
+
             if let Some(key) = &job.ordering_key {
                 *by_key.entry(key.clone()).or_default() += 1;
             }
             attempts.insert(job.id, stored.attempts);
             copies.insert(row.get::<_, i64>("seq")?, job);
         }
+
+        // The job no longer exists.
         if copies.len() == before {
             return Ok(false);
         }
     }
+
+    // All jobs of an ordering key have to move together.
     for (key, moving) in by_key {
         let mut further = tx.connection.prepare_cached(sql!("further_job"))?;
         if further.exists(params![from.as_str(), key, moving])? {
             return Ok(false);
         }
     }
+
     for job in copies.values().rev() {
         remove(tx, from, job.id, false)?;
     }
@@ -83,6 +91,7 @@ pub(crate) fn set_priority(
     })?;
     let copies: Vec<(i64, bool, Vec<u8>)> = copies.collect::<rusqlite::Result<_>>()?;
     drop(find);
+
     let mut has_changed = false;
     for (seq, is_leased, body) in copies {
         if let Some(body) = Route::with_priority(&body, to).filter(|_| !is_leased) {
@@ -93,5 +102,6 @@ pub(crate) fn set_priority(
             has_changed = true;
         }
     }
+
     Ok(has_changed)
 }

@@ -16,7 +16,7 @@ use crate::{
 const BLOCKED: i64 = 4_000_000_000_000_000_000;
 
 impl SqliteDriver {
-    /// Returns a page of jobs. One of running jobs ends after about `window` scheduled ones.
+    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window` scheduled jobs.
     pub(crate) async fn jobs_page(
         &self,
         queue: &QueueName,
@@ -32,6 +32,7 @@ impl SqliteDriver {
                 parts.ok_or_else(|| not_a_page(after))?
             }
         };
+
         let queue = queue.clone();
         let limit = page.limit;
         let peek =
@@ -56,11 +57,13 @@ pub(crate) fn peek(
             .query_row(sql!("peek_window"), params, |row| row.get(0))
             .optional()?;
     }
+
     let ranges = match state {
         JobState::Ready => vec![(i64::MIN, now), (BLOCKED, BLOCKED + now)],
         JobState::Scheduled => vec![(now, BLOCKED - 1), (BLOCKED + now, i64::MAX)],
         JobState::Running => vec![(now, end.unwrap_or(BLOCKED - 1))],
     };
+
     let mut peek = connection.prepare_cached(sql!("peek"))?;
     let mut jobs = Vec::new();
     for (first, last) in ranges {
@@ -75,13 +78,16 @@ pub(crate) fn peek(
             missing,
             last
         ])?;
+
         while let Some(row) = rows.next()? {
             let at: i64 = row.get("visible_after")?;
             let seq: i64 = row.get("seq")?;
             jobs.push((job(row, state, now)?, format!("{at}.{seq}")));
         }
     }
+
     let mut page = page(jobs, limit);
+    // If the window has ended the page, the next page starts after the window.
     page.next = page.next.or(end.map(|end| format!("{end}.{}", i64::MAX)));
     Ok(page)
 }

@@ -1,3 +1,5 @@
+//! Stores jobs.
+
 use std::{sync::LazyLock, time::Duration};
 
 use goqueue_core::{
@@ -21,21 +23,25 @@ static INSERT_ROWS: LazyLock<String> = LazyLock::new(|| {
 pub(crate) fn push(tx: &mut Tx<'_>, jobs: &[NewJob]) -> rusqlite::Result<Vec<PushOutcome>> {
     let mut outcomes = Vec::with_capacity(jobs.len());
     let is_plain = |job: &NewJob| job.is_plain() && Route::of(&job.body).is_plain();
+
     // Most batches are for one queue.
     for of_queue in jobs.chunk_by(|a, b| a.queue == b.queue) {
         remember_queue(tx.connection, &of_queue[0])?;
         tx.wake(&of_queue[0].queue);
+
         for jobs in of_queue.chunks(ROWS) {
             if jobs.len() == ROWS && jobs.iter().all(is_plain) {
                 insert_plain(tx, jobs)?;
                 outcomes.extend(jobs.iter().map(|_| PushOutcome::Stored));
                 continue;
             }
+
             for job in jobs {
                 outcomes.push(store(tx.connection, tx.now, job)?);
             }
         }
     }
+
     Ok(outcomes)
 }
 
@@ -48,6 +54,7 @@ fn insert_plain(tx: &Tx<'_>, jobs: &[NewJob]) -> rusqlite::Result<()> {
         insert.raw_bind_parameter(3 + 2 * at, job.id.as_uuid().into_bytes())?;
         insert.raw_bind_parameter(4 + 2 * at, &job.body[..])?;
     }
+
     insert.raw_execute().map(drop)
 }
 
@@ -57,8 +64,7 @@ pub(crate) fn push_one(connection: &Connection, job: &NewJob) -> rusqlite::Resul
     store(connection, time::now(), job)
 }
 
-/// Stores a job that is due now and has no keys under a lease, unless other jobs of its queue are
-/// ready.
+/// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its queue are ready.
 pub(crate) fn push_leased(
     tx: &mut Tx<'_>,
     job: &NewJob,
@@ -73,9 +79,11 @@ pub(crate) fn push_leased(
         push(tx, std::slice::from_ref(job))?;
         return Ok(None);
     }
+
     remember_queue(tx.connection, job)?;
     let token = random_token();
     insert(tx.connection, job, tx.now + time::micros(lease), token, 1)?;
+
     let delivery = Delivery {
         seq: tx.connection.last_insert_rowid(),
         token,
@@ -108,6 +116,7 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
             raise(connection, now, job, &unique.key)?;
             return Ok(PushOutcome::Duplicate(job_id(id)));
         }
+
         if !unique.hold.is_zero() {
             let until = now + time::micros(unique.hold);
             let mut hold = connection.prepare_cached(sql!("hold_key"))?;
@@ -119,7 +128,9 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
             ])?;
         }
     }
+
     insert(connection, job, now + time::micros(job.delay), 0, 0)?;
+
     let route = Route::of(&job.body);
     if !route.priority.is_normal() {
         connection
@@ -134,18 +145,21 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
             connection.last_insert_rowid(),
         )?;
     }
+
     Ok(PushOutcome::Stored)
 }
 
-/// Gives the waiting job with a key the priority of its duplicate, if that is higher.
+/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is higher.
 fn raise(connection: &Connection, now: i64, duplicate: &NewJob, key: &str) -> rusqlite::Result<()> {
     let queue = duplicate.queue.as_str();
     let priority = Route::of(&duplicate.body).priority;
     let offset = routing::offset(priority);
+
     let mut find = connection.prepare_cached(sql!("lower_holder"))?;
     let holder: Option<(i64, Vec<u8>)> = find
         .query_row(params![queue, key, offset], |row| row.try_into())
         .optional()?;
+
     if let Some((seq, body)) = holder
         && let Some(body) = Route::raised(&body, priority)
     {
@@ -153,6 +167,7 @@ fn raise(connection: &Connection, now: i64, duplicate: &NewJob, key: &str) -> ru
             .prepare_cached(sql!("new_priority"))?
             .execute(params![seq, offset, body, now])?;
     }
+
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! The connections that read.
 //!
-//! Each query has a connection to itself, so it waits neither for the writer nor for other queries. Opening one takes
+//! Each query has a connection to itself, so it waits neither for the writer nor for other queries. Opening a connection takes
 //! longer than most queries, since SQLite parses the schema. So a few are kept for the next queries.
 
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use rusqlite::Connection;
 
 use crate::{error::moved, file};
 
-/// The size of a connection's page cache in KiB. Each commit empties it, so a larger one would only hold memory.
+/// The size of a connection's page cache in KiB. Each commit empties the cache, so a larger cache would only waste memory.
 const CACHE: i64 = 256;
 /// The most connections that are kept. A busy worker has about this many reads at once.
 const MAX_SPARE: usize = 4;
@@ -58,7 +58,7 @@ impl Reader {
         Ok(answer)
     }
 
-    /// Closes the connections that are kept, and keeps no other.
+    /// Closes the spare connections. Connections in use are closed when their queries end.
     pub(crate) fn close(&self) {
         let _spare = self.spare.lock().take();
     }

@@ -33,6 +33,7 @@ pub(crate) fn range(priority: Option<Priority>, now: i64) -> (i64, i64) {
 
 fn ready_priorities(tx: &Tx<'_>, queue: &str) -> rusqlite::Result<ReadyPriorities> {
     let sorted = tx.execute(sql!("sort"), params![queue, tx.now, MOST as i64])?;
+
     let mut any = tx.connection.prepare_cached(sql!("any_between"))?;
     let [high, normal, low] = [Priority::High, Priority::Normal, Priority::Low].map(|priority| {
         let (first, last) = range(Some(priority), tx.now);
@@ -94,6 +95,7 @@ impl Routing for SqliteDriver {
             }
             Ok(jobs)
         };
+
         let mut jobs = self.read("read a unique key", read).await?;
         jobs.retain(|(_, body)| search.matches(body));
         Ok(jobs.into_iter().map(|(id, _)| id).collect())
@@ -103,6 +105,7 @@ impl Routing for SqliteDriver {
         let queue = queue.to_string();
         let key = key.to_owned();
         let id = holder.as_uuid().into_bytes();
+
         let free = self.writer().run("push", move |tx| {
             tx.execute(sql!("drop_key"), params![queue, key, id])?;
             tx.execute(sql!("free_key"), params![queue, key, id])

@@ -1,3 +1,5 @@
+//! Extends and ends leases.
+
 use std::time::Duration;
 
 use goqueue_core::driver::{Lease, LeaseOutcome, Settlement, Verdict};
@@ -15,10 +17,12 @@ pub(crate) fn extend(
         let Some(delivery) = Delivery::of(lease) else {
             return Ok(LeaseOutcome::Lost);
         };
+
         let id = lease.id.as_uuid().into_bytes();
         let params = params![delivery.seq, id, delivery.token, until];
         Ok(outcome(tx.execute(sql!("extend"), params)?))
     };
+
     leases.iter().map(extend).collect()
 }
 
@@ -26,7 +30,7 @@ pub(crate) fn replace_tokens(tx: &mut Tx<'_>, leases: &[Lease]) -> rusqlite::Res
     let mut leases = leases.to_vec();
     for lease in &mut leases {
         if let Some(old) = Delivery::of(lease) {
-            // Tokens are random, so no other delivery has the next one.
+            // Tokens are random, so no other delivery has the next higher number.
             let token = old.token + 1;
             let id = lease.id.as_uuid().into_bytes();
             tx.execute(
@@ -36,6 +40,7 @@ pub(crate) fn replace_tokens(tx: &mut Tx<'_>, leases: &[Lease]) -> rusqlite::Res
             lease.token = Delivery { token, ..*old }.into();
         }
     }
+
     Ok(leases)
 }
 
@@ -47,6 +52,7 @@ pub(crate) fn restart(
     let Some(delivery) = Delivery::of(lease) else {
         return Ok(LeaseOutcome::Lost);
     };
+
     let id = lease.id.as_uuid().into_bytes();
     let params = params![delivery.seq, id, delivery.token, body];
     Ok(outcome(tx.execute(sql!("restart"), params)?))
@@ -69,6 +75,7 @@ fn settle_one(
     };
     let Delivery { seq, token, .. } = *delivery;
     let id = lease.id.as_uuid().into_bytes();
+
     let changed = match verdict {
         Verdict::Ack => tx.execute(sql!("ack"), params![seq, id, token])?,
         Verdict::Retry { delay, error } => {
@@ -76,6 +83,7 @@ fn settle_one(
             tx.execute(sql!("retry"), params![seq, id, token, due, error])?
         }
         Verdict::Release { delay } => {
+            // A negative time tells `release.sql` that the job has no delay.
             let due = if delay.is_zero() {
                 -tx.now
             } else {
@@ -89,6 +97,7 @@ fn settle_one(
             tx.execute(sql!("ack"), params![seq, id, token])?
         }
     };
+
     let is_waiting = matches!(verdict, Verdict::Retry { .. } | Verdict::Release { .. });
     if let Some(group) = delivery
         .group
@@ -99,6 +108,7 @@ fn settle_one(
         }
         groups::fill(tx.connection, &lease.queue, group, Some(tx.now))?;
     }
+
     if is_waiting || delivery.is_ordered || delivery.group.is_some() {
         tx.wake(&lease.queue);
     }

@@ -1,3 +1,5 @@
+//! The state store: records that processes share.
+
 use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
@@ -23,6 +25,7 @@ impl StateStore for SqliteDriver {
                 .map(|key| find(&snapshot, now, key, record))
                 .collect()
         };
+
         self.read("read records", read).await
     }
 
@@ -41,6 +44,7 @@ impl StateStore for SqliteDriver {
             write_one(tx, &write)?;
             Ok(write.record)
         };
+
         self.writer().run("write records", patch).await
     }
 
@@ -70,6 +74,7 @@ impl StateStore for SqliteDriver {
             let now = time::now();
             let (kind, id) = after.split_once('/').unwrap_or_default();
             let left = |at: Option<i64>| at.map(|at| time::until(at, now));
+
             let mut records = connection.prepare(sql!("scan_records"))?;
             let records = records.query_map(params![kind, id, now, limit as i64], |row| {
                 let kind: String = row.get("kind")?;
@@ -83,8 +88,10 @@ impl StateStore for SqliteDriver {
                 };
                 Ok((write, format!("{kind}/{id}")))
             })?;
+
             Ok(page(records.collect::<rusqlite::Result<_>>()?, limit))
         };
+
         self.read("list records", scan).await
     }
 
@@ -103,6 +110,7 @@ impl StateStore for SqliteDriver {
             })?;
             Ok(page(records.collect::<rusqlite::Result<_>>()?, limit))
         };
+
         self.read("list records", list).await
     }
 }
@@ -136,6 +144,7 @@ fn write_one(tx: &Tx<'_>, write: &RecordWrite) -> rusqlite::Result<WriteOutcome>
         // A repeated write, or there is no record to delete.
         return Ok(WriteOutcome::Done);
     }
+
     let may_write = match write.condition {
         WriteCondition::Always => true,
         WriteCondition::Absent => version.is_none(),
@@ -144,6 +153,7 @@ fn write_one(tx: &Tx<'_>, write: &RecordWrite) -> rusqlite::Result<WriteOutcome>
     if !may_write {
         return Ok(WriteOutcome::Conflict);
     }
+
     let at = |after: Option<Duration>| after.map(|after| tx.now + time::micros(after));
     match &write.record {
         None => tx.execute(sql!("delete_record"), params![kind, id])?,
@@ -155,6 +165,7 @@ fn write_one(tx: &Tx<'_>, write: &RecordWrite) -> rusqlite::Result<WriteOutcome>
             tx.execute(sql!("write_record"), params)?
         }
     };
+
     Ok(WriteOutcome::Done)
 }
 
@@ -162,15 +173,18 @@ fn due(tx: &Tx<'_>, keys: &[RecordKey], hold: Duration) -> rusqlite::Result<DueR
     let again = tx.now + time::micros(hold);
     let mut records = Vec::with_capacity(keys.len());
     let mut next = None;
+
     let mut take = tx.connection.prepare_cached(sql!("take_record"))?;
     for key in keys {
         let taken = take.query_row(params![key.kind, key.id, tx.now, again], record);
         records.push(taken.optional()?);
+
         let wakes_at = find(tx.connection, tx.now, key, |row| {
             row.get::<_, Option<i64>>("wakes_at")
         })?;
         next = [next, wakes_at.flatten()].into_iter().flatten().min();
     }
+
     Ok(DueRecords {
         now: UNIX_EPOCH + time::until(tx.now, 0),
         records,

@@ -2,8 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The longest delay and lease, about 31,000 years. Longer ones would reach the times of blocked
-/// jobs.
+/// The longest delay and lease, about 31,000 years. A longer duration would reach the range of `visible_after` that marks blocked jobs.
 const MAX: i64 = 1_000_000_000_000_000_000;
 
 /// Returns the current time.
@@ -32,6 +31,7 @@ mod tests {
         assert_eq!(micros(Duration::from_nanos(1)), 1);
         assert_eq!(micros(Duration::from_millis(3)), 3_000);
         assert_eq!(micros(Duration::MAX), MAX);
+
         // A blocked job that is due last must fit into a column.
         assert!(
             MAX.checked_add(now())

@@ -82,12 +82,13 @@ impl EnqueueInTransaction<'_> {
             connection,
             enqueue,
         } = self;
+
         let Some(driver) = queue.driver().downcast_ref::<SqliteDriver>() else {
             return Err(refusal(queue.capabilities().driver));
         };
         client::check_file(connection.path().unwrap_or_default(), driver.path())?;
 
-        // On another connection: after a read in this transaction, its first write would fail as
+        // Look up former keys on another connection: after a read in this transaction, its first write would fail as
         // busy instead of waiting for another writer.
         let mut job = enqueue.into_new_job()?;
         for key in job.former_keys() {

@@ -30,6 +30,7 @@ impl Transfer for SqliteDriver {
         let Some((next, last, last_id)) = self.read("export jobs", range).await? else {
             return Ok(None);
         };
+
         Ok(Some(Box::new(Pass {
             driver: self.clone(),
             queue: queue.clone(),
@@ -88,9 +89,11 @@ pub(crate) fn import(
             )?;
         }
     }
+
     Ok(outcomes)
 }
 
+/// One pass of an export over a queue.
 struct Pass {
     driver: SqliteDriver,
     queue: QueueName,
@@ -109,9 +112,11 @@ impl Export for Pass {
         let queue = self.queue.clone();
         let next = self.next;
         let (last, last_id) = self.last;
+
         let read = move |connection: &Connection| {
             let mut statement = connection.prepare(sql!("export"))?;
             let mut rows = statement.query(params![queue.as_str(), next, last, last_id])?;
+
             let mut page = Vec::new();
             let mut bytes = 0;
             let now = time::now();
@@ -125,6 +130,7 @@ impl Export for Pass {
             }
             Ok(page)
         };
+
         self.page = self.driver.read("export jobs", read).await?;
         self.next = self.page.last().map_or(last, |(seq, _)| *seq) + 1;
         Ok(self.page.iter().map(|(_, job)| job.clone()).collect())
@@ -136,6 +142,7 @@ impl Export for Pass {
             .map(|at| (*at, self.page[*at].clone()))
             .collect();
         let queue = self.queue.clone();
+
         let remove = move |tx: &mut Tx<'_>| {
             let mut removed = Vec::new();
             for (at, (seq, ExportedJob { job, .. })) in &jobs {
@@ -148,10 +155,12 @@ impl Export for Pass {
                 }
                 removed.extend((rows > 0).then_some(*at));
             }
+
             // The next job of an ordering key may be ready.
             tx.wake(&queue);
             Ok(removed)
         };
+
         self.removed = self
             .driver
             .writer()
@@ -179,7 +188,8 @@ pub(crate) fn exported(
         ordering_key: text(row, "ordering_key")?,
         unique: text(row, "unique_key")?.map(UniqueKey::new),
     };
-    // Not the row, which may be the same if the job is stored again.
+
+    // The stamp is the due time, since a job that is stored again may get the same row number.
     let mut exported = ExportedJob::new(job, due.unsigned_abs());
     exported.set_attempts(
         row.get("attempt")?,

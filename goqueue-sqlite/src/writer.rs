@@ -80,6 +80,7 @@ impl Writer {
         let (calls, inbox) = mpsc::channel();
         let ended = CancellationToken::new();
         let guard = ended.clone().drop_guard();
+
         let path = PathBuf::from(connection.path().unwrap_or_default());
         let thread = Thread {
             connection,
@@ -90,12 +91,14 @@ impl Writer {
             data_version: 0,
             checked: Instant::now(),
         };
+
         thread::Builder::new()
             .name("goqueue-sqlite".into())
             .spawn(move || {
                 let _guard = guard;
                 thread.run(&inbox);
             })?;
+
         Ok(Self {
             calls: Mutex::new(Some(calls)),
             ended,
@@ -115,6 +118,7 @@ impl Writer {
             done: None,
             caller,
         });
+
         // Sending fails if the thread has ended. Then there is no answer either.
         let _ = self.calls()?.send(call);
         match answer.await {
@@ -165,7 +169,7 @@ where
     fn run(&mut self, tx: &mut Tx<'_>) -> rusqlite::Result<()> {
         // A caller that gave up counts the call as failed, and may repeat it.
         if !self.caller.is_closed() {
-            // Long after the begin of the transaction, if the call has joined it.
+            // Each call reads the clock, since it may have joined the transaction long after its start.
             tx.now = time::now();
             self.done = Some((self.work)(tx)?);
         }
@@ -178,6 +182,7 @@ where
             Ok(()) => done.map(Ok),
             Err(error) => Some(Err(error)),
         };
+
         if let Some(answer) = answer {
             // Sending fails if the caller gave up.
             let _ = caller.send(answer);
@@ -210,6 +215,7 @@ impl Thread {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+
             if self.checked.elapsed() >= self.poll_interval {
                 self.check_for_other_commits();
             }
@@ -231,9 +237,10 @@ impl Thread {
             }
             Ok(())
         });
+
         match outcome {
             // One of the calls has failed, and the others must not fail with it. But if the file is
-            // locked, each of them would wait as long again.
+            // locked, running them one by one would only repeat the wait for each call.
             Err(error) if calls.len() > 1 && !is_locked(&error) => {
                 for mut call in calls {
                     let outcome = self.commit(|tx| call.run(tx));
@@ -256,6 +263,7 @@ impl Thread {
         if file::identity(&self.path) != self.identity {
             return Err(moved());
         }
+
         let immediate = TransactionBehavior::Immediate;
         let transaction = self.connection.transaction_with_behavior(immediate)?;
         let mut tx = Tx {
@@ -263,9 +271,11 @@ impl Thread {
             now: 0,
             woken: Vec::new(),
         };
+
         work(&mut tx)?;
         let woken = tx.woken;
         transaction.commit()?;
+
         self.dispatcher.wake(&woken);
         Ok(())
     }
@@ -278,7 +288,8 @@ impl Thread {
             .as_mut()
             .map_or(Ok(0), |version| version.query_row([], |row| row.get(0)));
         self.checked = Instant::now();
-        // After an error, the next call reports it.
+
+        // Ignore an error here, since the next call reports it.
         if let Ok(version) = version
             && version != self.data_version
         {
@@ -298,6 +309,7 @@ mod tests {
         let connection = Connection::open_in_memory().unwrap();
         let poll = Duration::from_millis(5);
         let writer = Writer::start(connection, Arc::default(), poll).unwrap();
+
         let first = writer.run("sleep", |_| {
             thread::sleep(Duration::from_millis(15));
             Ok(())
@@ -308,6 +320,7 @@ mod tests {
             let began = writer.run("read the time", |tx| Ok(tx.now)).await;
             assert!(began.unwrap() >= sent);
         };
+
         let (first, ()) = tokio::join!(first, second);
         first.unwrap();
         writer.close().await;

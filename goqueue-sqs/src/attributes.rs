@@ -39,7 +39,7 @@ pub(crate) const ERROR: &str = "goqueue.error";
 pub(crate) const DIED_AT: &str = "goqueue.died_at";
 pub(crate) const FORMAT: &str = "goqueue.format";
 
-/// The attributes that this release knows. Those of newer ones are preserved like foreign ones.
+/// The attributes that this release knows. The attributes of newer releases are preserved like foreign attributes.
 /// `goqueue.dedup` is no longer written.
 pub(crate) const OWN: &[&str] = &[
     ID,
@@ -80,7 +80,7 @@ fn attribute(name: &str, kind: &str, value: String) -> Option<Attribute> {
 }
 
 /// Builds the message of a job. Attributes of a foreign message are dropped if there is no room,
-/// since those of goqueue hold the number of attempts.
+/// since goqueue's own attributes hold the number of attempts.
 ///
 /// # Errors
 /// If it is too large for SQS.
@@ -98,11 +98,13 @@ pub(crate) fn job_message(
         .chain(own)
         .for_each(|attribute| draft.add(attribute));
     draft.check(id)?;
+
     let added = foreign.iter().filter(|one| draft.add_if_it_fits(one));
     let dropped = foreign.len() - added.count();
     if dropped > 0 {
         tracing::warn!(job = %id, dropped, "attributes of a foreign message dropped");
     }
+
     let mut message = draft.build();
     message.message_group_id = crate::routing::fair_group(body);
     Ok(message)
@@ -123,15 +125,18 @@ pub(crate) fn dead_letter_message(
 ) -> Result<Outgoing> {
     let mut draft = Draft::new(body, limit);
     draft.check(id)?;
+
     for attribute in foreign.iter().cloned().chain(own.into_iter().flatten()) {
         draft.add_if_it_fits(&attribute);
     }
+
     let room = limit.saturating_sub(draft.size + ERROR.len() + "String".len());
     let whole = text(ERROR, error).and_then(|(_, value)| value.string_value);
     let whole = whole.unwrap_or_default();
     if let Some(error) = text(ERROR, &whole[..whole.floor_char_boundary(room)]) {
         draft.add_if_it_fits(&error);
     }
+
     Ok(draft.build())
 }
 
@@ -152,6 +157,7 @@ impl Draft {
             Ok(text) if text.chars().all(is_allowed) => (text.to_owned(), None),
             _ => (BASE64.encode(body), Some("base64")),
         };
+
         let mut draft = Self {
             size: body.len(),
             body,
@@ -182,6 +188,7 @@ impl Draft {
         if self.size <= self.limit {
             return Ok(());
         }
+
         Err(Error::PayloadTooLarge {
             name: id.to_string(),
             driver: NAME,
@@ -200,7 +207,7 @@ impl Draft {
     }
 }
 
-/// Decodes a body. One with an invalid encoding is returned as it is.
+/// Decodes a body. A body with an invalid encoding is returned as it is.
 pub(crate) fn decoded(body: String, encoding: Option<&str>) -> Bytes {
     match encoding {
         Some("empty") => Bytes::new(),
@@ -238,6 +245,7 @@ mod tests {
             b"\0\x01\xff",
             "\u{ffff}".as_bytes(),
         ];
+
         for body in bodies {
             let body = Bytes::copy_from_slice(body);
             let message = job_message(JobId::new(), &body, [], &[], 1_000).unwrap();
@@ -251,6 +259,7 @@ mod tests {
     fn a_message_that_is_too_large_is_refused_with_its_size() {
         let body = Bytes::from("x".repeat(900));
         let error = job_message(JobId::new(), &body, [], &[], 901).unwrap_err();
+
         let Error::PayloadTooLarge { size, limit, .. } = error else {
             panic!("{error}")
         };
@@ -282,9 +291,11 @@ mod tests {
         let error = "é\0".repeat(400);
         let message =
             |limit| dead_letter_message(id, &body, &[], [number(ATTEMPTS, 5)], &error, limit);
+
         for limit in 500..700 {
             assert!(size(&message(limit).unwrap()) <= limit, "{limit}");
         }
+
         let whole = "é\u{fffd}".repeat(400);
         assert_eq!(value(&message(10_000).unwrap(), ERROR), Some(&*whole));
         assert!(message(499).is_err());

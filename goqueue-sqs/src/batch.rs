@@ -57,11 +57,13 @@ impl Inner {
                 message.id = index.to_string();
                 message
             });
+
             let call = self
                 .clients
                 .current()
                 .send_message_batch()
                 .queue_url(&queue.url);
+
             // The SDK repeats a failed call. A standard queue may then have a message twice, but it
             // may also deliver any message twice.
             let call = call.set_entries(Some(entries.collect()));
@@ -72,6 +74,7 @@ impl Inner {
                     .map(|one| (one.id, one.message_id));
                 (sent.collect(), done.failed)
             });
+
             self.answers(&queue, operation, done)
         };
 
@@ -90,6 +93,7 @@ impl Inner {
                 let entry = DeleteEntry::builder().id(index.to_string());
                 entry.receipt_handle(&message.receipt).build().ok()
             });
+
             let call = self
                 .clients
                 .current()
@@ -106,8 +110,10 @@ impl Inner {
                         .map(|one| (one.id, String::new()));
                     (deleted.collect(), done.failed)
                 });
+
             self.answers(&queue, operation, done)
         };
+
         let messages = messages
             .into_iter()
             .map(|message| (Arc::clone(&message.queue), message));
@@ -121,12 +127,14 @@ impl Inner {
         operation: Operation,
     ) -> Vec<Result<String, Fault>> {
         type Hidden = (Arc<Message>, Duration);
+
         let call = |queue: Arc<SqsQueue>, messages: Vec<(usize, Hidden)>| async move {
             let entries = messages.iter().filter_map(|(index, (message, by))| {
                 let entry = HideEntry::builder().id(index.to_string());
                 let entry = entry.receipt_handle(&message.receipt);
                 entry.visibility_timeout(seconds(*by)).build().ok()
             });
+
             let call = self
                 .clients
                 .current()
@@ -143,16 +151,17 @@ impl Inner {
                         .map(|one| (one.id, String::new()));
                     (hidden.collect(), done.failed)
                 });
+
             self.answers(&queue, operation, done)
         };
+
         let messages = messages
             .into_iter()
             .map(|one| (Arc::clone(&one.0.queue), one));
         batched(messages.collect(), |_| 0, None, operation, call).await
     }
 
-    /// Returns the result of each entry of a call: of the successful ones with their ids, and of the
-    /// failed ones.
+    /// Merges the successful and the failed entries of a response into one result per entry.
     fn answers<E: CallError>(
         &self,
         queue: &SqsQueue,
@@ -161,6 +170,7 @@ impl Inner {
     ) -> Result<Vec<Answer>, Fault> {
         let (done, failed) = result
             .map_err(|error| self.fault_on(queue, Fault::of(operation, &error), operation))?;
+
         let done = done.into_iter().map(|(index, id)| (index, Ok(id)));
         let failed = failed.iter().map(|entry| {
             (
@@ -168,6 +178,7 @@ impl Inner {
                 Err(Fault::of_entry(operation, entry)),
             )
         });
+
         let all = done.chain(failed);
         Ok(all
             .filter_map(|(index, result)| Some((index.parse().ok()?, result)))
@@ -201,15 +212,18 @@ async fn batched<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Fault>>>(
     let calls = split(entries, size).into_iter();
     let calls = calls.map(|entries| call_until_done(entries, order, &call));
     let mut calls = stream::iter(calls).buffered(at_once);
+
     while let Some(answers) = calls.next().await {
         let has_failed = answers.iter().any(|(_, result)| result.is_err());
         for (index, result) in answers {
             results[index] = Some(result);
         }
+
         if order.is_some() && has_failed {
             break;
         }
     }
+
     let unsent = "not sent because an earlier message failed";
     let unsent = || Err(Fault::new(Meaning::Refused, operation, unsent));
     results
@@ -238,6 +252,7 @@ fn split<T>(entries: Vec<(Arc<SqsQueue>, T)>, size: impl Fn(&T) -> usize) -> Vec
             }),
         }
     }
+
     calls
 }
 
@@ -251,6 +266,7 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
 ) -> Vec<Answer> {
     let mut done = Vec::with_capacity(entries.len());
     let mut backoff = TransientBackoff::new();
+
     for left in (0..TRIES).rev() {
         let answers = match once_created(|| call(Arc::clone(&queue), entries.clone())).await {
             Ok(answers) => answers,
@@ -274,12 +290,14 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
         if entries.is_empty() {
             break;
         }
+
         tokio::time::sleep(backoff.next_pause()).await;
     }
+
     done
 }
 
-/// Returns the indexes of the entries that a retry would put behind one that has to follow them.
+/// Returns the indexes of the entries that must not be retried, because an entry that has to follow them is already stored.
 fn overtaken<T>(entries: &[(usize, T)], answers: &[Answer], must_precede: Order<T>) -> Vec<usize> {
     let is_stored = |index| {
         answers

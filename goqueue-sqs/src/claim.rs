@@ -1,3 +1,5 @@
+//! Claims jobs by receiving messages.
+
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
@@ -27,10 +29,10 @@ const SKIPPED: Duration = Duration::from_secs(1);
 /// How long a queue is skipped after a lasting error, so that the others are served.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// When each queue last returned a permanent error, or was at its limit in flight.
+/// When each queue last returned a permanent error, or had too many messages in flight.
 pub(crate) type Refusals = Mutex<HashMap<QueueName, Instant>>;
 
-/// One receive.
+/// The parameters of one `ReceiveMessage` call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Receive {
     pub(crate) max: usize,
@@ -53,14 +55,15 @@ impl Inner {
                     _ => Ok(Claim::default()),
                 }
             });
+
         Claim::all(join_all(claims).await)
     }
 
-    /// Returns the queues. One that is missing or was just refused is `None`, so that the others are
-    /// served; it is an error if all are missing.
+    /// Looks up the queue of each share. A queue that is missing or was recently refused is `None`, so that the other queues are served. Fails if all queues are missing.
     pub(crate) async fn served(&self, shares: &[QueueShare]) -> Result<Vec<Option<Arc<SqsQueue>>>> {
         let create = self.settings.table.create_queues;
         let mut queues = Vec::with_capacity(shares.len());
+
         let is_refused = |share: &QueueShare| {
             self.refusals
                 .lock()
@@ -68,6 +71,7 @@ impl Inner {
                 .is_some_and(|at| at.elapsed() < REFUSED)
         };
         let has_others = !shares.iter().all(is_refused);
+
         for share in shares {
             if has_others && is_refused(share) {
                 queues.push(None);
@@ -85,8 +89,7 @@ impl Inner {
                     .insert(share.queue.clone(), Instant::now());
             }
 
-            // Workers serve `default` unasked, so a role may lack it, and SQS does not tell such a
-            // role whether it exists.
+            // Workers serve `default` without being configured to, so an IAM role may lack access to it. SQS does not tell such a role whether the queue exists.
             match found {
                 Err(
                     error @ Error::Backend {
@@ -101,11 +104,13 @@ impl Inner {
                 found => queues.push(found?),
             }
         }
+
         match shares
             .iter()
             .find(|share| !has_others || !is_refused(share))
         {
             Some(first) if queues.iter().all(Option::is_none) => {
+                // Unlike `find`, this returns an error for a missing queue.
                 self.queue(&first.queue, Kind::Jobs, CLAIM).await?;
                 Ok(queues)
             }
@@ -130,6 +135,7 @@ impl Inner {
         let lease = request.lease;
         let each = self.max_receive();
         let mut messages = Vec::new();
+
         loop {
             let before = messages.len();
             let left = max - before;
@@ -144,6 +150,7 @@ impl Inner {
                 let max = (left - nth * each).min(each);
                 once_created(move || self.receive(queue, Receive { max, lease, wait }))
             });
+
             let mut failed = None;
             for received in join_all(receives).await {
                 match received {
@@ -161,9 +168,11 @@ impl Inner {
                     }
                 }
             }
+
             let received = messages.len() - before;
             let has_more = failed.is_none() && received >= left.min(calls * each);
             queue.set_backlog(has_more);
+
             match failed {
                 Some(fault) if messages.is_empty() => return Err(fault.into()),
                 _ if has_more && received < left => {}
@@ -210,18 +219,22 @@ impl Inner {
             .wait_time_seconds(seconds(wait))
             .message_attribute_names("All")
             .set_message_system_attribute_names(Some(SYSTEM.to_vec()));
+
         if self.settings.names.is_fifo {
             // With the same id, a retried receive returns the same messages if the first response
             // was lost.
             call = call.receive_request_attempt_id(JobId::new().to_string());
         }
+
         let response = self.settings.table.response_timeout;
         let call = call.customize().config_override(patient(wait, response));
         let received = call.send().await;
         let received =
             received.map_err(|error| self.fault_on(queue, Fault::of(CLAIM, &error), CLAIM))?;
+
         let messages = received.messages.unwrap_or_default();
         queue.note_receive(messages.len(), max, wait);
+
         let longest = self.settings.table.max_visibility;
         let mut read = Vec::new();
         for raw in messages {
@@ -230,15 +243,17 @@ impl Inner {
                 tracing::error!(queue = %queue.name, "received a message without a valid id");
                 continue;
             };
+
             if message.attempt > 1 && self.is_ordered(&message) {
                 self.notes.subtract_unused(&mut message).await;
             }
             read.push(Arc::new(message));
         }
+
         Ok(read)
     }
 
-    /// Returns the jobs that are due, and puts back those that are early or too new.
+    /// Returns the jobs that are due, and puts back the messages that are early or have a newer format.
     pub(crate) async fn accept(&self, mut messages: Vec<Arc<Message>>) -> Vec<Reserved> {
         messages.retain(|message| {
             let is_leased = message.is_leased();
@@ -250,10 +265,12 @@ impl Inner {
             }
             is_leased
         });
+
         messages.sort_by_key(|message| message.sequence);
         let is_early =
             |message: &Arc<Message>| message.is_too_new() || !self.due_in(message).is_zero();
         let (early, due): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_early);
+
         self.put_back(early).await;
         due.into_iter().map(Message::reserved).collect()
     }

@@ -1,10 +1,12 @@
+//! Estimates the clock of SQS.
+
 use std::{
     sync::atomic::{AtomicI64, Ordering},
     time::{SystemTime, UNIX_EPOCH},
 };
 
 /// The service's clock, estimated from the local clock and the timestamps of messages that were
-/// received for the first time. It is behind by the latency of the response, and never ahead, so
+/// received for the first time. The estimate is behind by the latency of the response, and never ahead, so
 /// that no job is early.
 #[derive(Debug, Default)]
 pub(crate) struct ServerClock {
@@ -40,13 +42,16 @@ mod tests {
     #[test]
     fn it_follows_a_service_that_is_ahead_or_behind() {
         const HOUR: i64 = 3_600_000;
+
         let clock = ServerClock::default();
         assert!([own(), clock.now(), own()].is_sorted());
+
         for off in [HOUR, -HOUR] {
             let theirs = own().saturating_add_signed(off);
             clock.was(theirs);
             assert!([theirs, clock.now(), own().saturating_add_signed(off)].is_sorted());
         }
+
         clock.was(u64::MAX);
         assert!(clock.now() > 0, "an invalid time does no harm");
     }

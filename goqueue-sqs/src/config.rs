@@ -112,13 +112,16 @@ impl Settings {
         for (key, value) in config.driver.options() {
             set(&mut table, key, decoded(value)?)?;
         }
+
         check_credentials(&table)?;
         check_values(&table)?;
+
         let dead_retention = config.dead_letter.retention;
         if !RETENTION.contains(&dead_retention) {
             let problem = format!("expected 1m to 14days on SQS, got {dead_retention:?}");
             return Err(ConfigError::new("dead_letter.retention", problem).into());
         }
+
         Ok(Self {
             region,
             names: Names {
@@ -167,12 +170,14 @@ fn region_and_prefix(url: &DriverUrl) -> Result<(Option<String>, String), Config
             "expected no user: set credentials in the environment, a profile or the table `[sqs]`",
         ));
     }
+
     let (region, prefix) = place.split_once('/').unwrap_or((place, ""));
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !region.bytes().all(is_valid) {
         let problem = format!("expected a region such as `eu-west-1`, got `{region}`");
         return Err(invalid(problem));
     }
+
     let prefix = decoded(prefix)?;
     check_prefix(&prefix).map_err(invalid)?;
     Ok(((!region.is_empty()).then(|| region.to_owned()), prefix))
@@ -185,6 +190,7 @@ fn set(table: &mut SqsConfig, key: &str, value: String) -> Result<(), ConfigErro
             "option `{key}`: expected `true` or `false`, got `{value}`"
         ))),
     };
+
     let text = match key {
         "fifo" => {
             table.fifo = flag()?;
@@ -210,6 +216,7 @@ fn set(table: &mut SqsConfig, key: &str, value: String) -> Result<(), ConfigErro
             )));
         }
     };
+
     *text = Some(value);
     Ok(())
 }
@@ -219,6 +226,7 @@ fn check_credentials(table: &SqsConfig) -> Result<(), ConfigError> {
     let id = ("access_key_id", &table.access_key_id);
     let role = ("role_arn", &table.role_arn);
     let secret = ("secret_access_key", &table.secret_access_key);
+
     for ((key, value), required) in [
         (id, secret),
         (secret, id),
@@ -231,6 +239,7 @@ fn check_credentials(table: &SqsConfig) -> Result<(), ConfigError> {
             return Err(ConfigError::new(format!("sqs.{}", required.0), problem));
         }
     }
+
     Ok(())
 }
 
@@ -251,6 +260,7 @@ fn check_values(table: &SqsConfig) -> Result<(), ConfigError> {
             return Err(ConfigError::new(format!("sqs.{key}"), problem));
         }
     }
+
     let millisecond = Duration::from_millis(1);
     let second = Duration::from_secs(1);
     for (key, value, allowed) in [
@@ -280,6 +290,7 @@ fn check_values(table: &SqsConfig) -> Result<(), ConfigError> {
             return Err(ConfigError::new(format!("sqs.{key}"), problem));
         }
     }
+
     Ok(())
 }
 
@@ -299,6 +310,7 @@ mod tests {
             "fifo = false\ncreate_queues = true",
         )
         .unwrap();
+
         assert!(settings.table.fifo && settings.names.is_fifo && settings.table.create_queues);
         assert_eq!(
             settings.table.endpoint.as_deref(),
@@ -396,6 +408,7 @@ mod tests {
             let Err(error) = settings(url, table) else {
                 panic!("{url} {table}")
             };
+
             assert!(error.contains(part), "{error}");
             assert!(!error.contains("hunter2"), "{error}");
         }
@@ -408,6 +421,7 @@ mod tests {
             "session_token = \"tok-44\"",
         )
         .unwrap();
+
         let shown = format!("{:?}", settings.table);
         assert!(
             !["hunter2", "AKIA22", "tok-44"]

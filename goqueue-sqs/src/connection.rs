@@ -26,7 +26,7 @@ const TRIES: u32 = 3;
 /// All share their credentials.
 pub(crate) struct Clients {
     config: Config,
-    /// Each with a task that ends with its runtime.
+    /// The client of each runtime, with an idle task. A finished task shows that the runtime has ended.
     all: Mutex<HashMap<runtime::Id, (Client, AbortOnDropHandle<()>)>>,
 }
 
@@ -48,11 +48,13 @@ impl Clients {
         {
             return client.clone();
         }
+
         // Unless the configuration has an HTTP client, each SDK client creates its own.
         let config = self.config.to_builder();
         #[cfg(goqueue_ring)]
         let config = config.http_client(ring_client());
         let client = Client::from_conf(config.build());
+
         self.add(client.clone());
         client
     }
@@ -72,6 +74,7 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
         .connect_timeout(table.connect_timeout)
         .operation_attempt_timeout(table.response_timeout)
         .build();
+
     let mut loader = aws_config::defaults(BehaviorVersion::latest())
         .timeout_config(timeouts)
         .retry_config(RetryConfig::standard().with_max_attempts(TRIES));
@@ -79,6 +82,7 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
     {
         loader = loader.http_client(ring_client());
     }
+
     if let Some(region) = &settings.region {
         loader = loader.region(Region::new(region.clone()));
     }
@@ -89,16 +93,19 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
         let token = table.session_token.clone();
         loader = loader.credentials_provider(Credentials::new(id, secret, token, None, "goqueue"));
     }
+
     let sdk = loader.load().await;
     let Some(region) = sdk.region().map(ToString::to_string) else {
         let problem = "no region in the SQS URL, the environment or the profile: use \
                        `sqs://REGION/PREFIX`";
         return Err(ConfigError::new("driver", problem).into());
     };
+
     let mut config = aws_sdk_sqs::config::Builder::from(&sdk);
     if let Some(endpoint) = &table.endpoint {
         config = config.endpoint_url(endpoint);
     }
+
     if let Some(role) = &table.role_arn {
         let sdk = match &table.sts_endpoint {
             Some(endpoint) => sdk.to_builder().endpoint_url(endpoint).build(),
@@ -112,6 +119,7 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
         }
         config = config.credentials_provider(provider.build().await);
     }
+
     Ok((Client::from_conf(config.build()), region))
 }
 
@@ -134,7 +142,7 @@ fn ring_client() -> aws_sdk_sqs::config::SharedHttpClient {
     })
 }
 
-/// The configuration of calls whose duration is measured.
+/// Returns a configuration without retries, for calls whose duration is measured.
 pub(crate) fn once() -> aws_sdk_sqs::config::Builder {
     Config::builder().retry_config(RetryConfig::disabled())
 }
@@ -156,6 +164,7 @@ pub(crate) async fn ping(client: &Client, operation: Operation, retry: bool) -> 
     } else {
         call.config_override(once())
     };
+
     match call
         .send()
         .await

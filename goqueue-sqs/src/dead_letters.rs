@@ -1,3 +1,5 @@
+//! The messages of dead letters, and a dead-letter sink on SQS for workers on any driver.
+
 use std::fmt;
 
 use async_trait::async_trait;
@@ -72,10 +74,12 @@ impl SqsDriver {
         let inner = &self.0;
         let _pass = inner.gate.enter()?;
         let queue = inner.queue(&dead.queue, Kind::DeadLetters, STORE).await?;
+
         // The ordering key is needed when the dead letter is requeued on SQS.
         let envelope = Envelope::decode(&dead.body).ok();
         let group = envelope.and_then(|envelope| envelope.ordering_key);
         let group = group.map(|key| keys::fitted(&key));
+
         let message = inner.dead_letter(&queue, dead, &[], group.as_deref(), source)?;
         for result in inner.send(vec![(queue, message)], STORE).await {
             result.map_err(goqueue_core::Error::from)?;
@@ -85,8 +89,7 @@ impl SqsDriver {
 }
 
 impl Inner {
-    /// Builds the message of a dead letter. On a FIFO queue, each one is its own message group: in
-    /// the group of its job, receiving it would hide the later ones. `source` identifies the
+    /// Builds the message of a dead letter. On a FIFO queue, each dead letter has its own message group. If it shared the group of its job, receiving it would hide the later dead letters of that group. `source` identifies the
     /// message or the death of the job, so that a repeated call does not store it twice.
     pub(crate) fn dead_letter(
         &self,
@@ -99,7 +102,8 @@ impl Inner {
         let is_fifo = self.settings.names.is_fifo;
         let id = dead.id.to_string();
         let group = group.filter(|group| is_fifo && **group != *id);
-        // The most important first, since a foreign message may leave no room for all.
+
+        // The most important attributes come first, since a foreign message may leave no room for all.
         let own = [
             text(ID, &id),
             text(REASON, dead.reason.as_str()),
@@ -108,6 +112,7 @@ impl Inner {
             text(QUEUE, dead.queue.as_str()),
             number(DIED_AT, dead.died_at),
         ];
+
         let limit = queue.max_message;
         let mut message =
             dead_letter_message(dead.id, &dead.body, foreign, own, &dead.error, limit)?;
@@ -115,6 +120,7 @@ impl Inner {
             message.message_group_id = Some(id);
             message.message_deduplication_id = Some(keys::copy_of(dead.id, source));
         }
+
         Ok(message)
     }
 }

@@ -40,10 +40,12 @@ async fn diagnose_service(config: &Config, settings: &Settings) -> Vec<Finding> 
             return vec![Finding::problem("reachable", error.to_string(), fix)];
         }
     };
+
     let reachable = match connection::check(&client, settings, &region).await {
         Ok(reachable) => reachable,
         Err(unreachable) => return vec![unreachable],
     };
+
     let wanted = queues::Wanted {
         settings,
         region: &region,
@@ -57,6 +59,7 @@ async fn diagnose_service(config: &Config, settings: &Settings) -> Vec<Finding> 
     };
     let mut survey = queues::Survey::of(&client, &wanted).await;
     let permissions = permissions::check(&client, &mut survey, &wanted).await;
+
     let mut findings = vec![reachable, clock::check(&client).await, permissions];
     findings.extend(queues::check(&survey, &wanted));
     findings.extend(visibility(config, settings));
@@ -67,6 +70,7 @@ async fn diagnose_service(config: &Config, settings: &Settings) -> Vec<Finding> 
 /// Checks that SQS can hide jobs for as long as they run.
 fn visibility(config: &Config, settings: &Settings) -> Option<Finding> {
     const CHECK: &str = "visibility timeout";
+
     let lease = config.worker.lease;
     let longest = settings.table.max_visibility;
     if lease > longest {
@@ -77,6 +81,7 @@ fn visibility(config: &Config, settings: &Settings) -> Option<Finding> {
         let fix = format!("lower `worker.lease` to {longest:?} or less");
         return Some(Finding::problem(CHECK, found, fix));
     }
+
     let timeout = config.worker.timeout.filter(|timeout| *timeout > longest)?;
     let found = format!("`worker.timeout` {timeout:?} exceeds `sqs.max_visibility` {longest:?}");
     let fix = format!(
@@ -89,12 +94,14 @@ fn visibility(config: &Config, settings: &Settings) -> Option<Finding> {
 /// Checks that a single timeout does not lose a lease: extending starts after a quarter of it.
 fn lease(config: &Config, settings: &Settings) -> Finding {
     const CHECK: &str = "lease against timeout";
+
     let lease = config.worker.lease;
     let timeout = settings.table.response_timeout;
     let found = format!("`worker.lease` {lease:?}, `sqs.response_timeout` {timeout:?}");
     if lease / 2 >= timeout {
         return Finding::good(CHECK, found);
     }
+
     let least = timeout.saturating_mul(2);
     let fix = format!(
         "raise `worker.lease` to {least:?} or more, or lower `sqs.response_timeout`: a single \
@@ -131,6 +138,7 @@ mod tests {
         ] {
             let config = Config::from_toml(&format!("driver = \"sqs://r/\"\n{text}")).unwrap();
             let settings = Settings::of(&config).unwrap();
+
             let visibility = visibility(&config, &settings);
             let worst = visibility.unwrap_or_else(|| lease(&config, &settings));
             assert!(

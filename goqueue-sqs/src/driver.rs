@@ -1,3 +1,5 @@
+//! The SQS driver: its capabilities, its shared state and its implementation of `Driver`.
+
 use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -65,7 +67,7 @@ pub static STANDARD: Capabilities = Capabilities {
 pub static FIFO: Capabilities = Capabilities {
     ordering: true,
     unique: UniqueCapability::Window(DEDUPLICATION),
-    // Without a state store, other processes count the release of a job that has an ordering key.
+    // Without a state store, other processes count the release of a job with an ordering key as an attempt.
     release_without_attempt: false,
     ..STANDARD
 };
@@ -86,7 +88,7 @@ pub(crate) struct Inner {
     pub(crate) gate: Gate,
     dispatcher: Dispatcher,
     pub(crate) polls: Polls,
-    /// Tasks that continue when their caller is cancelled. Closed from the start, so that it can be
+    /// Tasks that continue when their caller is cancelled. The tracker is closed from the start, so that it can be
     /// awaited.
     pub(crate) tasks: TaskTracker,
     pub(crate) refusals: Refusals,
@@ -107,6 +109,7 @@ impl SqsDriver {
         let settings = Settings::of(config)?;
         let (client, region) = connection::client(&settings).await?;
         connection::ping(&client, "connect", true).await?;
+
         let tasks = TaskTracker::new();
         tasks.close();
         let driver = Self(Arc::new(Inner {
@@ -123,6 +126,7 @@ impl SqsDriver {
             scans: Scans::default(),
             notes: Notes::default(),
         }));
+
         keep_config(&driver, config).await?;
         Ok(driver)
     }

@@ -103,7 +103,7 @@ const SOURCE_FAILED: &[&str] = &[
     "identity resolver timed out",
 ];
 
-/// The causes of such a failure that a retry does not remove.
+/// The causes that make a failure in `SOURCE_FAILED` permanent.
 const SOURCE_REFUSED: &[&str] = &[
     "AccessDenied",
     "InvalidClientTokenId",
@@ -132,6 +132,7 @@ impl Fault {
         let code = error.code();
         let text = describe(error, code);
         let says = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+
         let meaning = match error {
             SdkError::ServiceError(answer) => {
                 let status = answer.raw().status().as_u16();
@@ -159,7 +160,7 @@ impl Fault {
             _ => Meaning::Permanent,
         };
 
-        // KMS names the permission on the key itself.
+        // Name the missing permission, except for errors of KMS, which already name the permission on the key.
         if meaning == Meaning::Denied && !says(&["KmsAccessDenied", "KMS.", "kms:"]) {
             let code = code.unwrap_or_default();
             let message = without_request(error.message().unwrap_or_default());
@@ -197,7 +198,7 @@ impl Fault {
         self
     }
 
-    /// Returns whether the queue is missing, or the service leaves that open.
+    /// Returns whether the queue is missing, or may be missing: SQS does not tell callers without access.
     pub(crate) fn may_lack_queue(&self) -> bool {
         self.meaning == Meaning::NoQueue || self.text.contains(NO_ACCESS)
     }
@@ -221,6 +222,7 @@ fn meaning_of(code: &str, message: &str, status: u16) -> Meaning {
     let is_of = |codes: &[&str]| {
         codes.contains(&code) || codes.contains(&code.strip_suffix("Exception").unwrap_or(code))
     };
+
     if is_of(GONE) || (is_of(&["InvalidParameterValue"]) && is_about_receipt(message)) {
         Meaning::Gone
     } else if is_of(NO_QUEUE) && !message.contains(NO_ACCESS) {
@@ -267,6 +269,7 @@ fn describe(error: &dyn StdError, code: Option<&str>) -> String {
     let mut text = code.map(|code| format!("{code}: ")).unwrap_or_default();
     let mut cause = Some(error);
     let mut last = String::new();
+
     while let Some(error) = cause {
         let message = without_request(&error.to_string()).to_owned();
         if message != last && !message.is_empty() {
@@ -276,6 +279,7 @@ fn describe(error: &dyn StdError, code: Option<&str>) -> String {
         }
         cause = error.source();
     }
+
     text
 }
 
@@ -352,6 +356,7 @@ mod tests {
             |code, is_senders| Error::from(entry(code, "m", is_senders)).is_transient();
         assert!(is_transient("RequestThrottled", true) && is_transient("InternalError", false));
         assert!(!is_transient("InvalidMessageContents", true));
+
         let error = Error::from(entry("InvalidMessageContents", "bad", true)).to_string();
         assert_eq!(
             error,

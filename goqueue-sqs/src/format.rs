@@ -22,7 +22,7 @@ impl Message {
             || !matches!(self.text(ENCODING), None | Some("base64" | "empty"))
     }
 
-    /// Reports a message that is too new, and hides it: a copy could change its meaning.
+    /// Reports a message that is too new, and hides it. The message is not resent, since a copy could change its meaning.
     pub(crate) fn leave(&self, longest: Duration) -> End {
         let mut warned = self.queue.warned.lock();
         if warned.is_none_or(|at| at.elapsed() >= PAUSE) {
@@ -33,6 +33,7 @@ impl Message {
                 "job was stored by a newer release and stays in its queue; update goqueue in this program"
             );
         }
+
         End::Hide(PAUSE.min(self.hideable(longest)))
     }
 }

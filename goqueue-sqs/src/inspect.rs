@@ -1,3 +1,5 @@
+//! Administration, as far as SQS allows it: counts, purges and dead letters.
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
@@ -37,6 +39,7 @@ impl Inspect for SqsDriver {
         if !names.prefix.is_empty() {
             call = call.queue_name_prefix(&names.prefix);
         }
+
         let mut pages = call.into_paginator().send();
         let mut found = BTreeSet::new();
         while let Some(page) = pages.next().await {
@@ -45,22 +48,26 @@ impl Inspect for SqsDriver {
             let on_sqs = urls.iter().filter_map(|url| url.rsplit('/').next());
             found.extend(on_sqs.filter_map(|on_sqs| names.queue_of(on_sqs)));
         }
+
         Ok(found.into_iter().collect())
     }
 
     async fn stats(&self, queue: &QueueName) -> Result<QueueStats> {
         let _pass = self.0.gate.enter()?;
         let mut stats = QueueStats::default();
+
         if let Some(jobs) = self.0.existing(queue, Kind::Jobs).await? {
             let counts = self.0.counts(&jobs).await?;
             stats.ready = counts.visible;
             stats.scheduled = counts.delayed;
             stats.running = counts.hidden;
         }
+
         if let Some(dead) = self.0.existing(queue, Kind::DeadLetters).await? {
             let counts = self.0.counts(&dead).await?;
             stats.dead = counts.visible + counts.delayed + counts.hidden;
         }
+
         Ok(stats)
     }
 
@@ -116,6 +123,7 @@ impl Inspect for SqsDriver {
         let Some(dead) = self.0.existing(queue, Kind::DeadLetters).await? else {
             return Ok(None);
         };
+
         let mut listed = self
             .0
             .sweep(dead, Kind::DeadLetters, move |sweep| sweep.list(Some(id)))
@@ -128,6 +136,7 @@ impl Inspect for SqsDriver {
         let Some(dead) = self.0.existing(queue, Kind::DeadLetters).await? else {
             return Ok(0);
         };
+
         let jobs = self.0.queue(queue, Kind::Jobs, INSPECT).await?;
         let requeue = |sweep: Sweep| sweep.remove(which, Some(jobs));
         self.0.sweep(dead, Kind::DeadLetters, requeue).await
@@ -138,6 +147,7 @@ impl Inspect for SqsDriver {
         let Some(dead) = self.0.existing(queue, Kind::DeadLetters).await? else {
             return Ok(0);
         };
+
         self.0
             .sweep(dead, Kind::DeadLetters, |sweep| sweep.remove(which, None))
             .await
@@ -151,6 +161,7 @@ impl Inspect for SqsDriver {
         let Some(jobs) = self.0.existing(queue, Kind::Jobs).await? else {
             return Ok(0);
         };
+
         let counts = self.0.counts(&jobs).await?;
         if counts.delayed > 0 {
             return Err(Error::Unsupported {
@@ -159,6 +170,7 @@ impl Inspect for SqsDriver {
                              service's `PurgeQueue` removes them, but also running jobs",
             });
         }
+
         self.0
             .sweep(jobs, Kind::Jobs, |sweep| sweep.remove(Selection::All, None))
             .await
@@ -173,6 +185,7 @@ impl SqsDriver {
         is_newest_first: bool,
     ) -> Result<Page<DeadLetterInfo>> {
         let _pass = self.0.gate.enter()?;
+
         if page.limit == 0 {
             return Err(Error::InvalidSetting {
                 setting: "limit",
@@ -180,6 +193,7 @@ impl SqsDriver {
                 allowed: "at least 1",
             });
         }
+
         let after: Option<JobId> = match &page.after {
             Some(after) => Some(after.parse().map_err(|_| Error::Invalid {
                 what: "page cursor",
@@ -188,23 +202,27 @@ impl SqsDriver {
             })?),
             None => None,
         };
+
         let Some(dead) = self.0.existing(queue, Kind::DeadLetters).await? else {
             return Ok(Page {
                 items: Vec::new(),
                 next: None,
             });
         };
+
         let listed = self
             .0
             .sweep(dead, Kind::DeadLetters, |sweep| sweep.list(None))
             .await?;
         let listed = listed.into_values();
+
         let mut items: Vec<_> = if is_newest_first {
             let is_next = |dead: &DeadLetterInfo| after.is_none_or(|after| dead.id < after);
             listed.rev().filter(is_next).collect()
         } else {
             listed.filter(|dead| Some(dead.id) > after).collect()
         };
+
         let has_more = items.len() > page.limit;
         items.truncate(page.limit);
         let next = items
@@ -230,6 +248,7 @@ impl Inner {
             Attribute::ApproximateNumberOfMessagesDelayed,
             Attribute::ApproximateNumberOfMessagesNotVisible,
         ];
+
         let call = self
             .clients
             .current()
@@ -238,6 +257,7 @@ impl Inner {
         let answer = call.set_attribute_names(Some(wanted.to_vec())).send().await;
         let answer =
             answer.map_err(|error| self.fault_on(queue, Fault::of(INSPECT, &error), INSPECT))?;
+
         let attributes = answer.attributes.unwrap_or_default();
         let [visible, delayed, hidden] = wanted.map(|name| {
             attributes
@@ -245,6 +265,7 @@ impl Inner {
                 .and_then(|text| text.parse().ok())
                 .unwrap_or(0)
         });
+
         Ok(Counts {
             visible,
             delayed,

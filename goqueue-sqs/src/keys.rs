@@ -18,6 +18,7 @@ pub(crate) fn fitted(key: &str) -> String {
     if fits {
         return key.to_owned();
     }
+
     let mut text = HASHED.to_owned();
     for byte in Sha256::digest(key.as_bytes()) {
         // Writing to a `String` cannot fail.
@@ -71,14 +72,17 @@ mod tests {
             "sha256~abc",
             "",
         ];
+
         let mut all: Vec<_> = keys.iter().map(|key| fitted(key)).collect();
         assert!(
             all.iter()
                 .all(|key| key.len() == 71 && key.starts_with(HASHED))
         );
+
         all.sort();
         all.dedup();
         assert_eq!(all.len(), keys.len());
+
         // FIPS 180-4, appendix of examples: SHA-256 of the empty text.
         assert!(fitted("").ends_with("27ae41e4649b934ca495991b7852b855"));
     }

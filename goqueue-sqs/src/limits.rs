@@ -50,7 +50,7 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(whole).unwrap_or(u64::MAX).min(u64::MAX / 4)
 }
 
-/// Returns the size of an attribute, which counts towards that of its message.
+/// Returns the size of an attribute, which counts towards the size of its message.
 pub(crate) fn attribute_size(name: &str, value: &MessageAttributeValue) -> usize {
     let text = value.string_value().map_or(0, str::len);
     let bytes = value.binary_value().map_or(0, |blob| blob.as_ref().len());
@@ -79,6 +79,7 @@ mod tests {
             [0, 1, 1, 1, 2]
         );
         assert_eq!(seconds(Duration::MAX), i32::MAX);
+
         assert_eq!(millis(Duration::from_nanos(1)), 1);
         assert!(
             millis(Duration::MAX)
@@ -92,6 +93,7 @@ mod tests {
         let value = MessageAttributeValue::builder();
         let text = value.clone().data_type("String").string_value("abc");
         assert_eq!(attribute_size("one", &text.build().unwrap()), 3 + 6 + 3);
+
         let bytes = value.data_type("Binary").binary_value(Blob::new([0; 4]));
         assert_eq!(attribute_size("four", &bytes.build().unwrap()), 4 + 6 + 4);
     }

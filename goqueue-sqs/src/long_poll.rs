@@ -1,7 +1,7 @@
-//! Long polls. SQS cannot cancel one: even if its connection is closed, it takes the next job, which
-//! is then hidden until its lease expires. So each poll runs to its end in a task of its own. A
-//! reservation that ends earlier leaves it to the next one. If there is none, the jobs are put back,
-//! which a stopping worker waits for. All that happens within one runtime, since another one may end or stand still.
+//! Long polls. SQS cannot cancel a poll: even if its connection is closed, the poll takes the next job, which
+//! is then hidden until its lease expires. So each poll runs to its end in a task of its own.
+//!
+//! A *reservation* is one request of a worker for jobs. If it ends before its poll, the next reservation takes the poll over. If there is no next reservation, the jobs are put back, and a stopping worker waits for that. Polls are only taken over within one runtime, since another runtime may end or stand still.
 //!
 //! On a FIFO queue, putting back a job with an ordering key costs it an attempt. So there each poll needs a free slot
 //! until it ends, and with fewer free slots than queues, the queues take turns.
@@ -57,7 +57,7 @@ pub(crate) struct Poll {
     lease: Duration,
     /// The reservation that gets the result. `None` when it is too late to join.
     reservation: Mutex<Option<Reservation>>,
-    /// Whether it has returned a job that waits for a reservation.
+    /// Whether the poll has returned a job that waits for a reservation.
     has_job: AtomicBool,
 }
 
@@ -70,8 +70,7 @@ impl Poll {
             .is_none_or(mpsc::UnboundedSender::is_closed)
     }
 
-    /// Passes the result to another reservation if it is still to come and no other one waits for
-    /// it.
+    /// Lets `reservation` take this poll over, if the result is still to come and no other reservation waits for it. Returns whether that succeeded.
     fn join(&self, queue: &SqsQueue, lease: Duration, reservation: &Reservation) -> bool {
         let mut current = self.reservation.lock();
         let can_join = *self.queue == *queue
@@ -79,13 +78,14 @@ impl Poll {
             && current
                 .as_ref()
                 .is_some_and(mpsc::UnboundedSender::is_closed);
+
         if can_join {
             *current = Some(reservation.clone());
         }
         can_join
     }
 
-    /// Passes the result on, and waits this long for a reservation. Returns the result if there is none.
+    /// Sends the result to a reservation, waiting up to `patience` for one to join. Returns the result if no reservation takes it.
     async fn deliver(&self, mut result: Received, patience: Duration) -> Option<Received> {
         let until = Instant::now() + patience;
         loop {
@@ -98,6 +98,7 @@ impl Poll {
                 }
                 *current = Some(reservation);
             }
+
             self.has_job.store(true, Relaxed);
             sleep(RECHECK).await;
         }
@@ -117,12 +118,14 @@ impl Inner {
                 .into_iter()
                 .flatten()
                 .collect();
+
             let (reservation, mut results) = mpsc::unbounded_channel();
             if !self.poll_all(&queues, &request, ends, &reservation) {
                 // The caller may have more free slots by then.
                 ends = ends.min(Instant::now() + RECHECK);
             }
             drop(reservation);
+
             let first = tokio::select! {
                 biased;
                 first = results.recv() => first,
@@ -131,6 +134,7 @@ impl Inner {
                 () = sleep_until(ends) => None,
             };
             results.close();
+
             let mut messages = Vec::new();
             let mut failed = None;
             for result in first
@@ -144,10 +148,12 @@ impl Inner {
                     Err(fault) => failed = Some(fault),
                 }
             }
+
             // A poll that was started for another reservation may return more than requested.
             let beyond = messages.split_off(request.max.min(messages.len()));
             self.put_back(beyond).await;
             let jobs = self.accept(messages).await;
+
             let is_over = queues.is_empty()
                 || request.cancel.is_cancelled()
                 || self.gate.closed().is_cancelled()
@@ -160,8 +166,7 @@ impl Inner {
         }
     }
 
-    /// Passes the results of polls to a reservation: of those in progress that no other reservation waits for, and of
-    /// new ones. Returns false if the former leave no slot to the other queues.
+    /// Polls the queues for a reservation. Takes over the polls in progress that no other reservation waits for, and starts polls for the other queues. Returns false if the polls in progress leave no slot for the other queues.
     fn poll_all(
         self: &Arc<Self>,
         queues: &[Arc<SqsQueue>],
@@ -177,16 +182,19 @@ impl Inner {
                 .any(|poll| poll.join(queue, lease, reservation))
         };
         let mut others = Vec::from_iter(queues.iter().filter(|queue| !join(queue)));
+
         let mut wait = poll_time(ends - Instant::now(), lease);
         if self.settings.names.is_fifo && request.max < queues.len() && !others.is_empty() {
             let free = request.max.saturating_sub(queues.len() - others.len());
             if free == 0 {
                 return false;
             }
+
             others.sort_by_cached_key(|queue| *queue.empty_since.lock());
             others.truncate(free);
             wait = SHORTEST;
         }
+
         for queue in others {
             let asked = request.queues.iter().find(|from| from.queue == queue.name);
             let share = asked.map_or(request.max, |from| from.share);
@@ -195,14 +203,16 @@ impl Inner {
                 .clamp(1, self.max_receive());
             self.poll(queue, Receive { max, lease, wait }, reservation);
         }
+
         true
     }
 
-    /// Returns how many of a reservation's slots no earlier poll needs. None if a poll has a job for it already.
+    /// Returns how many of a reservation's slots are not needed by earlier polls. Returns zero if a poll already has a job for the reservation.
     pub(crate) fn room(&self, request: &ReserveRequest) -> usize {
         if !self.settings.names.is_fifo {
             return request.max;
         }
+
         let mut polls = self.polls_in_progress();
         polls.retain(|poll| {
             let is_asked = (request.queues.iter()).any(|from| from.queue == poll.queue.name);
@@ -211,6 +221,7 @@ impl Inner {
                 && poll.is_abandoned()
                 && poll.reservation.lock().is_some()
         });
+
         if polls.iter().any(|poll| poll.has_job.load(Relaxed)) {
             return 0;
         }
@@ -235,6 +246,7 @@ impl Inner {
             has_job: AtomicBool::new(false),
         });
         self.polls.lock().push(Arc::downgrade(&poll));
+
         let inner = Arc::clone(self);
         tokio::spawn(async move {
             let began = Instant::now();
@@ -242,6 +254,7 @@ impl Inner {
             if result.as_ref().is_ok_and(Vec::is_empty) {
                 sleep_until(began + SHORTEST).await;
             }
+
             let is_kept = |job: &Arc<Message>| inner.is_ordered(job) && inner.due_in(job).is_zero();
             let patience = if result.iter().flatten().any(is_kept) {
                 KEPT.min(poll.lease / 8)
@@ -270,12 +283,14 @@ impl Inner {
         if is_over() {
             return;
         }
+
         tracing::info!("waiting for a long poll to end: it may still receive a job");
         let all_over = async {
             while !is_over() {
                 sleep(RECHECK).await;
             }
         };
+
         let longest = MAX_WAIT + KEPT + self.settings.table.response_timeout;
         if timeout(longest, all_over).await.is_err() {
             tracing::warn!(

@@ -61,7 +61,7 @@ pub(crate) struct Message {
     /// When the lease expires. `None` after it was settled.
     until: Mutex<Option<Instant>>,
     is_replaced: AtomicBool,
-    /// The body with which its job starts afresh when it is released.
+    /// The body that `restart` has set. The job starts afresh with this body when it is released.
     next_body: Mutex<Option<Bytes>>,
 }
 
@@ -83,18 +83,22 @@ impl Message {
                 _ => foreign.push((name, value)),
             }
         }
+
         let system = raw.attributes.unwrap_or_default();
         let time = |name: System| system.get(&name)?.parse::<u64>().ok();
         let receives = time(System::ApproximateReceiveCount).unwrap_or(1).max(1);
         let sent = time(System::SentTimestamp).unwrap_or_else(|| clock.now());
         let first = time(System::ApproximateFirstReceiveTimestamp);
+
         if let (1, Some(first)) = (receives, first) {
             clock.was(first);
         }
+
         let due_in = number(&own, DUE_IN).map(|due_in: u64| sent.saturating_add(due_in));
         let due = number(&own, DUE).or(due_in);
         let early = early_receives(first, due, receives, millis(longest_hide(longest)));
         let deliveries = u32::try_from(receives - early).unwrap_or(u32::MAX);
+
         let message_id = raw.message_id?;
         // A foreign message has no job id.
         let id = own.get(ID).and_then(|id| id.parse().ok());
@@ -102,6 +106,7 @@ impl Message {
             .get(GROUP)
             .or_else(|| system.get(&System::MessageGroupId));
         let sequence = system.get(&System::SequenceNumber);
+
         Some(Self {
             queue: Arc::clone(queue),
             id: id.or_else(|| message_id.parse().ok())?,
@@ -200,7 +205,7 @@ fn number<T: std::str::FromStr>(own: &HashMap<String, String>, name: &str) -> Op
 
 /// Returns the number of receives before the message was due, which do not count as deliveries.
 /// Each of them hid the message until it was due, for up to `longest` at a time, so the number
-/// follows from the time of the first.
+/// follows from the time of the first receive.
 fn early_receives(first: Option<u64>, due: Option<u64>, receives: u64, longest: u64) -> u64 {
     match (first, due) {
         (Some(first), Some(due)) if first < due => {
@@ -218,6 +223,7 @@ mod tests {
     fn receives_before_the_due_time_are_not_deliveries() {
         const HALF_A_DAY: u64 = 43_200_000;
         let early = |first, due, receives| early_receives(first, due, receives, HALF_A_DAY);
+
         assert_eq!(early(Some(5), None, 3), 0, "never delayed");
         assert_eq!(early(Some(500), Some(400), 3), 0, "first received when due");
         assert_eq!(
@@ -227,6 +233,7 @@ mod tests {
         );
         assert_eq!(early(Some(100), Some(400), 2), 1);
         assert_eq!(early(Some(100), Some(400), 5), 1, "later failures count");
+
         let longer = Some(HALF_A_DAY * 2 + 1);
         assert_eq!(early(Some(0), longer, 4), 3, "hidden three times");
         assert_eq!(early(None, Some(400), 2), 0);

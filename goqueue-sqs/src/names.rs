@@ -5,7 +5,7 @@ use goqueue_core::{Error, QueueName, Result};
 
 /// The longest queue name on SQS.
 const LONGEST: usize = 80;
-/// The longest prefix. With a short one, even the longest queue names fit.
+/// The longest prefix. With a short prefix, even the longest queue names fit.
 const LONGEST_PREFIX: usize = 40;
 const DEAD: &str = "-dead";
 const FIFO: &str = ".fifo";
@@ -32,6 +32,7 @@ pub(crate) fn check_prefix(prefix: &str) -> Result<(), String> {
     if prefix.len() <= LONGEST_PREFIX && prefix.bytes().all(fits) {
         return Ok(());
     }
+
     Err(format!(
         "expected a prefix of up to {LONGEST_PREFIX} ASCII letters, digits, `-` or `_`, got \
          `{prefix}`"
@@ -49,12 +50,14 @@ impl Names {
                 allowed,
             })
         };
+
         if text.ends_with(DEAD) {
             return refuse("a name that does not end in `-dead` (reserved for dead letters)");
         }
         if text.contains(DOT) {
             return refuse("a name without `_-` (the encoding of a dot)");
         }
+
         let text = text.replace('.', DOT);
         let suffix = if self.is_fifo { FIFO } else { "" };
         // The name of the dead-letter queue has to fit as well, or dead letters would be lost.
@@ -64,6 +67,7 @@ impl Names {
                  `.fifo` for FIFO queues",
             );
         }
+
         let kind = if kind == Kind::Jobs { "" } else { DEAD };
         Ok(format!("{}{text}{kind}{suffix}", self.prefix))
     }
@@ -106,6 +110,7 @@ mod tests {
                 let on_sqs = |kind| names.on_sqs(&queue, kind).unwrap();
                 let jobs = on_sqs(Kind::Jobs);
                 let dead = on_sqs(Kind::DeadLetters);
+
                 assert_ne!(jobs, dead);
                 assert_eq!(names.queue_of(&jobs), Some(queue.clone()), "{jobs}");
                 assert_eq!(names.queue_of(&dead), Some(queue), "{dead}");
@@ -119,6 +124,7 @@ mod tests {
         let texts = [
             "a.b", "a_b", "a-b", "a_.b", "a._b", "a.-b", "a-.b", "a..b", "a__b",
         ];
+
         let mut all: Vec<_> = texts
             .iter()
             .map(|text| jobs(&names, text).unwrap())
@@ -141,6 +147,7 @@ mod tests {
             jobs(&names("shop-", true), "mail.out").unwrap(),
             "shop-mail_-out.fifo"
         );
+
         assert_eq!(names("", false).queue_of("mail.fifo"), None);
         assert_eq!(names("", true).queue_of("mail"), None);
         assert_eq!(names("shop-", false).queue_of("mail"), None);
@@ -157,6 +164,7 @@ mod tests {
             let error = jobs(&names(prefix, false), text).unwrap_err();
             assert!(error.to_string().contains(part), "{error}");
         }
+
         assert!(jobs(&names("short-", true), &long).is_ok());
         assert!(check_prefix(&"p".repeat(41)).is_err());
     }

@@ -1,7 +1,7 @@
-//! What a FIFO queue cannot tell about a message, noted under its id.
+//! Notes, by message id, the facts about a message that a FIFO queue does not report:
 //!
-//! - The job that it holds. For a duplicate, SQS returns success and the id of the first message.
-//! - How many of its receives were given back. SQS counts all of them. Only a copy could store another count, but that would
+//! - The job that the message holds. For a duplicate, SQS returns success and the id of the first message.
+//! - How many of its receives were given back without an attempt. SQS counts all receives. Only a copy of the message could store another count, but the copy would
 //!   lose its place among the jobs of its ordering key.
 //!
 //! Each process remembers its own notes. With `state.url`, it also shares them. No job waits long for that store, or fails with it.
@@ -43,9 +43,10 @@ impl Notes {
         *self.backend.lock() = Some(backend).filter(|backend| backend.state().is_some());
     }
 
-    /// Returns the first job for which SQS has returned this message id. Any other one is a duplicate.
+    /// Returns the first job for which SQS has returned this message id. Any other job with this message id is a duplicate.
     pub(crate) async fn first_job(&self, message_id: String, job: JobId) -> JobId {
         static WARNING: Once = Once::new();
+
         if self.backend.lock().is_none() {
             WARNING.call_once(|| {
                 tracing::warn!(
@@ -54,6 +55,7 @@ impl Notes {
                 );
             });
         }
+
         let own = self.remember_job(&message_id, job);
         let key = key("job", &message_id);
         match self
@@ -73,6 +75,7 @@ impl Notes {
         if jobs.len() >= REMEMBERED {
             jobs.clear();
         }
+
         jobs.entry(message_id.into())
             .or_insert((Instant::now(), job))
             .1
@@ -84,11 +87,12 @@ impl Notes {
         {
             let mut all = self.unused.lock();
             if all.len() >= REMEMBERED {
-                // Most of them have ended.
+                // Most of the noted messages have ended by now.
                 all.clear();
             }
             all.insert(message.message_id.clone(), count);
         }
+
         let key = key("unused", &message.message_id);
         self.write(key, WriteCondition::Always, count, message.queue.retention)
             .await;
@@ -136,6 +140,7 @@ async fn ask<T>(call: impl Future<Output = Result<T>>) -> Option<T> {
         Ok(Err(error)) => error.to_string(),
         Err(_) => format!("timed out after {PATIENCE:?}"),
     };
+
     tracing::warn!(
         error,
         "the state store failed: a duplicate may be reported as stored, or a snooze may count as an attempt"

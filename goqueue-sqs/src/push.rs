@@ -1,3 +1,5 @@
+//! Sends jobs as messages.
+
 use std::{
     collections::{HashMap, hash_map::Entry},
     sync::Arc,
@@ -36,12 +38,13 @@ impl Inner {
         for job in jobs {
             if let Entry::Vacant(entry) = queues.entry(&job.queue) {
                 match self.queue(&job.queue, Kind::Jobs, PUSH).await {
-                    // No job was sent yet.
+                    // No job was sent yet, so the whole call can be retried.
                     Err(error) if error.is_transient() => return Err(error),
                     queue => drop(entry.insert(queue.map_err(Arc::new))),
                 }
             }
         }
+
         let mut outcomes: Vec<_> = jobs.iter().map(|_| PushOutcome::Stored).collect();
         let mut indexes = Vec::new();
         let mut messages = Vec::new();
@@ -60,11 +63,13 @@ impl Inner {
                 Err(error) => outcomes[index] = PushOutcome::Refused(error),
             }
         }
+
         let sent = indexes.iter().zip(self.send(messages, PUSH).await);
         let sent = Vec::from_iter(sent.map(|(index, result)| self.outcome(&jobs[*index], result)));
         for (index, outcome) in indexes.into_iter().zip(join_all(sent).await) {
             outcomes[index] = outcome;
         }
+
         Ok(outcomes)
     }
 
@@ -90,14 +95,16 @@ impl Inner {
         // FIFO queues do not support delays per message, and standard queues have a limit.
         let is_marked = !job.delay.is_zero() && (is_fifo || job.delay > longest);
         let due_in = is_marked.then(|| number(DUE_IN, millis(job.delay)));
+
         let limit = largest_job(queue.max_message);
-        // Each delivery counts as a failure here. One has to remain, so that a worker knows that the job may have run.
+        // On SQS each delivery counts as a failure, so lost deliveries are subtracted. At least one delivery has to remain, so that a worker knows that the job may have run.
         let base = earlier.and_then(|earlier| {
             number(
                 BASE,
                 earlier.count.saturating_sub(earlier.lost).max(1).into(),
             )
         });
+
         let mut message = job_message(job.id, &job.body, [base, due_in.flatten()], &[], limit)?;
         if is_fifo {
             message.message_group_id = Some(keys::group(job));
@@ -105,6 +112,7 @@ impl Inner {
         } else {
             message.delay_seconds = Some(seconds(job.delay.min(longest)));
         }
+
         Ok(message)
     }
 }
@@ -115,6 +123,7 @@ fn largest_job(max_message: usize) -> usize {
     if max_message >= MAX_MESSAGE {
         return max_message;
     }
+
     // A queue may accept as little as 1 KiB.
     max_message - RESERVED.min(max_message / 4)
 }

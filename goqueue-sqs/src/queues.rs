@@ -82,12 +82,12 @@ impl SqsQueue {
             0 => SHORT_POLLS.min(self.misses.load(Ordering::Relaxed) + 1),
             _ => 0,
         };
+
         self.misses.store(misses, Ordering::Relaxed);
         *self.empty_since.lock() = (misses == SHORT_POLLS).then(Instant::now);
     }
 
-    /// Records whether all receives returned as many messages as they asked for. Then there are
-    /// twice as many the next time.
+    /// Records whether all receives returned as many messages as they asked for. If so, the next round makes twice as many receives.
     pub(crate) fn set_backlog(&self, has_backlog: bool) {
         let twice = (self.receives() * 2).min(MAX_BATCH);
         let receives = if has_backlog { twice } else { 1 };
@@ -101,7 +101,7 @@ pub(crate) type Queues = Mutex<HashMap<String, Known>>;
 #[derive(Clone, Debug)]
 pub(crate) enum Known {
     Queue(Arc<SqsQueue>),
-    /// With whether a worker has warned of that.
+    /// When the queue was last found missing, and whether a worker has logged a warning about it.
     MissingSince(Instant, bool),
 }
 
@@ -141,7 +141,7 @@ impl Inner {
                 self.create(&on_sqs, kind, operation).await?
             }
             Err(fault) if fault.meaning == Meaning::NoQueue => {
-                // With `create_queues`, another process may create it at any time.
+                // Cache the absence, except with `create_queues`: another process may then create the queue at any time.
                 if !self.settings.table.create_queues {
                     if operation == CLAIM && !is_reported {
                         tracing::warn!(
@@ -150,6 +150,7 @@ impl Inner {
                              queues in `worker.queues`"
                         );
                     }
+
                     let missing =
                         Known::MissingSince(Instant::now(), is_reported || operation == CLAIM);
                     self.queues.lock().insert(on_sqs, missing);
@@ -158,8 +159,10 @@ impl Inner {
             }
             url => url?,
         };
+
         let read = || self.read_attributes(name, on_sqs.clone(), url.clone(), operation);
         let queue = Arc::new(once_created(read).await?);
+
         let known = Known::Queue(Arc::clone(&queue));
         self.queues.lock().insert(queue.on_sqs.clone(), known);
         Ok(Some(queue))
@@ -198,6 +201,7 @@ impl Inner {
             .create_queue()
             .queue_name(on_sqs)
             .set_attributes(Some(attributes.into_iter().collect()));
+
         match call.send().await {
             Ok(answer) => {
                 tracing::info!(queue = on_sqs, "queue created");
@@ -231,6 +235,7 @@ impl Inner {
             .attribute_names(Attribute::MaximumMessageSize)
             .attribute_names(Attribute::MessageRetentionPeriod)
             .attribute_names(Attribute::RedrivePolicy);
+
         let attributes = match call.send().await {
             Ok(answer) => answer.attributes.unwrap_or_default(),
             Err(error) => match Fault::of(operation, &error) {
@@ -245,6 +250,7 @@ impl Inner {
                 fault => return Err(fault),
             },
         };
+
         let number = |name| attributes.get(&name)?.parse::<u64>().ok();
         let policy = attributes.get(&Attribute::RedrivePolicy);
         let policy = policy.and_then(|text| redrive_policy(text));
@@ -257,6 +263,7 @@ impl Inner {
                  max_receive_count receives, bypassing goqueue's dead letters"
             );
         }
+
         let max_message = number(Attribute::MaximumMessageSize);
         let retention = number(Attribute::MessageRetentionPeriod);
         Ok(SqsQueue {
@@ -285,6 +292,7 @@ pub(crate) async fn once_created<T, F: Future<Output = Result<T, Fault>>>(
         Err(fault) if fault.may_lack_queue() => {}
         result => return result,
     }
+
     sleep(CREATION).await;
     Box::pin(call()).await
 }
@@ -307,6 +315,7 @@ pub(crate) fn attributes_of_new(settings: &Settings, kind: Kind) -> Vec<(Attribu
         Kind::Jobs => *RETENTION.end(),
         Kind::DeadLetters => settings.dead_retention,
     };
+
     let mut attributes = vec![
         (Attribute::MessageRetentionPeriod, retention.as_secs()),
         (Attribute::MaximumMessageSize, MAX_MESSAGE as u64),
@@ -315,6 +324,7 @@ pub(crate) fn attributes_of_new(settings: &Settings, kind: Kind) -> Vec<(Attribu
     .into_iter()
     .map(|(name, value)| (name, value.to_string()))
     .collect::<Vec<_>>();
+
     if settings.names.is_fifo {
         attributes.push((Attribute::FifoQueue, "true".into()));
     }

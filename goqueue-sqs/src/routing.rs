@@ -1,4 +1,4 @@
-//! Groups, as the message groups of fair queues.
+//! Maps the groups of jobs to the message groups of SQS fair queues.
 
 use goqueue_core::{
     driver::{Driver, Feature, Routing},

@@ -40,8 +40,9 @@ pub(crate) struct Scan {
     expected: usize,
     /// Messages sent after this time, by the service's clock, are new.
     start: u64,
-    /// How many received messages are not new, and how many new ones have followed the last of them.
+    /// The number of received messages that were sent before the scan started.
     old: usize,
+    /// The number of new messages that were received since the last old message.
     new: usize,
     seen: HashSet<String>,
     /// The messages to make visible again, by id, and when they were last hidden.
@@ -60,8 +61,7 @@ pub(crate) enum Until {
     Counted,
     /// A long poll must be empty.
     Empty,
-    /// Like `Empty`, but waits up to [`LAG`] while SQS counts further dead letters. Only time tells
-    /// an old count from dead letters that another process hides.
+    /// Like `Empty`, but waits up to [`LAG`] while SQS counts further dead letters. Only waiting shows whether the count is out of date, or another process hides those dead letters.
     Confirmed,
 }
 
@@ -89,6 +89,7 @@ impl Scan {
             missed: 0,
             cancelled,
         };
+
         let (visible, hidden) = scan.left().await?;
         scan.expected = visible + hidden;
         Ok(scan)
@@ -107,17 +108,20 @@ impl Scan {
                 self.renewed = Instant::now();
                 self.hide_kept(HIDDEN).await;
             }
+
             let receive = Receive {
                 max: MAX_BATCH,
                 lease: HIDDEN,
                 wait,
             };
             let received = self.inner.receive(&self.queue, receive).await?;
+
             let is_empty = received.is_empty();
             let unseen = self.unseen(received).await;
             if !unseen.is_empty() {
                 return Ok(unseen);
             }
+
             let seen = self.seen.len();
             if !is_empty {
                 repeats += 1;
@@ -139,7 +143,7 @@ impl Scan {
                 let is_last = polls >= POLLS && (!awaits_counts || began.elapsed() >= LAG);
                 let (visible, hidden) = self.left().await?;
                 if visible + hidden == 0 || is_last {
-                    // Visible ones would have arrived by now: their count is out of date.
+                    // Visible messages would have arrived by now: their count is out of date.
                     self.missed = hidden;
                     break;
                 }
@@ -151,6 +155,7 @@ impl Scan {
                 }
             }
         }
+
         Ok(Vec::new())
     }
 
@@ -169,10 +174,11 @@ impl Scan {
         Ok((counts.visible as usize, hidden))
     }
 
-    /// Returns the messages that arrive for the first time. Of the others, only the latest receipt is valid.
+    /// Returns the messages that arrive for the first time. A repeated message replaces its earlier delivery, since only the latest receipt handle is valid. If the caller has deleted that message, it is deleted again.
     async fn unseen(&mut self, received: Vec<Arc<Message>>) -> Vec<Arc<Message>> {
         let mut unseen = Vec::<Arc<Message>>::new();
         let mut deleted = Vec::new();
+
         for message in received {
             let id = &message.message_id;
             let twin = unseen.iter_mut().find(|other| other.message_id == *id);
@@ -184,9 +190,11 @@ impl Scan {
                 deleted.push(message);
             }
         }
+
         let old = unseen.iter().filter(|one| one.sent <= self.start).count();
         self.old += old;
         self.new = if old == 0 { self.new + unseen.len() } else { 0 };
+
         log_failures(self.inner.delete(deleted, INSPECT).await);
         unseen
     }

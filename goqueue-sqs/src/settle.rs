@@ -1,3 +1,5 @@
+//! Extends and ends leases. SQS cannot change a message, so a lease ends by deleting the message, *hiding* it with a visibility timeout, or replacing it with a *copy* that has other attributes.
+
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
@@ -33,9 +35,9 @@ pub(crate) enum End {
     Delete,
     /// Hide it for this long.
     Hide(Duration),
-    /// Likewise, and do not count this receive as an attempt.
+    /// Hide it for this long, and do not count this receive as an attempt.
     GiveBack(Duration),
-    /// Send another message to a queue, then delete it.
+    /// Send a replacement to a queue, then delete the original.
     Replace(Arc<SqsQueue>, Outgoing),
 }
 
@@ -45,10 +47,12 @@ impl Inner {
         let mut indexes = Vec::new();
         let mut ends = Vec::new();
         let mut failed = None;
+
         for (index, Settlement { lease, verdict }) in settlements.into_iter().enumerate() {
             let Some(message) = Message::of(&lease) else {
                 continue;
             };
+
             let end = match verdict {
                 // A worker has no use for the job, and does not ask to keep its place.
                 Verdict::Release { delay } if lease.is_without_place() => {
@@ -64,6 +68,7 @@ impl Inner {
                 Err(error) => failed = Some(error),
             }
         }
+
         for (index, result) in indexes.into_iter().zip(self.end(ends, SETTLE).await) {
             match result {
                 Ok(()) => outcomes[index] = LeaseOutcome::Done,
@@ -71,6 +76,7 @@ impl Inner {
                 Err(fault) => failed = Some(fault.into()),
             }
         }
+
         failed.map_or(Ok(outcomes), Err)
     }
 
@@ -80,6 +86,7 @@ impl Inner {
             self.hideable(message, delay)
                 .is_some_and(|most| delay <= most)
         };
+
         Ok(match verdict {
             Verdict::Ack => End::Delete,
             Verdict::Retry { delay, .. }
@@ -103,6 +110,7 @@ impl Inner {
                     message.body.clone(),
                 );
                 (dead.attempts, dead.died_at) = (message.attempt, self.clock.now());
+
                 let queue = self.queue(queue, Kind::DeadLetters, SETTLE).await?;
                 let group = message.group.as_deref();
                 let once = &message.message_id;
@@ -113,7 +121,7 @@ impl Inner {
     }
 
     /// Returns how long a message can be hidden for a delay. `None` if it is too old: SQS deletes a
-    /// message at the end of its retention, even while it is hidden, and only a copy starts again.
+    /// message at the end of its retention, even while it is hidden, and only a copy starts a new retention period.
     fn hideable(&self, message: &Message, delay: Duration) -> Option<Duration> {
         let age = self.clock.now().saturating_sub(message.sent);
         let is_old = age.saturating_add(millis(delay)) > millis(message.queue.retention) / 4 * 3;
@@ -126,10 +134,12 @@ impl Inner {
         let age = Duration::from_millis(self.clock.now().saturating_sub(message.sent));
         let retention = message.queue.retention;
         let most = message.hideable(self.settings.table.max_visibility);
+
         // With the longest retention, this leaves a day to run the job.
         if age.saturating_add(delay) <= retention / 14 * 13 {
             return Some(delay.min(most));
         }
+
         let until_old = (retention / 4 * 3).saturating_sub(age);
         (until_old >= Duration::from_secs(1)).then(|| until_old.min(most))
     }
@@ -140,6 +150,7 @@ impl Inner {
         let longest = self.settings.table.max_delay;
         let is_marked = !delay.is_zero() && (is_fifo || delay > longest);
         let due = self.clock.now().saturating_add(millis(delay));
+
         let (body, attempts) = match message.next_body() {
             Some(body) => (body, 0),
             None => (message.body.clone(), attempts),
@@ -150,6 +161,7 @@ impl Inner {
                 .flatten(),
             is_marked.then(|| number(DUE, due)).flatten(),
         ];
+
         let queue = &message.queue;
         let limit = queue.max_message;
         let mut copy = job_message(message.id, &body, own, &message.foreign, limit)?;
@@ -159,6 +171,7 @@ impl Inner {
         } else {
             copy.delay_seconds = Some(seconds(delay.min(longest)));
         }
+
         Ok(End::Replace(Arc::clone(queue), copy))
     }
 
@@ -177,6 +190,7 @@ impl Inner {
         {
             return Ok(End::GiveBack(delay));
         }
+
         self.copy(message, message.attempt.saturating_sub(1), delay)
     }
 
@@ -199,6 +213,7 @@ impl Inner {
                 Err(error) => tracing::warn!(job = %message.id, %error, "failed to put back a job"),
             }
         }
+
         for result in self.end(ends, CLAIM).await {
             if let Err(fault) = result {
                 let error = Error::from(fault);
@@ -214,7 +229,7 @@ impl Inner {
         ends: Vec<(Arc<Message>, End)>,
         operation: Operation,
     ) -> Vec<Result<(), Fault>> {
-        // Noted first, since the next receive may follow at once.
+        // Note the receives that do not count as attempts first, since the next receive may follow at once.
         let unused = ends
             .iter()
             .filter(|(_, end)| matches!(end, End::GiveBack(_)));
@@ -222,11 +237,13 @@ impl Inner {
             unused.map(|(message, _)| self.notes.add_unused(message)),
         ))
         .await;
+
         let messages: Vec<_> = ends
             .iter()
             .map(|(message, _)| Arc::clone(message))
             .collect();
         let mut results = vec![Ok(()); ends.len()];
+
         let mut replaced = Vec::new();
         let mut hidden = Vec::new();
         let mut deleted = Vec::new();
@@ -236,10 +253,11 @@ impl Inner {
                 End::Replace(queue, replacement) if !message.is_replaced() => {
                     replaced.push((index, (queue, replacement)));
                 }
-                // Also if an earlier call has sent the replacement.
+                // `Replace` gets here if an earlier call has already sent the replacement.
                 End::Delete | End::Replace(..) => deleted.push((index, message)),
             }
         }
+
         let (replaced, replacements): (Vec<_>, Vec<_>) = replaced.into_iter().unzip();
         let (hidden, hides): (Vec<_>, Vec<_>) = hidden.into_iter().unzip();
         let (sent, hides) = join(
@@ -247,6 +265,7 @@ impl Inner {
             self.hide(hides, operation),
         )
         .await;
+
         for (index, result) in replaced.into_iter().zip(sent) {
             match result {
                 Ok(_) => {
@@ -256,8 +275,10 @@ impl Inner {
                 Err(fault) => results[index] = Err(fault),
             }
         }
+
         let (deleted, deletes): (Vec<_>, Vec<_>) = deleted.into_iter().unzip();
         let deletes = self.delete(deletes, operation).await;
+
         let deleted = deleted.into_iter().zip(deletes);
         for (index, result) in hidden.into_iter().zip(hides).chain(deleted) {
             if result
@@ -269,6 +290,7 @@ impl Inner {
             }
             results[index] = result.map(drop);
         }
+
         results
     }
 
@@ -279,10 +301,12 @@ impl Inner {
             let text = format!("expected a lease of at most {most:?}, got {by:?}");
             return Err(Fault::new(Meaning::Permanent, EXTEND, text).into());
         }
+
         let mut outcomes = vec![LeaseOutcome::Lost; leases.len()];
         let mut indexes = Vec::new();
         let mut messages = Vec::new();
         let mut failed = None;
+
         for (index, message) in leases.iter().map(Message::of).enumerate() {
             let Some(message) = message else { continue };
             if by > message.hideable(longest) {
@@ -293,22 +317,26 @@ impl Inner {
                 );
                 continue;
             }
+
             indexes.push(index);
             messages.push((message, by));
         }
+
         let until = Instant::now() + by;
         let extended = self.hide(messages.clone(), EXTEND).await;
+
         for ((index, (message, _)), result) in indexes.into_iter().zip(messages).zip(extended) {
             match result {
                 Ok(_) => {
                     message.set_until(Some(until));
                     outcomes[index] = LeaseOutcome::Done;
                 }
-                // A settlement could now affect the lease of another worker.
+                // End the lease locally, since a settlement could now affect the lease of another worker.
                 Err(fault) if fault.meaning == Meaning::Gone => message.set_until(None),
                 Err(fault) => failed = Some(fault.into()),
             }
         }
+
         failed.map_or(Ok(outcomes), Err)
     }
 }

@@ -58,6 +58,7 @@ impl Inner {
             inner: Arc::clone(self),
             scan: Scan::start(Arc::clone(self), queue, kind, cancelled).await?,
         };
+
         let done = self.tasks.spawn(run(sweep)).await;
         done.unwrap_or(Err(Error::Closed { driver: NAME }))
     }
@@ -83,11 +84,13 @@ impl Sweep {
         let mut bytes = 0;
         let is_found = |listed: &BTreeMap<_, _>| wanted.is_some_and(|id| listed.contains_key(&id));
         let mut is_full = false;
+
         while !is_found(&listed) && !is_full {
             let messages = self.scan.next(Until::Counted).await?;
             if messages.is_empty() {
                 break;
             }
+
             for message in messages {
                 bytes += message.body.len();
                 listed.insert(message.id, info(&message));
@@ -95,6 +98,7 @@ impl Sweep {
             }
             is_full = listed.len() >= MAX_LISTED || bytes >= MAX_BYTES;
         }
+
         if !is_found(&listed) && (is_full || self.scan.missed > 0) {
             let why = if is_full {
                 "one listing covers no more".into()
@@ -103,6 +107,7 @@ impl Sweep {
             };
             tracing::warn!("only {} dead letters were read: {why}", listed.len());
         }
+
         Ok(listed)
     }
 
@@ -130,10 +135,12 @@ impl Sweep {
             Selection::All => None,
             Selection::Ids(ids) => Some(ids.into_iter().collect()),
         };
-        // Each job with the time of the latest message that was received by then.
+
+        // For each handled job, the latest send time among the messages that had been received when it was handled.
         let mut done: HashMap<JobId, u64> = HashMap::new();
         let mut latest = 0;
-        // The jobs that have left the queue, and why another one has not.
+
+        // The jobs that have left the queue, and the last error that has kept a job from leaving.
         let mut removed = HashSet::new();
         let mut failed = None;
         let has_all = |removed: &HashSet<JobId>| {
@@ -141,6 +148,7 @@ impl Sweep {
                 .as_ref()
                 .is_some_and(|ids| ids.len() == removed.len())
         };
+
         loop {
             let until = if has_all(&removed) {
                 Until::Counted
@@ -157,6 +165,7 @@ impl Sweep {
             if messages.is_empty() {
                 break;
             }
+
             latest = messages.iter().map(|one| one.sent).fold(latest, u64::max);
             let mut ends = Vec::with_capacity(messages.len());
             for message in messages {
@@ -168,10 +177,10 @@ impl Sweep {
                         .requeued(&message, queue)
                         .map_err(|fault| failed = Some(fault))
                         .ok(),
-                    // A lost response can leave a second dead letter of a job, which goes with the
-                    // first. A later one stays: the job was requeued and has failed again.
+                    // A lost response can leave a second dead letter of a job, which is removed with the first. A dead letter that was sent later stays: the job was requeued and has failed again.
                     (_, Some(by_then)) => (message.sent <= *by_then).then_some(End::Delete),
                 };
+
                 match end {
                     Some(end) => {
                         done.entry(message.id).or_insert(latest);
@@ -180,11 +189,13 @@ impl Sweep {
                     None => self.scan.keep(message),
                 }
             }
+
             if let Err(fault) = self.end(ends, &mut removed).await {
                 failed = Some(fault);
                 break;
             }
         }
+
         let (meaning, why) = match failed {
             Some(fault) => (fault.meaning, format!("not all: {}", fault.text())),
             None if self.scan.missed > 0 && !has_all(&removed) => (Meaning::Refused, self.missed()),
@@ -206,6 +217,7 @@ impl Sweep {
     ) -> Result<(), Fault> {
         let mut backoff = TransientBackoff::new();
         let mut outcome = Ok(());
+
         for left in (0..TRIES).rev() {
             let results = self.inner.end(ends.clone(), INSPECT).await;
             for ((message, end), result) in std::mem::take(&mut ends).into_iter().zip(results) {
@@ -220,11 +232,13 @@ impl Sweep {
                     }
                 }
             }
+
             if ends.is_empty() {
                 break;
             }
             tokio::time::sleep(backoff.next_pause()).await;
         }
+
         outcome
     }
 
@@ -237,12 +251,14 @@ impl Sweep {
                 "dead letter `{id}` was stored by a newer release; update goqueue"
             )));
         }
+
         let job = job_message(dead.id, &dead.body, [], &dead.foreign, queue.max_message);
         let mut job = job.map_err(|error| refused(error.to_string()))?;
         if self.inner.settings.names.is_fifo {
             job.message_group_id = dead.group.clone();
             job.message_deduplication_id = Some(keys::copy_of(dead.id, &dead.message_id));
         }
+
         Ok(End::Replace(Arc::clone(queue), job))
     }
 }
@@ -251,6 +267,7 @@ fn info(message: &Message) -> DeadLetterInfo {
     let reason = message.text(REASON).and_then(|reason| reason.parse().ok());
     let foreign = "not a dead letter stored by goqueue";
     let no_error = if reason.is_none() { foreign } else { "" };
+
     DeadLetterInfo {
         id: message.id,
         queue: message.queue.name.clone(),

@@ -28,6 +28,7 @@ impl Transfer for SqsDriver {
         let Some(queue) = self.0.existing(queue, Kind::Jobs).await? else {
             return Ok(None);
         };
+
         let inner = Arc::clone(&self.0);
         let scan = Scan::start(
             Arc::clone(&inner),
@@ -36,6 +37,7 @@ impl Transfer for SqsDriver {
             CancellationToken::new(),
         )
         .await?;
+
         Ok(Some(Box::new(Pass {
             inner,
             scan,
@@ -64,6 +66,7 @@ impl DeadLetters for Sink {
     }
 }
 
+/// One pass of an export over a queue.
 struct Pass {
     inner: Arc<Inner>,
     scan: Scan,
@@ -79,9 +82,11 @@ impl Export for Pass {
         if self.removed >= MAX_REMOVED {
             return Ok(Vec::new());
         }
+
         let _pass = self.inner.gate.enter()?;
         let mut messages = self.scan.next(Until::Empty).await?;
         messages.sort_by_key(|message| message.sequence);
+
         let jobs = messages.iter().map(|one| self.exported(one)).collect();
         self.page = messages.into_iter().map(Some).collect();
         Ok(jobs)
@@ -93,11 +98,13 @@ impl Export for Pass {
             .iter()
             .filter_map(|at| self.page[*at].clone())
             .collect();
+
         let results = self.inner.delete(messages, INSPECT).await;
         for (at, result) in positions.iter().zip(results) {
             result?;
             self.page[*at] = None;
         }
+
         self.removed += positions.len();
         Ok(positions.len())
     }
@@ -116,9 +123,10 @@ impl Pass {
     }
 
     fn exported(&self, message: &Message) -> ExportedJob {
-        // The message has only hashes of long keys.
+        // Read the keys from the body, since SQS only has the hashes of long keys.
         let keys = Envelope::decode(&message.body).map(|job| (job.ordering_key, job.unique_key));
         let (ordering_key, unique_key) = keys.unwrap_or_default();
+
         let job = NewJob {
             id: message.id,
             queue: message.queue.name.clone(),
@@ -127,6 +135,7 @@ impl Pass {
             ordering_key,
             unique: unique_key.map(UniqueKey::new),
         };
+
         let mut exported = ExportedJob::new(job, message.sent);
         exported.set_attempts(message.attempt.saturating_sub(1), 0, None);
         exported.must_stay = message.is_too_new();

@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::format::{add_tags, encode, replace};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
-/// Backends list exactly those records that have no expiry. So one that is neither listed nor expires gets this expiry.
+/// Backends list exactly those records that have no expiry. So a record that should neither be listed nor expire gets this expiry of ten years.
 pub(crate) const UNTIL_DELETED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// A change of one record. Unless a method says otherwise, the record is not listed, does not expire and does not wake.
@@ -49,7 +49,7 @@ impl Write {
         Self::raw(key, condition, Some(record))
     }
 
-    /// Stores the same bytes again if the record is still `stored`, to give it new times.
+    /// Stores the same bytes again if the record is still `stored`, to give it a new expiry or wake time.
     pub(crate) fn renew(key: RecordKey, stored: &Record) -> Self {
         let again = Record::new(stored.value.clone());
         Self::raw(key, WriteCondition::Version(stored.version), Some(again))
@@ -83,7 +83,7 @@ impl Write {
         self
     }
 
-    /// Adds the tags of the job whose data the record has, by which `erase` finds it however that job has ended.
+    /// Adds the tags of the job whose data the record contains. `erase` finds the record by these tags, however the job has ended.
     pub(crate) fn tagged(mut self, tags: &[String]) -> Self {
         if let Some(record) = self.write.record.as_mut().filter(|_| !tags.is_empty()) {
             add_tags(record, tags);
@@ -121,6 +121,7 @@ mod tests {
         let hour = Duration::from_secs(3600);
         let write = Write::raw(key.clone(), WriteCondition::Always, Some(Record::new("{}")));
         let expiry = |write: Write| RecordWrite::from(write).expires_in;
+
         assert_eq!(expiry(write.clone().listed()), None);
         assert_eq!(expiry(write.clone().expires_in(hour)), Some(hour));
         assert_eq!(expiry(write), Some(hour * 24 * 3650));

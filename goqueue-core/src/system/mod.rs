@@ -36,7 +36,7 @@ pub(crate) fn ordered_uuid() -> Uuid {
     Uuid::now_v7()
 }
 
-/// The largest result of [`random_number`]. Readers of JSON keep numbers up to it exact.
+/// The largest result of [`random_number`]. JSON parsers that use floats may round larger numbers.
 pub(crate) const MAX_RANDOM: u64 = (1 << 53) - 1;
 
 /// Returns a random number for a record.
@@ -65,6 +65,7 @@ pub(crate) fn unix_millis(time: SystemTime) -> u64 {
 /// number generators", 2014). The result is the same in every version.
 pub(crate) fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
+
     words.into_iter().fold(0, |hash, word| {
         let mut x = (hash ^ word).wrapping_add(GOLDEN_GAMMA);
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,4 +1,4 @@
-//! A clock and random values that repeat.
+//! A deterministic clock and seeded random values for the simulation.
 
 use std::{
     cell::RefCell,
@@ -50,6 +50,7 @@ pub(super) fn ordered_uuid() -> Option<Uuid> {
     SIMULATED.with_borrow_mut(|simulated| {
         let simulated = simulated.as_mut()?;
         let millis = simulated.now().duration_since(UNIX_EPOCH).ok()?.as_millis();
+
         // The counter orders the ids of one millisecond. It begins after the bits of the version and the variant.
         let rest = u128::from(simulated.draw() as u32) | u128::from(simulated.draws) << 32;
         let id = Builder::from_u128(millis << 80 | rest).with_version(uuid::Version::SortRand);

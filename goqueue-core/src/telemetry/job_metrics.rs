@@ -1,3 +1,5 @@
+//! The metrics and the outcome of one run of a job.
+
 use std::{fmt, time::Duration};
 
 use crate::{
@@ -20,7 +22,7 @@ pub struct JobMetrics {
     pub queue: QueueName,
     /// The number of the delivery, starting at 1.
     pub attempt: u32,
-    /// How it ended.
+    /// How the run ended.
     pub outcome: JobOutcome,
     /// How long the handler and its middleware took.
     pub duration: Duration,

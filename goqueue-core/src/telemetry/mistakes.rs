@@ -8,12 +8,12 @@ use std::{
 use parking_lot::Mutex;
 use tracing::{Dispatch, dispatcher, subscriber::NoSubscriber};
 
-/// The most warnings of one process. Their subjects include names that programs make up as they run.
+/// The maximum number of warnings per process. Subjects include names that programs generate at runtime, so they are unbounded.
 const MAX_WARNINGS: usize = 1_000;
 
 /// Logs a warning, unless this process has given one about the same subject.
 ///
-/// First programs and unit tests often have no subscriber, so it then goes to standard error.
+/// First programs and unit tests often have no subscriber, in which case the warning goes to standard error.
 pub(crate) fn warn_once(subject: &[&str], message: &str) {
     static GIVEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
@@ -25,7 +25,7 @@ pub(crate) fn warn_once(subject: &[&str], message: &str) {
 
     tracing::warn!("{message}");
     if dispatcher::get_default(Dispatch::is::<NoSubscriber>) {
-        // Unlike `eprintln!`, this cannot panic, and a test that passes shows it too.
+        // Unlike `eprintln!`, this cannot panic, and the test harness does not capture the output.
         let _ = writeln!(stderr(), "goqueue: warning: {message}");
     }
 }
@@ -73,6 +73,7 @@ mod tests {
         for slip in ["mails", "Mail", "MAIL", "mial", "email", "emails", "mai"] {
             assert!(is_similar(slip, "mail"), "{slip}");
         }
+
         for other in ["mail2", "mail-low", "media", "sms"] {
             assert!(!is_similar(other, "mail"), "{other}");
         }

@@ -1,4 +1,4 @@
-//! Notices the commit of the program's transaction, of which no call tells.
+//! Detects the commit of the program's transaction by polling, since the program does not report it.
 
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ impl Store<'_> {
             }
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
+
         Ok(None)
     }
 }

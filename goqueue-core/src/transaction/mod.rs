@@ -18,7 +18,7 @@
 //!
 //! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
 //! the transaction continues. The job that has the key then sees your changes if it is still waiting, since
-//! it does not start before the transaction ends. One that a worker has already claimed may miss them, unless
+//! it does not start before the transaction ends. A job that a worker has already claimed may miss your changes, unless
 //! the jobs are `unique_until_started`.
 //!
 //! Transactions that enqueue the same unique keys with several calls can deadlock if their order differs.
@@ -52,7 +52,7 @@ impl Transactional {
     ///
     /// If another open transaction has just taken the job's unique key, the call waits until that
     /// transaction ends, except with `unique_until_started`. If the job is dropped as the duplicate of a
-    /// waiting one, that one does not start before `tx` ends.
+    /// waiting job, the waiting job does not start before `tx` ends.
     ///
     /// # Errors
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the queue
@@ -154,17 +154,21 @@ pub(crate) async fn store(
     {
         return Err(queue.unsupported("unique_until_started in a transaction"));
     }
+
     let mut results = Vec::with_capacity(jobs.len());
     while !jobs.is_empty() {
         let mut fits = limits.fitting();
         let (chunk, rest) =
             jobs.split_at(jobs.iter().take_while(|job| fits(job.body.len())).count());
+
         let mut outcomes = driver.push_in(&mut connection, chunk).await?.into_iter();
         for job in chunk {
             let outcome = outcomes.next().ok_or_else(|| driver.unanswered())?;
             results.push(answer(job.id, outcome)?);
         }
+
         jobs = rest;
     }
+
     Ok(results)
 }

@@ -80,13 +80,16 @@ pub(super) async fn drain_all(
 ) -> Result<Report> {
     let mut total = Report::default();
     let mut served = None;
+
     loop {
         let queues = queue.inspect()?.queues().await?;
         if served == Some(queues.len()) {
             return Ok(total);
         }
+
         // The jobs may enqueue into queues that are not known yet.
         served = Some(queues.len());
+
         let worker = Worker::builder(queue).concurrency(1);
         let worker = queues
             .iter()
@@ -120,7 +123,7 @@ pub(super) fn read<T>(result: Result<T>) -> T {
     }
 }
 
-/// Returns the calls of the driver itself, which need no runtime in memory.
+/// Returns the driver's own `Inspect` if it has one. That way, reading an in-memory queue needs no tokio runtime.
 fn inspect(queue: &Queue) -> Result<&dyn Inspect> {
     let driver = queue.driver().inspect();
     driver.map_or_else(|| queue.inspect(), Ok)
@@ -138,6 +141,7 @@ async fn all<T, F: Future<Output = Result<Page<T>>>>(
         })
         .await?;
         all.extend(page.items);
+
         after = page.next;
         if after.is_none() {
             return Ok(all);
@@ -149,6 +153,7 @@ pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
     let inspect = inspect(of)?;
     let mut stored = Vec::new();
     let open = |job: Envelope| Some((job.name.clone(), of.payload_of(&job).ok()?.get().into()));
+
     for queue in inspect.queues().await? {
         for state in [JobState::Ready, JobState::Scheduled, JobState::Running] {
             let mut jobs = all(|page| inspect.peek(&queue, state, page)).await?;
@@ -162,6 +167,7 @@ pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
             }));
         }
     }
+
     stored.sort_by_key(|job| job.id);
     Ok(stored)
 }
@@ -172,6 +178,7 @@ pub(super) async fn dead_letters(of: &Queue) -> Result<Vec<DeadLetterInfo>> {
     for queue in inspect.queues().await? {
         letters.extend(all(|page| inspect.dead_letters(&queue, page)).await?);
     }
+
     letters.sort_by_key(|letter| letter.id);
     Ok(letters)
 }
@@ -197,6 +204,7 @@ pub(super) fn decode<J: Job>(stored: &[Stored]) -> Vec<J> {
             }
         }
     }
+
     jobs
 }
 
@@ -211,6 +219,7 @@ fn list(stored: &[Stored]) -> String {
     if stored.is_empty() {
         return "no jobs are enqueued".into();
     }
+
     let mut text = String::from("enqueued jobs:");
     for Stored {
         id,
@@ -226,5 +235,6 @@ fn list(stored: &[Stored]) -> String {
         // Writing to a string cannot fail.
         let _ = write!(text, "\n  `{name}` {payload} in `{queue}`, {state}, {id}");
     }
+
     text
 }

@@ -50,7 +50,7 @@ use any::{Stored, decode};
 
 /// An in-memory queue for tests. Each has its own store, so tests can run in parallel. Cheap to clone.
 ///
-/// It has no transactions. For code that enqueues in one, use a queue on your database with [`QueueExt`].
+/// It has no transactions. For code that enqueues in a transaction, use a queue on your database with [`QueueExt`].
 #[derive(Clone, Debug)]
 pub struct TestQueue {
     driver: MemoryDriver,

@@ -12,7 +12,7 @@ use crate::store::Store;
 
 /// The shortest time after which jobs that are due, but were held back, are tried again.
 const SHORTEST_RECHECK: Duration = Duration::from_secs(1);
-/// Later they are tried after this fraction of the time for which they have been held back.
+/// The pause between those tries grows: it is the time for which the jobs have been held back, divided by this number.
 const RECHECK_FRACTION: u32 = 32;
 
 impl TestQueue {
@@ -62,19 +62,23 @@ impl TestQueue {
         let mut total = Report::default();
         let mut held_back = 0;
         let mut held_for = Duration::ZERO;
+
         loop {
             let began = self.driver.store()?.now;
             any::add(&mut total, &drain().await?);
             if left.is_zero() {
                 return Ok(total);
             }
+
             let (due, next) = self.driver.store()?.outlook(began);
             if std::mem::replace(&mut held_back, due) != due {
                 held_for = Duration::ZERO;
             }
+
             // The store cannot tell when a limit has room again.
             let recheck = (due > 0).then(|| SHORTEST_RECHECK.max(held_for / RECHECK_FRACTION));
             let step = next.into_iter().chain(recheck).fold(left, Duration::min);
+
             self.advance(step);
             held_for += step;
             left -= step;
@@ -83,7 +87,7 @@ impl TestQueue {
 }
 
 impl Store {
-    /// Returns the number of due jobs, and the time until the next other job or timer is due. The clock runs during a drain,
+    /// Returns the number of due jobs, and the time until the next scheduled job or timer is due. The clock runs during a drain,
     /// which may therefore have missed the timers after `drained_at`.
     fn outlook(&mut self, drained_at: Duration) -> (usize, Option<Duration>) {
         let mut due = 0;
@@ -91,6 +95,7 @@ impl Store {
         for name in self.queues() {
             let queue = self.queue(&name);
             due += queue.waiting.range(..=queue.last_due()).count();
+
             let later = queue
                 .waiting
                 .range((Excluded(queue.last_due()), Unbounded))
@@ -98,6 +103,7 @@ impl Store {
             let until_job = later.map(|((at, _), _)| queue.until(*at));
             next = next.into_iter().chain(until_job).min();
         }
+
         // A pause ends when its record expires.
         let timer = self.next_timer(drained_at, due > 0);
         let until_timer = timer.map(|at| at.saturating_sub(self.now));

@@ -29,6 +29,7 @@ impl Random {
             key: key.to_string(),
             hold,
         };
+
         NewJob {
             ordering_key: (ordering < 3).then(|| ordering.to_string()),
             unique: (key < 4).then_some(unique),
@@ -53,6 +54,7 @@ fn check(queue: &Queue) {
     let blocked = queue.ordering_keys.values().flatten().copied();
     let ranks = queue.blocked.keys().copied();
     assert_eq!(blocked.collect::<BTreeSet<_>>(), ranks.collect());
+
     // One job of each ordering key is not blocked.
     let first = queue.waiting.values().chain(queue.running.values());
     let mut first: Vec<_> = first.filter_map(|job| job.ordering_key.as_ref()).collect();
@@ -79,6 +81,7 @@ fn the_maps_of_a_queue_agree_after_random_calls() {
         let mut store = Store::default();
         let mut jobs = Vec::new();
         store.put([job("first")]);
+
         for _ in 0..500 {
             match random.below(20) {
                 0..8 => drop(store.push(random.job())),
@@ -98,12 +101,15 @@ fn the_maps_of_a_queue_agree_after_random_calls() {
                 18 => drop(store.q().requeue_dead(Selection::All)),
                 _ => store.advance(SECOND),
             }
+
             check(store.q());
         }
+
         store.advance(MINUTE);
         store.q().purge();
         store.q().delete_dead(Selection::All);
         store.q().clean_up(MINUTE);
+
         let queue = store.q();
         check(queue);
         assert_eq!(

@@ -1,3 +1,5 @@
+//! Tests of `MemoryDeadLetters`.
+
 use std::time::SystemTime;
 
 use goqueue_core::{
@@ -41,6 +43,7 @@ async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
         let enqueue = elsewhere.enqueue(Hopeless { number }).ordering_key("lane");
         enqueue.unique_key(number.to_string()).await.unwrap();
     }
+
     let sink = MemoryDeadLetters::connect("memory://sink-test", elsewhere.config()).unwrap();
     let worker = Worker::builder(&elsewhere)
         .only_registered()
@@ -48,12 +51,14 @@ async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
         .dead_letters(sink.clone())
         .build()
         .unwrap();
+
     worker.drain().await.unwrap();
     let stats = elsewhere.inspect().unwrap().stats(&name("q")).await;
     assert_eq!(stats.unwrap().dead, 0);
 
     let driver = sink.driver();
     assert_eq!(driver.queues().await.unwrap(), [name("q")]);
+
     let page = PageRequest::first(10);
     let letters = driver.dead_letters(&name("q"), page).await.unwrap().items;
     assert_eq!(letters.len(), 3);
@@ -62,12 +67,14 @@ async fn dead_jobs_of_another_driver_arrive_and_can_be_made_jobs_here() {
         (DeadReason::Permanent, 1, "no hope")
     );
     assert!(letters[1].died_at > 1_700_000_000_000);
+
     let envelope = Envelope::decode(&letters[1].body).unwrap();
     assert_eq!(envelope.payload.get(), r#"{"number":1}"#);
 
-    // They become jobs of this store, with their keys.
+    // Requeued dead letters become jobs of this store, with their keys.
     let mut store = driver.store().unwrap();
     assert_eq!(store.q().requeue_dead(Selection::All), 3);
+
     let taken = store.take(9);
     assert_eq!(taken.len(), 1, "one at a time per ordering key");
     let again = store.push(unique("again", "0", Duration::ZERO));
@@ -81,22 +88,26 @@ async fn a_full_store_takes_no_dead_letter_until_there_is_room() {
     let sink = MemoryDeadLetters::from(driver.clone());
     let [first, second, mut third] =
         ["raw bytes that are no envelope", "second", "third"].map(letter);
+
     for _ in 0..2 {
         sink.store(first.clone()).await.unwrap();
     }
+
     let error = sink.store(second.clone()).await.unwrap_err();
     assert!(error.to_string().contains("full"), "{error}");
+
     let which = Selection::Ids(vec![first.id]);
     driver.delete_dead(&name("q"), which).await.unwrap();
     sink.store(second.clone()).await.unwrap();
     assert!(sink.store(third.clone()).await.is_err());
 
-    // An expired one makes room, also for another queue.
+    // An expired dead letter makes room, also for another queue.
     driver.advance(MINUTE + SECOND);
     third.queue = name("other");
     sink.store(third.clone()).await.unwrap();
     let kept = driver.dead_letter(&name("other"), third.id).await.unwrap();
     assert_eq!(kept.unwrap().body, third.body);
+
     driver.close().await.unwrap();
     let error = sink.store(first).await.unwrap_err();
     assert!(error.to_string().contains("closed"), "{error}");

@@ -1,3 +1,5 @@
+//! Tests of `TestQueue`.
+
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, Mutex},
@@ -23,7 +25,7 @@ struct Broken;
 #[derive(Serialize, Deserialize)]
 struct Newsletter(Vec<String>);
 
-/// Not discovered.
+/// A job type that workers only know if it is registered explicitly.
 #[derive(Serialize, Deserialize)]
 struct Note(u32);
 
@@ -111,6 +113,7 @@ async fn enqueue_mails(queue: &Queue) {
 async fn enqueued_jobs_are_listed_in_order_wherever_they_are() {
     let test = TestQueue::new();
     assert!(test.enqueued::<Mail>().is_empty());
+
     enqueue_mails(test.queue()).await;
     assert_eq!(test.enqueued::<Mail>(), [mail("a"), mail("b"), mail("c")]);
     assert_eq!(test.enqueued_in::<Mail>("other"), [mail("c")]);
@@ -135,9 +138,11 @@ async fn a_failed_assertion_lists_what_there_is() {
         message_of(assert),
         "no enqueued `mail` job matches; no jobs are enqueued"
     );
+
     enqueue_mails(test.queue()).await;
     let message = message_of(assert);
     let lines: Vec<_> = message.lines().collect();
+
     assert_eq!(lines[0], "no enqueued `mail` job matches; enqueued jobs:");
     assert!(
         lines[1].starts_with("  `mail` {\"to\":\"a\"} in `mails`, scheduled, "),
@@ -157,16 +162,19 @@ async fn wrong_payloads_and_names_are_told() {
         .enqueue_raw("mail", r#"{ "from": 1 }"#)
         .await
         .unwrap();
+
     let message = message_of(|| drop(test.enqueued::<Mail>()));
     assert!(
         message.contains("as `mail`: missing field `to`"),
         "{message}"
     );
+
     let message = message_of(|| drop(test.enqueued_in::<Mail>("no name")));
     assert!(
         message.starts_with("invalid queue name `no name`"),
         "{message}"
     );
+
     test.queue().close().await.unwrap();
     let message = message_of(|| drop(test.dead_letters()));
     assert!(message.contains("driver `memory` is closed"), "{message}");
@@ -176,6 +184,7 @@ async fn wrong_payloads_and_names_are_told() {
 async fn a_drain_runs_what_is_due_in_every_queue_also_new_ones() {
     let test = TestQueue::new();
     assert_eq!(test.drain().await.unwrap().finished, 0);
+
     let readers = ["x", "y"].map(str::to_owned).to_vec();
     test.queue()
         .enqueue(Newsletter(readers))
@@ -187,8 +196,10 @@ async fn a_drain_runs_what_is_due_in_every_queue_also_new_ones() {
         .delay(MINUTE)
         .await
         .unwrap();
+
     assert_eq!(test.drain().await.unwrap().finished, 3);
     assert_eq!(test.enqueued::<Mail>(), [mail("later")]);
+
     test.advance(MINUTE);
     assert_eq!(test.drain().await.unwrap().finished, 1);
     assert!(test.enqueued::<Mail>().is_empty());
@@ -199,6 +210,7 @@ async fn a_failing_job_is_retried_as_time_moves_and_dies() {
     let test = TestQueue::new();
     test.queue().enqueue(Broken).await.unwrap();
     assert!(test.errors().is_empty());
+
     let report = test.drain().await.unwrap();
     assert_eq!((report.finished, report.failed), (1, 1));
     assert_eq!(test.errors(), ["no use"]);
@@ -208,9 +220,11 @@ async fn a_failing_job_is_retried_as_time_moves_and_dies() {
         "its retry is not due"
     );
     assert!(test.dead_letters().is_empty());
+
     test.advance(2 * SECOND);
     assert_eq!(test.drain().await.unwrap().finished, 1);
     assert!(test.errors().is_empty());
+
     let letters = test.dead_letters();
     assert_eq!((letters.len(), letters[0].attempts), (1, 2));
     assert_eq!(letters[0].error, "no use");
@@ -223,16 +237,19 @@ async fn a_worker_of_ones_own_brings_state_and_job_types() {
     for n in 0..3 {
         test.queue().enqueue(Note(n)).await.unwrap();
     }
+
     let worker = || {
         test.worker()
             .only_registered()
             .state(Arc::clone(&seen))
             .concurrency(1)
     };
+
     assert!(matches!(
         test.drain_with(worker()).await,
         Err(Error::EmptyRegistry)
     ));
+
     let report = test.drain_with(worker().register::<Note>()).await.unwrap();
     assert_eq!(
         (report.finished, &*seen.lock().unwrap()),
@@ -244,6 +261,8 @@ async fn a_worker_of_ones_own_brings_state_and_job_types() {
 async fn schedules_can_be_turned_off() {
     let day = Duration::from_secs(24 * 3600);
     let mail = |to: &str| Mail { to: to.into() };
+
+    // In three days, each of the two schedules runs three times. The delayed job runs in any case.
     for (test, expected) in [
         (TestQueue::new(), 7),
         (TestQueue::new().without_schedules(), 1),
@@ -255,6 +274,7 @@ async fn schedules_can_be_turned_off() {
             .await
             .unwrap();
         queue.enqueue(mail("late")).delay(2 * day).await.unwrap();
+
         let worker = test
             .worker()
             .schedule("declared", daily(), move |_| mail("declared"));
@@ -270,7 +290,9 @@ async fn the_drains_of_a_test_leave_the_jobs_that_the_rate_of_a_group_holds_back
         let job = test.queue().enqueue(mail("a")).group("acme");
         job.group_rate("1/1h").await.unwrap();
     }
+
     assert_eq!(test.drain().await.unwrap().finished, 1);
+
     test.advance(60 * MINUTE + SECOND);
     let worker = goqueue_core::Worker::builder(test.queue()).queue("mails", 1);
     assert_eq!(test.drain_with(worker).await.unwrap().finished, 1);

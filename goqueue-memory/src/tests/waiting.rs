@@ -1,3 +1,5 @@
+//! Tests of reservations that wait for jobs.
+
 use goqueue_core::{Config, Error};
 use tokio::time::{Instant, sleep};
 
@@ -13,16 +15,19 @@ async fn reserve(driver: &dyn Driver, wait: Duration) -> Vec<Reserved> {
 #[tokio::test(start_paused = true)]
 async fn a_reservation_is_woken_when_a_job_becomes_ready() {
     type Change = fn(&MemoryDriver, Reserved);
+
     fn settle(driver: &MemoryDriver, job: Reserved, verdict: Verdict) {
         let lease = job.lease;
         let settled = driver.settle(vec![Settlement { lease, verdict }]);
         assert_eq!(now(settled), [LeaseOutcome::Done]);
     }
+
     fn now<T>(call: impl Future<Output = goqueue_core::Result<T>>) -> T {
         futures_util::FutureExt::now_or_never(call)
             .unwrap()
             .unwrap()
     }
+
     let changes: [(&str, Change); 8] = [
         ("push", |driver, _| drop(now(driver.push(vec![job("")])))),
         ("ack", |driver, job| settle(driver, job, Verdict::Ack)),
@@ -41,6 +46,7 @@ async fn a_reservation_is_woken_when_a_job_becomes_ready() {
         }),
         ("advance", |driver, _| driver.advance(MINUTE)),
     ];
+
     for (what, change) in changes {
         let config = Config::default().with_driver("memory://waiting");
         let [one, other] = [(); 2].map(|()| MemoryDriver::connect(&config).unwrap());
@@ -50,6 +56,7 @@ async fn a_reservation_is_woken_when_a_job_becomes_ready() {
             store.put([keyed("first", "k"), keyed("second", "k")]);
             store.take_one()
         };
+
         let start = Instant::now();
         let changed = async {
             sleep(SECOND).await;
@@ -69,17 +76,20 @@ async fn close_ends_waits_and_refuses_calls_of_every_clone() {
         sleep(SECOND).await;
         driver.close().await.unwrap();
     };
+
     let request = ReserveRequest::new(vec![QueueShare::new(name("q"), 1)], 1, MINUTE);
     let request = ReserveRequest {
         wait: MINUTE,
         ..request
     };
     let (jobs, ()) = tokio::join!((&other as &dyn Driver).reserve(request), closing);
+
     assert!(
         matches!(jobs, Err(Error::Closed { driver: "memory" })),
         "{jobs:?}"
     );
     assert_eq!(start.elapsed(), SECOND);
+
     assert!(other.push(vec![job("a")]).await.is_err());
     assert!(other.queues().await.is_err());
 }
@@ -88,8 +98,10 @@ async fn close_ends_waits_and_refuses_calls_of_every_clone() {
 async fn advance_works_without_a_paused_clock() {
     let driver = MemoryDriver::new();
     driver.push(vec![delayed("a", 100 * MINUTE)]).await.unwrap();
+
     driver.advance(99 * MINUTE);
     assert!(reserve(&driver, Duration::ZERO).await.is_empty());
+
     driver.advance(MINUTE);
     assert_eq!(reserve(&driver, Duration::ZERO).await.len(), 1);
 }

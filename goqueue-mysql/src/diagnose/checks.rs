@@ -21,6 +21,7 @@ pub(super) fn all(variables: &Variables, settings: &MysqlConfig) -> Vec<Finding>
         time_zone(variables),
         durability(variables),
     ];
+
     findings.extend(galera(variables));
     findings.extend(packet(variables));
     findings.extend(connections(variables, settings));
@@ -45,6 +46,7 @@ fn version(variables: &Variables) -> Finding {
 
 fn role(variables: &Variables) -> Finding {
     const CHECK: &str = "role";
+
     let is_on = |name: &&str| matches!(of(variables, name), "ON" | "1");
     if let Some(name) = ["transaction_read_only", "tx_read_only", "innodb_read_only"]
         .into_iter()
@@ -57,6 +59,7 @@ fn role(variables: &Variables) -> Finding {
             fix,
         );
     }
+
     match of(variables, "read_only") {
         "ON" | "1" => Finding::problem(
             CHECK,
@@ -71,6 +74,7 @@ fn role(variables: &Variables) -> Finding {
 /// statement-based binary log.
 fn isolation(variables: &Variables) -> Finding {
     const CHECK: &str = "isolation level";
+
     let is_logged = matches!(of(variables, "log_bin"), "ON" | "1");
     if is_logged && of(variables, "binlog_format") == "STATEMENT" {
         return Finding::problem(
@@ -79,6 +83,7 @@ fn isolation(variables: &Variables) -> Finding {
             "`SET GLOBAL binlog_format = 'ROW'` (or MIXED), and the same in my.cnf",
         );
     }
+
     let default = variables
         .get("transaction_isolation")
         .or_else(|| variables.get("tx_isolation"));
@@ -110,6 +115,7 @@ fn time_zone(variables: &Variables) -> Finding {
 
 fn durability(variables: &Variables) -> Finding {
     const CHECK: &str = "persistence";
+
     let fix = "`SET GLOBAL innodb_flush_log_at_trx_commit = 1`, and the same in my.cnf";
     match of(variables, "innodb_flush_log_at_trx_commit") {
         "1" => Finding::good(CHECK, "every commit is flushed"),
@@ -133,11 +139,13 @@ fn durability(variables: &Variables) -> Finding {
 
 fn packet(variables: &Variables) -> Option<Finding> {
     const CHECK: &str = "largest job";
+
     let packet = number(variables, "max_allowed_packet")?;
     let most = driver::capabilities(usize::try_from(packet).unwrap_or(usize::MAX)).max_payload;
     if most >= driver::MAX_PAYLOAD {
         return Some(Finding::good(CHECK, format!("{} MiB", most >> 20)));
     }
+
     Some(Finding::warning(
         CHECK,
         format!(
@@ -150,12 +158,14 @@ fn packet(variables: &Variables) -> Option<Finding> {
 
 fn connections(variables: &Variables, settings: &MysqlConfig) -> Option<Finding> {
     const CHECK: &str = "connections";
+
     let most = number(variables, "max_connections")?;
     let ours = u64::from(settings.max_connections);
     let found = format!("`mysql.max_connections` {ours} per process, {most} on the server");
     if ours * 2 <= most {
         return Some(Finding::good(CHECK, found));
     }
+
     let fix = "lower `mysql.max_connections`, or raise the server's `max_connections`: two \
                processes could use all connections";
     Some(Finding::warning(CHECK, found, fix))
@@ -164,6 +174,7 @@ fn connections(variables: &Variables, settings: &MysqlConfig) -> Option<Finding>
 /// Compares the server's clock with this machine's, sampled before and after the query.
 pub(super) fn clock(server: u64, asked: u64, answered: u64) -> Finding {
     const CHECK: &str = "clock offset";
+
     let offset = if server < asked {
         asked - server
     } else {
@@ -172,6 +183,7 @@ pub(super) fn clock(server: u64, asked: u64, answered: u64) -> Finding {
     if offset <= TOLERATED_MS {
         return Finding::good(CHECK, "negligible");
     }
+
     let side = if server < asked { "behind" } else { "ahead of" };
     Finding::warning(
         CHECK,
@@ -205,6 +217,7 @@ mod tests {
             .map(|(name, value)| ((*name).into(), (*value).into()))
             .collect();
         variables.insert(change.0.into(), change.1.into());
+
         let findings = all(&variables, &MysqlConfig::default());
         findings
             .iter()
@@ -236,6 +249,7 @@ mod tests {
             of("isolation level", ("binlog_format", "STATEMENT")),
             Problem
         );
+
         assert_eq!(
             of("persistence", ("innodb_flush_log_at_trx_commit", "0")),
             Warning
@@ -248,6 +262,7 @@ mod tests {
             of("persistence", ("innodb_flush_log_at_trx_commit", "x")),
             Unknown
         );
+
         assert_eq!(
             of("largest job", ("max_allowed_packet", "1048576")),
             Warning

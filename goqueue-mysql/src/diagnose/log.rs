@@ -46,6 +46,7 @@ pub(super) async fn look(
     if let Some(why) = unused(connection, settings).await? {
         return Ok(vec![Finding::good("log", why)]);
     }
+
     let engine = engine(connection, settings, &TABLES).await?;
     let rights = rights(connection, settings, &TABLES).await?;
     let plan = plan(connection, settings).await?;
@@ -59,6 +60,7 @@ async fn unused(
     settings: &MysqlConfig,
 ) -> Result<Option<&'static str>, Fault> {
     const NO_SUCH_TABLE: u16 = 1146;
+
     let prefix = &settings.prefix;
     let asked = format!("SELECT EXISTS (SELECT 1 FROM {prefix}_queue_offsets) AS n");
     match number(connection, &asked).await {
@@ -90,6 +92,7 @@ async fn plan(connection: &mut MySqlConnection, settings: &MysqlConfig) -> Resul
     if found.fix.is_some() {
         return Ok(found);
     }
+
     let due = format!(
         "SELECT `offset` FROM {}_queue_delivery_state FORCE INDEX (due) WHERE \
          topic = 'goqueue-doctor' AND partition_key = x'70' AND consumer_group = 'g' AND kind = 1 \

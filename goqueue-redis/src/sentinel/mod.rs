@@ -50,7 +50,7 @@ struct Sentinel {
     timeout: Duration,
 }
 
-/// Tells when a server is no longer the primary. The default never does.
+/// Reports when a server is no longer the primary. The default value never reports a failover.
 #[derive(Default)]
 pub(crate) struct Failover(Option<(watch::Receiver<Vec<View>>, Address)>);
 
@@ -65,6 +65,7 @@ impl Failover {
         let Some((mut views, address)) = self.0 else {
             return pending().await;
         };
+
         // An error means that the driver is gone.
         let _ = views
             .wait_for(|views| views::is_replaced(views, &address))
@@ -87,6 +88,7 @@ impl Sentinels {
                 timeout: table.connect_timeout,
             })
         };
+
         Ok(Arc::new(Self {
             all: servers
                 .nodes
@@ -105,6 +107,7 @@ impl Sentinels {
         let decided = receiver.wait_for(|views| views::is_decided(views)).await;
         let views = decided.map_err(io::Error::other)?.clone();
         let address = views::primary(&views).ok_or_else(|| self.no_answer(&views))?;
+
         let mut to = self.template.addr().clone();
         if let ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } = &mut to
         {
@@ -133,11 +136,11 @@ impl Sentinels {
                 join_all((0..all.len()).map(|at| all[at].poll(at, &views))).await;
             }
         });
+
         self.views.subscribe()
     }
 
-    /// Returns why there is no primary: a tie, or the error of one sentinel, if possible one that the configuration has
-    /// caused.
+    /// Returns why there is no primary: a tie, or the error of one sentinel. Prefers an error that the configuration has caused.
     fn no_answer(&self, views: &[View]) -> RedisError {
         let answers = Vec::from_iter(self.all.iter().zip(views).filter_map(|(sentinel, view)| {
             let (_, (host, port)) = view.answer.as_ref()?;
@@ -146,6 +149,7 @@ impl Sentinels {
         if !answers.is_empty() {
             return io::Error::other(format!("{DISAGREE}: {}", answers.join(", "))).into();
         }
+
         let errors = self
             .all
             .iter()
@@ -173,6 +177,7 @@ impl Sentinel {
                     tracing::info!(host, port, "the sentinels have named a new primary");
                 }
             });
+
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -183,12 +188,15 @@ impl Sentinel {
             Some(connection) => connection,
             None => self.connect().await?,
         };
+
         let state: HashMap<String, String> = self.query(&mut connection, "MASTER").await?;
         let epoch = state.get("config-epoch").and_then(|text| text.parse().ok());
-        // During a failover, the state has the new epoch and still the former address.
+
+        // Ask for the address separately: during a failover, `state` has the new epoch and still the former address.
         let address = self
             .query(&mut connection, "GET-MASTER-ADDR-BY-NAME")
             .await?;
+
         *kept = Some(connection);
         Ok((epoch.unwrap_or_default(), address))
     }
@@ -210,6 +218,7 @@ impl Sentinel {
         let config = connector
             .timeouts()
             .set_response_timeout(Some(self.timeout));
+
         match (connector.open(node, &config).await, self.logins.get(1)) {
             (Err(error), Some((connector, node))) if error.to_string().contains("NOAUTH") => {
                 connector.open(node, &config).await
@@ -224,6 +233,7 @@ impl Sentinel {
         } else {
             error.to_string()
         };
+
         let advice = if text.contains("NOAUTH") || text.contains("WRONGPASS") {
             "; check `redis.sentinel_username` and `redis.sentinel_password`".into()
         } else if text.contains("No such master") {
@@ -236,6 +246,7 @@ impl Sentinel {
         } else {
             String::new()
         };
+
         format!("sentinel {}: {text}{advice}", self.address)
     }
 }

@@ -24,8 +24,7 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Parses any URL of the driver. For one of sentinels, also returns the name of the primary, and the
-/// servers have the addresses of the sentinels with the login and the database of the primary.
+/// Parses any URL of the driver. For a sentinel URL, also returns the name of the primary. The servers then have the addresses of the sentinels with the login and the database of the primary.
 pub(crate) fn parse_url(
     url: &DriverUrl,
     has_password: bool,
@@ -34,6 +33,7 @@ pub(crate) fn parse_url(
     let Some(scheme) = scheme.strip_suffix("-sentinel") else {
         return Ok((Servers::parse(url, has_password)?, None));
     };
+
     let invalid = |problem| ConfigError::new("driver", format!("invalid URL: {problem}"));
     let rest = url.expose().split_once("://").map_or("", |(_, rest)| rest);
     let (login, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
@@ -42,6 +42,7 @@ pub(crate) fn parse_url(
             "expected no options: set them in the table `[redis]`",
         ));
     }
+
     let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (name, database) = path.split_once('/').unwrap_or((path, ""));
     if name.is_empty() {
@@ -49,6 +50,7 @@ pub(crate) fn parse_url(
             "expected the name of the primary after the hosts, such as `/mymaster`",
         ));
     }
+
     let one = |host: &str| {
         let has_port = host.contains(':') && !host.ends_with(']');
         let port = if has_port {
@@ -61,15 +63,17 @@ pub(crate) fn parse_url(
             has_password,
         )
     };
+
     let mut hosts = hosts.split(',').map(str::trim);
     let mut servers = one(hosts.next().unwrap_or_default())?;
     for host in hosts {
         servers.nodes.extend(one(host)?.nodes);
     }
+
     Ok((servers, Some(name.into())))
 }
 
-/// Returns the logins to try at a sentinel: that of the table, or else none and then that of the URL.
+/// Returns the logins to try at a sentinel. Unless the `[redis]` table has a login for sentinels, the first try has no login, and the second has the login of the URL.
 pub(super) fn logins(
     node: &ConnectionInfo,
     table: &RedisConfig,
@@ -86,9 +90,11 @@ pub(super) fn logins(
         }
         node.clone().set_redis_settings(settings)
     };
+
     let of_url = node.redis_settings();
     let user = table.sentinel_username.as_deref();
     let fixed = Connector::new(table, None);
+
     match (&table.sentinel_password_file, &table.sentinel_password) {
         (Some(file), _) => {
             let password = config::Password::file("redis.sentinel_password_file", file)?;
@@ -120,6 +126,7 @@ mod tests {
     fn hosts_name_login_and_database_are_parsed() {
         let url = DriverUrl::new("rediss-sentinel://me:p@w/,@a,b:1,[::1]/jobs/3");
         let (servers, name) = parse_url(&url, false).unwrap();
+
         assert_eq!(servers.to_string(), "a:26379,b:1,::1:26379");
         assert_eq!(name.as_deref(), Some("jobs"));
         let login = servers.nodes[0].redis_settings();

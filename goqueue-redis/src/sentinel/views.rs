@@ -1,6 +1,6 @@
 //! What each sentinel has said, and which primary follows from that.
 //!
-//! The answer with the highest epoch wins, not the first one: that may come from a sentinel that is cut off together
+//! The answer with the highest epoch wins, since the first answer may come from a sentinel that is cut off together
 //! with a former primary. Within an epoch, the majority wins.
 
 use redis::RedisError;
@@ -30,7 +30,7 @@ fn has_majority(views: &[View]) -> bool {
     views.iter().filter(|view| view.is_live()).count() > views.len() / 2
 }
 
-/// Returns whether to stop waiting for answers. The first one may be from a sentinel that is cut off
+/// Returns whether to stop waiting for answers. The first answer may be from a sentinel that is cut off
 /// together with a former primary.
 pub(super) fn is_decided(views: &[View]) -> bool {
     let is_clear = match candidates(views)[..] {
@@ -41,12 +41,14 @@ pub(super) fn is_decided(views: &[View]) -> bool {
     has_majority(views) && is_clear || views.iter().all(View::was_asked)
 }
 
-/// Returns the primaries that are named for the latest failover, each with its votes and its votes including earlier
-/// replies, the best one last. Without a majority of live sentinels, earlier replies count fully.
+/// Returns the primaries that are named for the latest epoch, with the best candidate last.
+///
+/// Each has two counts: the votes of live sentinels, and the votes including the last replies of sentinels that are down. Without a majority of live sentinels, both counts include those replies.
 fn candidates(views: &[View]) -> Vec<((usize, usize), &Address)> {
     let has_majority = has_majority(views);
     let counted = || views.iter().filter(|view| view.is_live() || !has_majority);
     let answers = || counted().filter_map(|view| view.answer.as_ref());
+
     let latest = answers().map(|(epoch, _)| epoch).max();
     let named = answers().filter(|(epoch, _)| Some(epoch) == latest);
     let mut candidates = Vec::from_iter(named.map(|answer| {
@@ -54,6 +56,7 @@ fn candidates(views: &[View]) -> Vec<((usize, usize), &Address)> {
         let votes = counted().filter(agrees).count();
         ((votes, views.iter().filter(agrees).count()), &answer.1)
     }));
+
     candidates.sort_unstable();
     candidates.dedup();
     candidates
@@ -68,13 +71,14 @@ pub(super) fn primary(views: &[View]) -> Option<&Address> {
     }
 }
 
-/// Returns whether to leave a primary. A tie is no reason, if it is one of the candidates.
+/// Returns whether to leave the `current` primary. After a tie, it stays in use if it is one of the candidates.
 pub(super) fn is_replaced(views: &[View], current: &Address) -> bool {
-    // Each call asks, and mostly all sentinels agree.
+    // Fast path: this runs for every command, and usually all sentinels agree.
     let mut answers = views.iter().filter_map(|view| view.answer.as_ref());
     if answers.all(|(_, address)| address == current) {
         return false;
     }
+
     match primary(views) {
         Some(primary) => primary != current,
         None => candidates(views).iter().all(|(_, one)| *one != current),
@@ -103,9 +107,9 @@ mod tests {
     fn the_latest_failover_wins() {
         for (views, port) in [
             ([live(1, 9), live(2, 5), live(1, 9)], 5),
-            // Only an outdated one is left.
+            // Only an outdated sentinel is left.
             ([live(1, 9), down(2, 5), down(2, 5)], 5),
-            // They were set up again.
+            // The sentinels were set up again, which has reset their epoch.
             ([live(0, 9), live(0, 9), down(2, 5)], 9),
         ] {
             assert_eq!(primary(&views).unwrap().1, port);
@@ -122,6 +126,7 @@ mod tests {
             ] {
                 assert_eq!(primary(&views).unwrap().1, 5);
             }
+
             let tie = [live(0, other), live(0, 5), View::default()];
             assert!(!is_decided(&tie) && primary(&tie).is_none());
             assert!(!is_replaced(&tie, &("host".into(), 5)));

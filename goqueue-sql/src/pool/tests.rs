@@ -1,3 +1,5 @@
+//! Tests of the pool, with a fake server that numbers its connections from 1.
+
 use std::{convert::Infallible, future::pending, sync::Arc};
 
 use super::*;
@@ -46,9 +48,11 @@ async fn full() -> (Pool<Shared>, Shared) {
         ..PoolLimits::default()
     };
     let pool = Pool::new(Arc::clone(&server), limits);
+
     for connection in [get(&pool).await, get(&pool).await, get(&pool).await] {
         pool.release(connection);
     }
+
     (pool, server)
 }
 
@@ -67,10 +71,12 @@ async fn call(pool: &Pool<Shared>) -> u32 {
 #[tokio::test(start_paused = true)]
 async fn unused_connections_are_closed_and_busy_ones_are_not_pinged() {
     let (pool, server) = full().await;
+
     for _ in 0..150 {
         assert_eq!(call(&pool).await, 3);
         sleep(SECOND / 2).await;
     }
+
     assert_eq!(server.lock().closed, [1, 2]);
     assert_eq!(server.lock().pings, 0);
 }
@@ -79,9 +85,11 @@ async fn unused_connections_are_closed_and_busy_ones_are_not_pinged() {
 async fn a_connection_that_is_never_idle_is_closed_after_its_lifetime() {
     let (pool, server) = full().await;
     let busy = get(&pool).await;
+
     sleep(PoolLimits::default().max_lifetime).await;
     pool.release(busy);
     assert_eq!(call(&pool).await, 4);
+
     sleep(SECOND).await;
     assert_eq!(server.lock().closed, [1, 2, 3]);
 }
@@ -92,7 +100,9 @@ async fn a_silent_server_costs_one_ping() {
     let busy = get(&pool).await;
     server.lock().is_silent = true;
     sleep(TRUSTED_FOR).await;
+
     assert_eq!(call(&pool).await, 4);
+
     pool.release(busy);
     assert_eq!(call(&pool).await, 4);
     assert_eq!(server.lock().pings, 1);
@@ -105,7 +115,9 @@ async fn abandoned_connections_are_in_use_until_all_are_discarded() {
     for _ in 0..3 {
         tokio::spawn(get(&pool).await.abandon(SECOND * 10));
     }
+
     assert!(pool.acquire(SECOND).await.unwrap().is_none());
+
     pool.discard_all();
     assert_eq!(call(&pool).await, 4);
 }
@@ -113,8 +125,10 @@ async fn abandoned_connections_are_in_use_until_all_are_discarded() {
 #[tokio::test(start_paused = true)]
 async fn dropped_connections_and_closed_pools_are_not_used_again() {
     let (pool, server) = full().await;
+
     drop(get(&pool).await);
     assert_eq!(call(&pool).await, 2);
+
     pool.close().await;
     assert_eq!(server.lock().closed, [1, 2]);
     assert!(pool.acquire(SECOND).await.unwrap().is_none());
@@ -124,6 +138,7 @@ async fn dropped_connections_and_closed_pools_are_not_used_again() {
 async fn opened_by(callers: usize, pause: Duration) -> u32 {
     let server = Shared::default();
     let pool = Pool::new(Arc::clone(&server), PoolLimits::default());
+
     let caller = async |_| {
         for _ in 0..20 {
             let connection = get(&pool).await;
@@ -132,6 +147,7 @@ async fn opened_by(callers: usize, pause: Duration) -> u32 {
             sleep(pause).await;
         }
     };
+
     join_all((0..callers).map(caller)).await;
     server.lock().opened
 }
@@ -151,6 +167,7 @@ async fn a_privilege_that_stays_missing_costs_few_logins() {
             pool.renew(&mut denied);
             pool.release(denied);
         }
+
         assert_eq!(server.lock().opened, 3 + RENEWALS.0 * round);
         sleep(RENEWALS.1).await;
     }
@@ -171,9 +188,11 @@ fn several_runtimes_share_connections_that_belong_to_none_of_them() {
             sleep(age).await;
             full
         });
+
         assert_eq!(second.block_on(call(&pool)), 4);
         assert_eq!(server.lock().runtime, BACKGROUND.as_ref().map(Handle::id));
         assert_eq!(first.block_on(call(&pool)), 4);
+
         drop((first, second));
         assert_eq!(new_runtime().block_on(call(&pool)), 4);
     }

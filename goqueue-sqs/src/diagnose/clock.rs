@@ -24,9 +24,11 @@ const TOLERATED: Duration = Duration::from_secs(2);
 pub(super) async fn check(client: &Client) -> Finding {
     let date = LastDate::default();
     let call = client.list_queues().max_results(1).customize();
+
     let asked = own();
     // A refused call has a date as well.
     let _ = call.interceptor(date.clone()).send().await;
+
     let date = *date.0.lock();
     offset(date, asked, own())
 }
@@ -38,13 +40,15 @@ fn offset(date: Option<u64>, asked: u64, answered: u64) -> Finding {
         let fix = "check the clock of this host with `timedatectl`";
         return Finding::unknown(CHECK, "the response has no valid date", fix);
     };
-    // The time is anywhere within the second of the date.
+
+    // The date has whole seconds, so the service's time may be up to 999 ms later.
     let behind = asked.saturating_sub(date.saturating_add(999));
     let ahead = date.saturating_sub(answered);
     let off = Duration::from_millis(behind.max(ahead));
     if off <= TOLERATED {
         return Finding::good(CHECK, "negligible");
     }
+
     let side = if behind > 0 { "behind" } else { "ahead of" };
     let found = format!("the service's clock is {off:?} {side} this machine's");
     let fix = "synchronize the clock of this host with NTP (`timedatectl set-ntp true`): the driver \
@@ -87,6 +91,7 @@ mod tests {
     fn an_offset_is_found_beyond_the_precision_of_dates() {
         let date = millis_of("Sun, 06 Nov 1994 08:49:37 GMT");
         assert_eq!(date, Some(784_111_777_000));
+
         let date = date.unwrap();
         for (asked, answered, status, part) in [
             (
@@ -120,6 +125,7 @@ mod tests {
                 "{finding:?}"
             );
         }
+
         assert_eq!(offset(None, 0, 0).status, FindingStatus::Unknown);
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 
 const CHECK: &str = "reachable";
 
-/// What an error contains, and how to fix it, in the order to check them. `REGION`, `ROLE` and
+/// Substrings of errors, each with the fix. The first match applies. `REGION`, `ROLE` and
 /// `ADDRESS` are replaced.
 const FIXES: [(&[&str], &str); 9] = [
     (
@@ -85,6 +85,7 @@ pub(super) async fn check(
         None => region.to_owned(),
     };
     let address = endpoint.unwrap_or_else(|| format!("https://sqs.{region}.amazonaws.com"));
+
     // The first call loads the credentials and connects, with retries. The SDK corrects a wrong
     // clock only in a retry, which would hide that problem.
     let mut began = Instant::now();
@@ -105,6 +106,7 @@ pub(super) async fn check(
         let fix = fix(&fault, role)
             .replace("ADDRESS", &address)
             .replace("REGION", region);
+
         // The SDK lists each credential source on its own line.
         let text = Error::from(fault).to_string();
         let lines: Vec<_> = text.lines().map(str::trim).collect();
@@ -114,6 +116,7 @@ pub(super) async fn check(
             fix,
         ));
     }
+
     Ok(latency(&name, took, settings.table.response_timeout))
 }
 
@@ -122,6 +125,7 @@ fn latency(name: &str, took: Duration, timeout: Duration) -> Finding {
     if took < timeout / 5 {
         return Finding::good(CHECK, found);
     }
+
     let fix = "use a closer region, check the network, or raise `sqs.response_timeout`";
     Finding::warning(
         CHECK,
@@ -133,10 +137,11 @@ fn latency(name: &str, took: Duration, timeout: Duration) -> Finding {
 fn fix(fault: &Fault, role: Option<&str>) -> String {
     let is_about = |parts: &[&str]| parts.iter().any(|part| fault.text().contains(part));
     let mut fixes = FIXES.iter().filter(|(parts, _)| is_about(parts));
-    // Without a role, the credentials could not be loaded for another reason.
+    // Skip the advice about roles if none is configured: loading the credentials has then failed for another reason.
     if let Some((_, fix)) = fixes.find(|(_, fix)| role.is_some() || !fix.contains("ROLE")) {
         return fix.replace("ROLE", role.unwrap_or_default());
     }
+
     let fix = match fault.meaning {
         Meaning::Unknown => {
             "check that `ADDRESS` is reachable from this host (`curl -sS ADDRESS`), and that the \
@@ -155,11 +160,13 @@ pub(super) fn without_secrets(endpoint: &str) -> String {
     let Ok(mut url) = Url::parse(endpoint) else {
         return "the endpoint".into();
     };
+
     url.set_query(None);
     url.set_fragment(None);
     // These cannot fail, since the endpoint was checked to have a host.
     let _ = url.set_username("");
     let _ = url.set_password(None);
+
     url.as_str().trim_end_matches('/').to_owned()
 }
 
@@ -172,6 +179,7 @@ mod tests {
     #[test]
     fn each_error_has_its_own_fix() {
         const LOADING: &str = "an error occurred while loading credentials";
+
         for (text, role, start) in [
             (
                 "UnrecognizedClientException: no",

@@ -44,6 +44,7 @@ pub(super) async fn check(client: &Client, survey: &mut Survey, wanted: &Wanted<
     for fault in faults {
         refused.note(fault.operation, &fault);
     }
+
     permissions(
         refused,
         "none refused; not tested: `sqs:ReceiveMessage`",
@@ -55,8 +56,10 @@ pub(super) async fn check(client: &Client, survey: &mut Survey, wanted: &Wanted<
 async fn probe(client: &Client, url: &str) -> Vec<Fault> {
     let call = client.send_message_batch().queue_url(url);
     let send = fault_of(call.set_entries(Some(Vec::new())).send().await);
+
     let call = client.delete_message_batch().queue_url(url);
     let delete = fault_of(call.set_entries(Some(Vec::new())).send().await);
+
     let call = client.change_message_visibility_batch().queue_url(url);
     let hide = fault_of(call.set_entries(Some(Vec::new())).send().await);
 
@@ -85,6 +88,7 @@ fn permissions(Refused(refused): &Refused, good: &str, wanted: &Wanted<'_>) -> F
     let Some(error) = refused.values().next() else {
         return Finding::good(CHECK, good);
     };
+
     let actions: Vec<_> = refused.keys().map(|action| format!("`{action}`")).collect();
     let actions = actions.join(", ");
     let found = format!("refused: {actions} ({error})");
@@ -99,6 +103,7 @@ fn permissions(Refused(refused): &Refused, good: &str, wanted: &Wanted<'_>) -> F
         let fix = format!("{fix}: without it, not all problems of the queues are found");
         return Finding::warning(CHECK, found, fix);
     }
+
     if is_refused(DELETE) && is_refused(HIDE) && !is_refused(SEND) {
         return Finding::warning(
             CHECK,
@@ -106,5 +111,6 @@ fn permissions(Refused(refused): &Refused, good: &str, wanted: &Wanted<'_>) -> F
             format!("{fix}, unless this host only enqueues"),
         );
     }
+
     Finding::problem(CHECK, found, fix)
 }

@@ -35,7 +35,7 @@ pub(super) struct Wanted<'a> {
 
 /// The result of looking for queues.
 pub(super) struct Survey {
-    /// For each queue of goqueue, the one for jobs and the one for dead letters.
+    /// For each queue of goqueue, the SQS queue for jobs and the SQS queue for dead letters.
     pub(super) pairs: Vec<[Found; 2]>,
     /// Queues with the prefix that are of the other kind, standard or FIFO.
     other_kind: Vec<String>,
@@ -63,10 +63,11 @@ impl Found {
 
 impl Survey {
     /// Looks for the queues of the configuration and for other queues of goqueue. Without a prefix, a
-    /// queue may belong to another program, unless it has one for dead letters.
+    /// queue may belong to another program, unless it has a matching dead-letter queue.
     pub(super) async fn of(client: &Client, wanted: &Wanted<'_>) -> Self {
         let names = &wanted.settings.names;
         let has_prefix = !names.prefix.is_empty();
+
         let mut refused = Refused::default();
         let mut call = client.list_queues().max_results(1_000);
         if has_prefix {
@@ -79,10 +80,12 @@ impl Survey {
                 Vec::new()
             }
         };
+
         let listed: BTreeSet<_> = urls
             .iter()
             .filter_map(|url| url.rsplit('/').next())
             .collect();
+
         let on_sqs = |queue: &QueueName| {
             let [jobs, dead] = KINDS.map(|kind| names.on_sqs(queue, kind).ok());
             Some([jobs?, dead?])
@@ -95,10 +98,12 @@ impl Survey {
             .iter()
             .filter_map(|on_sqs| names.queue_of(on_sqs))
             .filter(is_ours);
+
         let mut queues: BTreeSet<_> = wanted.served.iter().cloned().chain(existing).collect();
         if queues.is_empty() && !refused.has(LIST) {
             queues.extend(QueueName::new("default"));
         }
+
         let pairs =
             queues
                 .iter()
@@ -107,6 +112,7 @@ impl Survey {
                     [found(client, jobs).await, found(client, dead).await]
                 });
         let pairs: Vec<_> = stream::iter(pairs).buffered(AT_ONCE).collect().await;
+
         for fault in pairs
             .iter()
             .flatten()
@@ -114,6 +120,7 @@ impl Survey {
         {
             refused.note(fault.operation, fault);
         }
+
         let other = Names {
             is_fifo: !names.is_fifo,
             ..names.clone()
@@ -138,6 +145,7 @@ async fn found(client: &Client, on_sqs: String) -> Found {
         attributes: HashMap::new(),
         fault: None,
     };
+
     match url_of(client, &found.on_sqs, URL).await {
         Ok(url) => {
             let call = client.get_queue_attributes().queue_url(&url);
@@ -150,24 +158,28 @@ async fn found(client: &Client, on_sqs: String) -> Found {
         Err(fault) if fault.meaning == Meaning::NoQueue => {}
         Err(fault) => found.fault = Some(fault),
     }
+
     found
 }
 
 pub(super) fn check(survey: &Survey, wanted: &Wanted<'_>) -> Vec<Finding> {
     let names = &wanted.settings.names;
     let mut findings = Vec::new();
+
     for queue in &wanted.served {
         if let Err(error) = names.on_sqs(queue, Kind::Jobs) {
             let fix = "rename the queue in `worker.queues`";
             findings.push(Finding::problem(QUEUES, error.to_string(), fix));
         }
     }
+
     for pair in &survey.pairs {
         findings.extend(missing(pair, wanted));
         for (found, kind) in pair.iter().zip(KINDS) {
             findings.extend(attributes(found, kind, wanted));
         }
     }
+
     if !survey.other_kind.is_empty() {
         let is_fifo = names.is_fifo;
         let other = if names.is_fifo { "standard" } else { "FIFO" };
@@ -179,10 +191,12 @@ pub(super) fn check(survey: &Survey, wanted: &Wanted<'_>) -> Vec<Finding> {
         );
         findings.push(Finding::warning("fifo", found, fix));
     }
+
     if survey.refused.has(URL) || (survey.refused.has(LIST) && survey.pairs.is_empty()) {
         let fix = "allow the refused actions, and run the check again";
         findings.push(Finding::unknown(QUEUES, "not all queues can be seen", fix));
     }
+
     if findings.is_empty() {
         let existing = survey
             .pairs
@@ -197,6 +211,7 @@ pub(super) fn check(survey: &Survey, wanted: &Wanted<'_>) -> Vec<Finding> {
         };
         findings.push(Finding::good(QUEUES, found));
     }
+
     findings
 }
 
@@ -208,6 +223,7 @@ fn missing([jobs, dead]: &[Found; 2], wanted: &Wanted<'_>) -> Vec<Finding> {
     if settings.table.create_queues {
         return findings;
     }
+
     let mut add = |found: &Found, kind, consequence: &str| {
         let attributes = attributes_of_new(settings, kind).into_iter();
         let attributes: Vec<_> = attributes
@@ -218,10 +234,12 @@ fn missing([jobs, dead]: &[Found; 2], wanted: &Wanted<'_>) -> Vec<Finding> {
             ("attributes", &attributes.join(",")),
         ];
         let create = wanted.aws("create-queue", &create);
+
         let found = format!("`{}` is missing in {region}{consequence}", found.on_sqs);
         let fix = format!("`{create}`, or set `sqs.create_queues = true`");
         findings.push(Finding::problem(QUEUES, found, fix));
     };
+
     let is_served = wanted.served.iter().any(|queue| {
         let on_sqs = settings.names.on_sqs(queue, Kind::Jobs);
         on_sqs.is_ok_and(|on_sqs| on_sqs == jobs.on_sqs)
@@ -239,6 +257,7 @@ fn missing([jobs, dead]: &[Found; 2], wanted: &Wanted<'_>) -> Vec<Finding> {
             );
         }
     }
+
     findings
 }
 
@@ -248,6 +267,7 @@ fn attributes(queue: &Found, kind: Kind, wanted: &Wanted<'_>) -> Vec<Finding> {
     let name = &queue.on_sqs;
     let settings = wanted.settings;
     let mut findings = Vec::new();
+
     // A missing permission is a finding of its own.
     let is_known = |fault: &&Fault| fault.meaning == Meaning::Denied;
     if let Some(fault) = queue.fault.as_ref().filter(|fault| !is_known(fault)) {
@@ -258,9 +278,11 @@ fn attributes(queue: &Found, kind: Kind, wanted: &Wanted<'_>) -> Vec<Finding> {
             fix,
         ));
     }
+
     let Some(url) = &queue.url else {
         return findings;
     };
+
     let set = |attributes: &str| {
         let options = [("queue-url", &**url), ("attributes", attributes)];
         format!("`{}`", wanted.aws("set-queue-attributes", &options))
@@ -333,12 +355,14 @@ fn attributes(queue: &Found, kind: Kind, wanted: &Wanted<'_>) -> Vec<Finding> {
                 format!("{fix}; this disables high throughput, so skip it without unique keys");
             findings.push(Finding::warning("fifo", found, fix));
         }
+
         let delay = queue.number(&Attribute::DelaySeconds);
         if let Some(delay) = delay.filter(|delay| *delay > 0) {
             let found = format!("`{name}` delays every job by {delay}s");
             findings.push(Finding::warning("fifo", found, set("DelaySeconds=0")));
         }
     }
+
     findings
 }
 
@@ -355,6 +379,7 @@ impl Wanted<'_> {
         let place = place
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
+
         let mut text = format!("aws sqs {command}");
         for (name, value) in place.chain(options.iter().copied()) {
             text += &format!(" --{name} {}", quoted(value));
@@ -409,6 +434,7 @@ mod tests {
             max_attempts: 5,
             has_dead_letters: true,
         };
+
         assert_eq!(
             wanted.aws("create-queue", &[("queue-name", "shop-a")]),
             r"aws sqs create-queue --region eu-west-1 --endpoint-url http://127.0.0.1:4566 --profile 'it'\''s $HOME' --queue-name shop-a"
