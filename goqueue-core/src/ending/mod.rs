@@ -4,6 +4,25 @@
 //! [listener](OnEnd), and deletes the intention. If the caller fails or is lost, the intention wakes, and a worker tells the listeners
 //! of those jobs that are gone (`repair.rs`). A worker or a mover may have taken them instead, so an end that is stored wins.
 
+// # One end
+//
+// A worker ends a job through its recorders. Everyone else goes through `ending/`, whatever the *cause*: a cancellation, a purge, a
+// replacement.
+//
+// 1. The caller looks the jobs up, to learn what *ties* each to records: a tracked outcome, a batch, a parent, earlier runs.
+// 2. It stores an *intention* with these ties, unless there are none (`intention.rs`). That record is a timer.
+// 3. It removes the jobs, tells the *listeners* in `wiring.rs`, and deletes the intention.
+// 4. If the caller is lost, a worker gets the intention, and tells the listeners of those jobs that are gone (`repair.rs`). A worker or a
+//    mover may have been first, so a listener leaves an end that is stored, and no steps are deleted.
+//
+// `cancel_in` does steps 2 and 3 in the program's transaction, and tells the listeners when the intention becomes visible (`transaction.rs`).
+//
+// A purge removes a page of jobs with each call, and so does a selection of at least a tenth of its queue (`pages.rs`). The driver says
+// which jobs of the page it has removed, so a worker that takes one of them costs no lookups of the others.
+//
+// Cancelling a name or a batch is one write. Workers then end its jobs page by page (`control/review.rs`, `batch/end/cancel.rs`). A batch
+// finds them by their ids, which follow from its own (`batch/end/find.rs`).
+
 mod dead_letters;
 mod intention;
 mod order;

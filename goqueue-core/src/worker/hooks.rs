@@ -9,6 +9,8 @@
 //! | [`Watch`] | with the records that the worker reads every second |
 //! | [`Background`] | once, as a task |
 //!
+//! The read for all watches is the worker's one *poll* (`poll.rs`). It also brings the *alarm*, a record that changes when a timer is set. A feature asks for its timers only then, or when a known timer is due (`alarm.rs`).
+//!
 //! A feature keeps what it holds for a job as an [`Attachment`]. A job is *plain* if it has none and its envelope asks for no
 //! feature. If it then succeeds at once, no hook is called for it alone. A feature that has to see plain jobs for a while holds
 //! an [`Attention`].

@@ -74,6 +74,40 @@
 //! queues. With a key, it has one more record for each member. The payload of a callback or of a job of a workflow
 //! stays until that job has run.
 
+// # One batch
+//
+// Take a batch of 2,000 members with an `on_success` callback. The folders here follow its life: `creation/`, `running/` and `end/`, with
+// `records/` for what they share.
+//
+// 1. The creator stores a timer, the callback and the *head*, which is the main record (`creation/create.rs`). The timer comes first: if the
+//    creator is killed, a worker finds it and cleans up. If the store keeps the order of writes, that is one call.
+// 2. It pushes the members as ordinary jobs. Each envelope has the batch's id and the member's number. Then the creator *seals* the
+//    head, and from then on the batch may end.
+// 3. When a member ends, its worker sets one character, its *mark*, in a record for 1,024 members (`records/marking.rs`). It *patches* only
+//    that byte, so workers do not conflict. Only then is the job settled. If the worker is killed in between, the job is delivered
+//    again, finds its mark and does not run. Setting a mark twice changes nothing, so each member counts once.
+// 4. The worker that sets the last mark of such a record counts all of them. If no member is pending, one conditional write of the
+//    head ends the batch and releases the callback, and the same worker pushes it (`running/advance.rs`, which decides in `running/decision.rs`). It also *announces* the end, which
+//    wakes callers of `wait` before their next poll (`store/changes.rs`).
+// 5. If that worker is killed before the push, its member is delivered again, and the next worker pushes the callback. So a callback
+//    may be pushed twice. Each push has a token, and only the copy whose token is stored first runs (`records/copies.rs`,
+//    `running/admission.rs`).
+// 6. The timer ends a batch that makes no progress until its deadline, and deletes the records after `keep` (`end/timers.rs`). Planned
+//    waits, such as delays and pauses, do not count (`end/waits.rs`).
+//
+// What that timer does depends on the *phase* of the batch. A pure function decides it, and asks its caller for what takes a call
+// (`end/phase.rs`).
+//
+// ```text
+//  Running ──all jobs have ended, or the deadline──▶ Ended ──────┐
+//   │    ▲──────a dead letter is retried───────────────┘         ├── `keep` is over, and no job needs the head ──▶ Deleting
+//   └─cancel─▶ Cancelling ──no job is left, or 5 s──▶ Cancelled ─┘
+// ```
+//
+// A workflow is a batch whose jobs all wait in the state store like that callback, each for the jobs before it (`records/shape.rs`).
+// Their marks are in the head, so that one write records an end and releases the next jobs. All batches and workflows of a worker share
+// their calls (`store/shared.rs`).
+
 pub(crate) mod creation;
 pub(crate) mod end;
 mod handle;

@@ -60,6 +60,28 @@
 //!
 //! A drain waits for jobs that linger. In a test, that takes no time under `#[tokio::test(start_paused = true)]`.
 
+// # One wait
+//
+// Take a job that waits for a signal.
+//
+// 1. `wait_for` opens a *leaf* in the *journal* of the run, and stays pending. Steps are leaves too, and no leaf makes a call. A task
+//    reads the job's records, stores the deadline, and registers a *waiter* under the key (`journal/work.rs`). It shares its calls with
+//    the tasks of other jobs (`store/shared.rs`).
+// 2. Meanwhile the *conductor* polls the handler, each time with a new waker (`journal/conduct.rs`). If nothing keeps a clone of that, the
+//    handler only waits. It is then dropped, and the job snoozed until the deadline (`journal/idle.rs`).
+// 3. The sender stores the signal with its time, and a timer. It lists the waiters, stores the value as the result of each wait, and
+//    makes their jobs due (`wait/signal.rs`). A result is written only if there is none, so a wait has one.
+// 4. A job that is still running cannot be made due. Its task polls for the result, and its worker reads that once more after it has
+//    settled the job (`journal/hooks.rs`). If that worker or the sender is killed, a timer finishes the work (`wait/wake.rs`).
+// 5. The handler starts again. Whenever it is pending, the conductor gives one leaf its result (`journal/turns.rs`): first in the order
+//    of the earlier runs, then by time. That order is stored as the job's *history*, before any effect that depends on it. So are the
+//    errors that the handler has caught, and the leaves that it has dropped (`journal/log/`). A run that cannot follow the history stops
+//    (`journal/stop.rs`). The top of `journal/mod.rs` lists the invariants.
+//
+// A child job takes the place of the sender: its worker stores the result and wakes the parent before it settles the child
+// (`wait/child.rs`). `wait/family.rs` does that for ends outside a worker. A message is claimed by the job
+// itself, when it is the turn of its leaf (`wait/inbox.rs`).
+
 // This folder has the records of waits, and the code that ends waits. The job's own side is in `journal/`.
 //
 // No call changes a job and a record at once, so each side writes first and reads afterwards:

@@ -54,6 +54,21 @@
 //! reads about three times a second, and less often if many workers compete. An idle queue costs no write, except on SQS
 //! FIFO queues. A job of a limited queue is never dispatched directly to a waiting worker.
 
+// # One limit
+//
+// Take a limit of 10 running jobs and 90 starts in 10 seconds.
+//
+// 1. The limit is one record, with an entry for each worker and the recent starts (`usage.rs`).
+// 2. Before a worker claims jobs, it takes *permits* and starts with a conditional write (`pool.rs`). It then claims at most that
+//    many jobs (`reserve.rs`). So a job over the limit stays in its queue, in its place. From a queue that may be empty, it claims
+//    one job first, so that idle workers write nothing.
+// 3. Each job gets a permit as an attachment (`permit.rs`). When the job ends, the worker uses the permit for the next one without a
+//    call. It returns what it no longer needs, or what other workers wait for (`allowance.rs`, `share.rs`).
+// 4. A start counts from when it is granted until one window after it was used. So no delay between the store and the handler can
+//    put more than 90 starts into one window. It is used when the handler is called, so a job that a layer refuses returns it. Among many
+//    workers with long jobs, each keeps its starts and uses them again in the next window, without a write (`reuse.rs`).
+// 5. A worker renews its entry as it does its leases. The entry of a killed worker expires, and its permits are free again.
+
 // A *permit* lets one job run, and a *start* is one unit of a rate. A worker's *room* is the number of jobs that it may still reserve with the permits and starts that it holds. Its *pool* for a limit gets and returns them in an *exchange* with the store. Debug builds assert these rules:
 //
 // 1. A job takes room before it is reserved, and only room that the store has granted.
