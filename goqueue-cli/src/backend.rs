@@ -19,6 +19,7 @@ pub(crate) fn config(global: &Global) -> Result<Config> {
         (None, None) => Config::load()?,
     };
     global.loaded.get_or_init(|| config.clone());
+
     Ok(match &global.driver {
         Some(url) => config.with_driver(url.clone()),
         None => config,
@@ -35,11 +36,11 @@ pub(crate) fn others(config: &Config) -> impl Iterator<Item = (&'static str, Con
         .filter_map(|(key, other)| Some((key, other?)))
 }
 
-/// Checks that connecting creates no database, as it would in the wrong directory. Only prints a note if the command
-/// may create one, or if it is one of the [`others`].
+/// Fails if connecting would create a database, as happens in the wrong directory. Prints a note instead if the command may create the database, or if the backend is one of the [`others`].
 pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
     let config = config(global)?;
     let others = others(&config).map(|(_, other)| (other, true));
+
     for (config, may_create) in [(config, may_create)].into_iter().chain(others) {
         // Connecting reports invalid settings.
         let (Ok(()), Err(missing)) = (driver::check(&config), driver::check_exists(&config)) else {
@@ -50,11 +51,13 @@ pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
                 "check the directory and the URL, or create the database with `goqueue migrate`";
             return Err(Failure::from(missing).help(help));
         }
+
         say!(
             "note: there is no database at `{}`; creating it",
             config.driver
         );
     }
+
     Ok(())
 }
 
@@ -135,6 +138,7 @@ pub(crate) fn note_unknown(what: &str, name: &str, known: &[&str], guess: Guess,
     if known.contains(&name) {
         return;
     }
+
     match nearest(name, known).filter(|_| guess == Guess::Nearest) {
         Some(nearest) => {
             say!("note: {what} `{name}` has never been used; did you mean `{nearest}`?");

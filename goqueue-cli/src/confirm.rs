@@ -18,10 +18,12 @@ pub(crate) fn confirm(what: &str, yes: bool) -> Result {
         return Err(Failure::usage(format!("{what}; nothing was changed"))
             .help("no terminal to ask for confirmation: pass `--yes` to confirm"));
     }
+
     let what = crate::output::escaped(what);
     let mut screen = io::stderr();
     write!(screen, "{what}. Continue? [y/N] ")?;
     screen.flush()?;
+
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     match answer.trim().to_ascii_lowercase().as_str() {

@@ -123,6 +123,7 @@ pub(crate) fn usage(mut error: clap::Error) -> ExitCode {
         let _ = io::stdout().write_all(error.render().to_string().as_bytes());
         return ExitCode::SUCCESS;
     }
+
     suggest_nothing_destructive(&mut error);
     // A URL pasted into the wrong place comes back in the message.
     say!("{}", redact(error.render().to_string().trim_end()));
@@ -148,6 +149,7 @@ fn suggest_nothing_destructive(error: &mut clap::Error) {
             }
             _ => continue,
         };
+
         if harmless != ContextValue::Strings(Vec::new()) {
             error.insert(kind, harmless);
         }
@@ -164,8 +166,10 @@ mod tests {
             driver: "x",
             capability: "listing",
         };
+
         let failure = Failure::from(unsupported).instead("use that");
         assert_eq!(failure.help.as_deref(), Some("use that"));
+
         let failure = Failure::from(Error::EmptyRegistry).instead("use that");
         assert_eq!(failure.help, None);
     }

@@ -77,7 +77,7 @@ impl<'a> Unpaged<'a> {
             let found = search().await?;
             let checked = checked(&found);
 
-            // Those that came or went during the search were not missed.
+            // Dead letters that came or went during the search were not missed.
             let unread = before.min(self.count().await?).saturating_sub(checked);
             if unread == 0 || !may_wait {
                 return Ok((found, unread));

@@ -30,6 +30,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return failure::usage(error),
     };
+
     let level = match &cli.command {
         // Log lines would garble the live view.
         args::Command::Stats(stats) if stats.takes_screen() => "off",
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
         .log_internal_errors(false)
         .with_ansi(output::style::has_colour(&std::io::stderr()))
         .init();
+
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if !matches!(cli.command, args::Command::Serve(_)) {
         runtime.worker_threads(2);
@@ -59,6 +61,7 @@ fn main() -> ExitCode {
             "failed to start threads: {error}"
         ))),
     };
+
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -41,10 +41,12 @@ impl Progress {
         if !self.is_terminal || now < self.next {
             return;
         }
+
         let of = all.map_or_else(String::new, |all| format!(" of {}", count(all.max(done))));
         let line = format!("{}: {}{of}", self.doing, count(done));
         self.is_drawn = true;
         self.next = now + REDRAW;
+
         // Progress is optional: the operation goes on if it cannot be shown.
         let _ = write!(stderr(), "\r\x1b[K{line}");
         let _ = stderr().flush();
@@ -70,6 +72,7 @@ pub(crate) async fn follow<T>(
     let mut progress = Progress::new(doing);
     let mut ticks = interval(Duration::from_secs(1));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     // The operation continues while `left` is counted.
     let show = async {
         loop {
@@ -79,6 +82,7 @@ pub(crate) async fn follow<T>(
             }
         }
     };
+
     tokio::select! {
         done = work => done,
         never = show => never,
@@ -94,14 +98,17 @@ impl Interrupt {
         let (told, interrupt) = watch::channel(false);
         // Installs the handlers before the first step starts.
         let first = goqueue::shutdown_signal();
+
         tokio::spawn(async move {
             first.await;
             let second = goqueue::shutdown_signal();
             told.send_replace(true);
             say!("note: stopping after this step; a second signal aborts");
+
             second.await;
             std::process::exit(1);
         });
+
         Self(interrupt)
     }
 

@@ -19,14 +19,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The deepest nesting of arrays and objects. Handlers in Rust cannot read more than 128 levels.
 const DEEPEST: usize = 100;
 const LONGEST_DETAIL: usize = 1_000;
-/// The size up to which a body needs no room.
+/// The size up to which a body needs no permits from `LARGE`.
 const SMALL: usize = 64 * 1024;
-/// The bytes of all larger bodies that the process works on at once. A still larger one has them to itself.
+/// The total size of the large bodies that the process holds at once. A body above this size takes all permits.
 const ROOM: usize = 16 << 20;
 
 static LARGE: Semaphore = Semaphore::const_new(ROOM);
 
-/// A body, and the room that it has.
+/// A body, with the permits that it holds for its size.
 #[derive(Default)]
 pub(crate) struct Content {
     bytes: Vec<u8>,
@@ -51,6 +51,7 @@ pub(crate) async fn read(body: Body, limit: usize) -> Result<Content, Problem> {
     if body.size_hint().lower() > limit as u64 {
         return Err(too_large(limit));
     }
+
     let content = read_start(body, limit).await?;
     (content.len() <= limit)
         .then_some(content)
@@ -64,6 +65,7 @@ pub(crate) async fn read_start(mut body: Body, limit: usize) -> Result<Content, 
         .exact()
         .and_then(|size| usize::try_from(size).ok());
     let most = limit.saturating_add(1);
+
     let mut content = Content::default();
     let mut is_waiting = false;
     let read = async {
@@ -80,11 +82,13 @@ pub(crate) async fn read_start(mut body: Body, limit: usize) -> Result<Content, 
                     .bytes
                     .reserve_exact(announced.map_or(0, |_| size.saturating_sub(content.len())));
             }
+
             let taken = data.len().min(most - content.len());
             content.bytes.extend_from_slice(&data[..taken]);
         }
         Ok::<_, axum::Error>(())
     };
+
     match timeout(READ_TIMEOUT, read).await {
         Ok(Ok(())) => Ok(content),
         Ok(Err(error)) => Err(Problem::bad_request(format!(
@@ -107,12 +111,14 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem
         let detail = format!("expected JSON with at most {DEEPEST} levels of nesting");
         return Err(Problem::bad_request(detail));
     }
+
     serde_json::from_slice(json).map_err(|error| {
-        // Only now, since following the path takes time.
+        // Tracking the path of the field takes time, so that is done in a second pass, only after an error.
         let again = &mut serde_json::Deserializer::from_slice(json);
         let path = serde_path_to_error::deserialize::<_, T>(again).err();
         let path = path.filter(|again| again.path().iter().len() > 0);
         let field = path.map_or(String::new(), |again| format!(" at `{}`", again.path()));
+
         // The error may quote a text of any length.
         let mut detail = format!("invalid body{field}: {error}");
         if detail.len() > LONGEST_DETAIL {
@@ -127,6 +133,7 @@ fn is_too_deep(json: &[u8]) -> bool {
     let mut depth = 0_usize;
     let mut is_quoted = false;
     let mut is_escaped = false;
+
     json.iter().any(|byte| {
         match byte {
             _ if is_escaped => is_escaped = false,

@@ -33,7 +33,7 @@ const STALL: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(5);
 /// The largest head of a request, and the most that is buffered for a connection.
 const BUFFER: usize = 64 * 1024;
-/// How long a connection has for its first request when there are too many, and how often the others are asked to close.
+/// While there are too many connections: how long a new connection has for its first request, and how often older connections are asked to close.
 const CROWDED: Duration = Duration::from_millis(500);
 /// How long a connection that is closed waits for data that is still on its way: at first, and between two parts.
 const LINGER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
@@ -58,17 +58,20 @@ pub(crate) async fn serve_at_most(
         .max_buf_size(BUFFER);
     // Otherwise axum builds the service of a handler for each request.
     let service = TowerToHyperService::new(routes.with_state::<()>(()));
+
     let stopping = CancellationToken::new();
     let crowded = Arc::new(Notify::new());
     let mut connections = JoinSet::new();
     let mut stop = pin!(stop);
     let mut next_request = Instant::now();
+
     loop {
         let is_full = connections.len() >= most;
         if is_full && Instant::now() >= next_request {
             crowded.notify_waiters();
             next_request = Instant::now() + CROWDED;
         }
+
         let stream = tokio::select! {
             biased;
             () = &mut stop => break,
@@ -76,12 +79,14 @@ pub(crate) async fn serve_at_most(
             () = sleep(CROWDED), if is_full => continue,
             stream = accept(&listener), if !is_full => stream,
         };
+
         let io = TokioIo::new(Impatient {
             stream,
             stalled: None,
             closing: None,
         });
         let connection = http.serve_connection(io, service.clone());
+
         let stopping = stopping.child_token();
         let crowded = Arc::clone(&crowded);
         connections.spawn(async move {
@@ -95,11 +100,13 @@ pub(crate) async fn serve_at_most(
                 _ = &mut connection => return,
                 _ = stopping.run_until_cancelled(is_in_the_way) => {}
             }
-            // An idle connection ends at once, and another one with its reply.
+
+            // An idle connection closes at once, and a busy connection after its reply.
             connection.as_mut().graceful_shutdown();
             let _ = connection.await;
         });
     }
+
     drop(listener);
     stopping.cancel();
     if timeout(GRACE, connections.join_all()).await.is_err() {
@@ -161,6 +168,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Impatient<S> {
             self.stalled = None;
             return written;
         }
+
         let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(STALL)));
         ready!(stalled.as_mut().poll(cx));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
@@ -185,6 +193,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Impatient<S> {
         }
         let (began, quiet) =
             closing.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(LINGER.0))));
+
         let mut room = [0; 16 * 1024];
         loop {
             let mut buffer = ReadBuf::new(&mut room);

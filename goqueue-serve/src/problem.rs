@@ -89,12 +89,14 @@ impl IntoResponse for Problem {
             let value = HeaderValue::from_static(value);
             response.headers_mut().insert(name, value);
         };
+
         set(header::CONTENT_TYPE, PROBLEM_JSON);
         match self.status() {
             StatusCode::UNAUTHORIZED => set(header::WWW_AUTHENTICATE, "Bearer"),
             StatusCode::SERVICE_UNAVAILABLE => set(header::RETRY_AFTER, "1"),
             _ => {}
         }
+
         response
     }
 }

@@ -77,6 +77,7 @@ impl Server {
         if let Some(worker) = &worker {
             probes = probes.worker(worker.handle());
         }
+
         // A request to an endpoint may leave an idle connection beside it.
         let requests = worker
             .as_ref()
@@ -86,7 +87,8 @@ impl Server {
             .max_body(settings.max_body)
             .max_streams(settings.max_streams.min(files::streams(most_connections)));
         let dashboard = Dashboard::new(queue, settings.guard.for_dashboard());
-        // The metrics name queues and groups.
+
+        // `/metrics` is guarded, since it reveals the names of queues and groups.
         let guard = settings.guard;
         let unguarded = probes.clone();
         let metrics = move |request: Request| async move {
@@ -94,12 +96,14 @@ impl Server {
             guard.check(&parts, Right::Metrics)?;
             Ok::<_, Problem>(unguarded.oneshot(Request::from_parts(parts, body)).await)
         };
+
         let routes = Router::from(Callbacks::new(queue))
             .route_service("/", dashboard)
             .route_service("/live", probes.clone())
             .route_service("/ready", probes.clone())
             .route("/metrics", any(metrics))
             .fallback_service(api.clone());
+
         Ok(Self {
             listener,
             address,
@@ -135,6 +139,7 @@ impl Server {
             signal.await;
             probes.begin_shutdown();
         };
+
         let work = async {
             let result = match self.worker {
                 Some(worker) => worker.run_until(signal).await.map(drop),
@@ -143,10 +148,12 @@ impl Server {
                     Ok(())
                 }
             };
+
             self.api.close_streams();
             ended.cancel();
             result
         };
+
         let served = serve_at_most(
             self.most_connections,
             self.listener,

@@ -101,6 +101,7 @@ impl Raw {
             ConfigError::new("serve.listen", format!("{expected}, got `{}`", self.listen))
         })?;
         let listen: SocketAddr = listen.unwrap_or(own);
+
         let guard = self.tokens.guard()?;
         if matches!(guard, Guard::Local) && !listen.ip().is_loopback() {
             let problem = format!(
@@ -108,10 +109,12 @@ impl Raw {
             );
             return Err(ConfigError::new("serve.tokens", problem));
         }
+
         if self.max_body < 1024 {
             let problem = format!("expected at least 1024 (bytes), got {}", self.max_body);
             return Err(ConfigError::new("serve.max_body", problem));
         }
+
         Ok(Settings {
             listen,
             public_url: self.public_url.as_deref().map(public_url).transpose()?,
@@ -143,10 +146,11 @@ impl TokenFiles {
             (Right::Read, &self.read),
             (Right::Admin, &self.admin),
         ];
+
         let mut tokens = None;
         for (right, path) in files {
             let Some(path) = path else { continue };
-            // Without the path, which may be a token by mistake.
+            // The error omits the path, since the user may have put the token itself there.
             let found = read_tokens(path).map_err(|error| {
                 let problem = format!("expected a file with one token on each line: {error}");
                 ConfigError::new(format!("serve.tokens.{}", right.as_str()), problem)
@@ -154,6 +158,7 @@ impl TokenFiles {
             let add = |tokens: Tokens, token: String| tokens.with(right, token);
             tokens = Some(found.into_iter().fold(tokens.unwrap_or_default(), add));
         }
+
         Ok(tokens.map_or(Guard::Local, Guard::Tokens))
     }
 }
@@ -177,14 +182,17 @@ fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
     if unexpanded(path).is_some() {
         return refuse("only a shell expands `~` and variables");
     }
+
     let mut file = File::open(path)?.take(LARGEST_FILE + 1);
     let mut text = String::new();
     file.read_to_string(&mut text)?;
+
     let lines = Vec::from_iter(secret_lines(&text));
     let joined = wrapped(&lines)
         .filter(|parts| parts.len() > 1)
         .map(<[_]>::concat);
     let tokens = Vec::from_iter(lines.iter().map(|line| (*line).to_owned()).chain(joined));
+
     if file.limit() == 0 {
         refuse("it is larger than 64 KiB")
     } else if tokens.is_empty() {

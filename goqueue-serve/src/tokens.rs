@@ -133,11 +133,13 @@ impl Guard {
             }
             Self::Local => return Ok(()),
         };
+
         let mut rights = tokens.rights(|token| has_bearer(request, token)).peekable();
         if rights.peek().is_none() {
             let detail = "expected the header `Authorization: Bearer TOKEN` with a valid token";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, detail));
         }
+
         if rights.any(|right| right.includes(needed)) {
             return Ok(());
         }
@@ -152,6 +154,7 @@ impl Guard {
         let Self::Tokens(Tokens(tokens)) = self else {
             return "local".into();
         };
+
         let own = tokens.iter().find(|(_, token)| has_bearer(request, token));
         let hash = Sha256::digest(own.map_or("", |(_, token)| token));
         format!("{:02x}{:02x}", hash[0], hash[1])
@@ -162,6 +165,7 @@ impl Guard {
         let Self::Tokens(tokens) = self.clone() else {
             return Access::local();
         };
+
         Access::by(move |request| {
             let is_given = |token: &str| has_password(request, token) || has_bearer(request, token);
             let has = |needed| tokens.rights(is_given).any(|right| right == needed);

@@ -1,4 +1,4 @@
-//! What the forms do.
+//! Handles the forms that are posted to the dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +18,18 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     if form.has("batch") {
         return crate::pages::batches::change::run(cx, form, by).await;
     }
+
     let action = match form.get("retry") {
         Some(_) => "retry",
         None if form.has("run-now") => "run-now",
         None if form.has("stop-run") => "stop-run",
         None => form.get("action").unwrap_or_default(),
     };
+
     if let Some(name) = form.get("schedule") {
         return schedule(cx, name, action, by).await;
     }
+
     match action {
         "stop-run" => return stop_runs(cx, form, by).await,
         "requeue-message" | "requeue-messages" | "delete-message" => {
@@ -39,9 +42,11 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
         "run-again" => return crate::pages::finished::run_again(cx, form, by).await,
         _ => {}
     }
+
     if selection::is_button(action) {
         return selection::run(cx, form, action, by).await;
     }
+
     let queue = cx.queue();
     let name = QueueName::new(form.get("queue").unwrap_or_default())?;
     match action {
@@ -53,7 +58,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
             }
         }
         "resume" => queue.resume(name.as_str()).await?,
-        // For programs. The buttons send `cancel-jobs`, which asks first.
+        // Only programs send this action. The buttons send `cancel-jobs`, which asks for confirmation.
         "cancel" => {
             let id = form.get("id").unwrap_or_default().parse()?;
             queue.job(name.as_str(), id).cancel().await?;
@@ -61,6 +66,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
         "retry" | "delete" => return change_dead_letters(cx, form, &name, action, by).await,
         _ => return Err(unknown(action)),
     }
+
     tracing::info!(by, action, queue = %name, "queue changed in the dashboard");
     cx.shared.sampler.expire();
     Ok(Reply::Goto(cx.params.with(&[])))
@@ -79,6 +85,7 @@ async fn schedule(
         "resume-schedule" => queue.resume_schedule(name).await?,
         _ => return Err(unknown(action)),
     }
+
     tracing::info!(
         by,
         action,
@@ -94,6 +101,7 @@ async fn stop_runs(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> 
     for (queue, id) in selection::chosen(form, "stop-run")? {
         chosen.entry(queue).or_default().insert(id);
     }
+
     let mut stopping = 0;
     let mut unchanged = 0;
     for (queue, ids) in chosen {
@@ -105,16 +113,20 @@ async fn stop_runs(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> 
             .ids(ids)
             .stop_runs()
             .await?;
+
         tracing::info!(by, action = "stop-run", %queue, changed, "runs stopped in the dashboard");
         stopping += changed;
         unchanged += all.saturating_sub(changed);
     }
+
     cx.shared.expire().await;
+
     if cx.wants_json {
         return Ok(Reply::json(
             &serde_json::json!({ "stopping": stopping, "unchanged": unchanged }),
         ));
     }
+
     let title = if stopping + unchanged == 0 {
         "Nothing is selected"
     } else {
@@ -148,6 +160,7 @@ async fn change_dead_letters(
     };
     let mut ids = ids?;
     let chosen = ids.len() as u64;
+
     if chosen == 0 {
         return Ok(page(cx, "Nothing is selected", "", &html! {}));
     }
@@ -155,20 +168,25 @@ async fn change_dead_letters(
         let title = format!("Delete {}?", counted(chosen, "dead letter"));
         return Ok(confirm(cx, form, action, &title));
     }
+
+    // A job that ran further steps after its failure is retried only after a separate confirmation.
     let mut set_aside = BTreeSet::new();
     if action == "retry" && !cx.wants_json {
         let failures = cx.queue().followed_failures(&ids).await?;
         set_aside.extend(failures.iter().map(|failure| (name.clone(), failure.job)));
         ids.retain(|id| !set_aside.contains(&(name.clone(), *id)));
     }
+
     let inspect = cx.queue().inspect()?;
     let which = Selection::Ids(ids);
     let changed = match action {
         "retry" => inspect.requeue_dead(name, which).await?,
         _ => inspect.delete_dead(name, which).await?,
     };
+
     tracing::info!(by, action, queue = %name, changed, "dead letters changed in the dashboard");
     cx.shared.expire().await;
+
     if !set_aside.is_empty() {
         let (title, question) = followed::question(cx, &set_aside).await?;
         let content = html! {
@@ -177,6 +195,7 @@ async fn change_dead_letters(
         };
         return Ok(page(cx, &title, followed::COMMAND, &content));
     }
+
     if changed < chosen {
         let title = format!("{} unchanged", counted(chosen - changed, "dead letter"));
         let why = html! {
@@ -184,6 +203,7 @@ async fn change_dead_letters(
         };
         return Ok(page(cx, &title, "", &why));
     }
+
     // The page of a deleted job would be empty.
     Ok(Reply::Goto(match action {
         "retry" => cx.params.with(&[]),

@@ -1,6 +1,6 @@
 //! Checks of the passwords and tokens that give access to the dashboard and the HTTP API.
 
-/// The fewest characters without a warning.
+/// A secret with fewer characters causes a warning.
 const SHORTEST: usize = 16;
 
 /// Returns whether this is what a script or a template writes when the secret is missing.
@@ -30,6 +30,7 @@ mod tests {
         for text in ["null\n", "None", "\"\"", "<no value>", "---", "${TOKEN}"] {
             assert!(is_placeholder(text), "{text}");
         }
+
         for text in ["a", "nullable", "$ecret", "!@#$%^&*", "-x-"] {
             assert!(!is_placeholder(text), "{text}");
         }

@@ -1,3 +1,5 @@
+//! The state of the dashboard, the context of a request, and its reply.
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Once},
@@ -81,12 +83,13 @@ impl Shared {
         self.sampler.sample().await
     }
 
-    /// Returns the causes of all dead letters. Reading them may take a twentieth of the time.
+    /// Returns the causes of all dead letters. The result is cached for twenty times as long as the read took.
     pub(crate) async fn causes(&self, sample: &Sample) -> Arc<Causes> {
         let mut last = self.causes.lock().await;
         if let Some(causes) = fresh(&last) {
             return causes;
         }
+
         let started = Instant::now();
         let lines = sample.queue_lines();
         let read = async {
@@ -98,6 +101,7 @@ impl Shared {
             }
         };
         let read = timeout(READ_TIMEOUT, read).await;
+
         let causes =
             match read.unwrap_or_else(|_| Err(format!("no answer within {READ_TIMEOUT:?}"))) {
                 Ok(causes) => causes,
@@ -108,6 +112,7 @@ impl Shared {
                         .map_or_else(Causes::default, |(_, last)| Causes::clone(last))
                 },
             };
+
         let causes = Arc::new(causes);
         let rest = (started.elapsed() * 20).max(Duration::from_secs(2));
         *last = Some((Instant::now() + rest, Arc::clone(&causes)));
@@ -119,10 +124,12 @@ impl Shared {
         if !self.is_configured() {
             return None;
         }
+
         let mut last = self.findings.lock().await;
         if let Some(findings) = fresh(&last) {
             return Some(findings);
         }
+
         let findings = Arc::new(report::findings(self.queue.config()).await);
         *last = Some((Instant::now() + DIAGNOSIS, Arc::clone(&findings)));
         Some(findings)
@@ -148,20 +155,23 @@ impl Shared {
                 capability: "the message log",
             });
         }
+
         self.log
             .get_or_try_init(|| Log::of_queue(&self.queue))
             .await
     }
 
-    /// Returns the problems of the log, if there is one. After a check it rests for twenty times as long, and at least for [`LOG_REST`].
+    /// Returns the problems of the log, if there is one. The result is cached for twenty times as long as the check took, and at least for [`LOG_REST`].
     pub(crate) async fn log_problems(&self, sample: &Sample) -> Arc<Problems> {
         if !self.has_log() || sample.stats.error.is_some() {
             return Arc::default();
         }
+
         let mut last = self.log_problems.lock().await;
         if let Some(found) = fresh(&last) {
             return found;
         }
+
         let started = Instant::now();
         let check = async { problems::log::check(&self.queue, self.log().await).await };
         let found = timeout(READ_TIMEOUT, check).await;
@@ -171,12 +181,13 @@ impl Shared {
             )],
             ..Problems::default()
         }));
+
         let rest = (started.elapsed() * 20).max(LOG_REST);
         *last = Some((Instant::now() + rest, Arc::clone(&found)));
         found
     }
 
-    /// Forgets all counts, because many were changed.
+    /// Drops the cached counts, causes and log problems after jobs were changed.
     pub(crate) async fn expire(&self) {
         self.sampler.expire();
         *self.causes.lock().await = None;
@@ -198,7 +209,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl RequestContext<'_> {
-    /// Prepares a reply that has the options of jobs. Other replies save these calls.
+    /// Reads `deployed`. Only replies that show the options of jobs need it, so other replies skip these backend calls.
     pub(crate) async fn read_deployed(&self) {
         self.deployed
             .get_or_init(|| Deployed::read(self.queue()))
@@ -216,7 +227,7 @@ pub(crate) enum Reply {
 
 impl Reply {
     pub(crate) fn json(value: &impl Serialize) -> Self {
-        // Only maps with keys that are no strings cannot be serialized.
+        // Serialization fails only for maps with non-string keys.
         Self::Json(serde_json::to_vec(value).unwrap_or_default())
     }
 }
@@ -226,7 +237,7 @@ impl RequestContext<'_> {
         &self.shared.queue
     }
 
-    /// Returns a page. `command` is the one that prints the same.
+    /// Returns a page. `command` is the CLI command that prints the same data.
     pub(crate) fn page(&self, title: &str, command: &str, content: &Markup) -> Reply {
         Reply::Page(pages::layout(self, title, command, content))
     }

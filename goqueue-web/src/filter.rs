@@ -1,4 +1,4 @@
-//! What the parameters of a page ask of a job: exact conditions, a cause, and a free text.
+//! Filters jobs by the parameters of a page: exact conditions, a cause, and a free text.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::{
     select::Selector,
 };
 
-/// The parameters of the exact conditions, each with its label and an example. `error` is that of a cause.
+/// The parameters of the exact conditions, each with its label and an example. The parameter `error` identifies a cause, so the condition is named `error_text`.
 const CONDITIONS: [(&str, &str, &str); 8] = [
     ("name", "Job name", "mail.welcome"),
     ("tag", "Tag", "customer:7"),
@@ -59,6 +59,7 @@ impl<'a> Filter<'a> {
     pub(crate) fn new(cx: &'a RequestContext<'a>) -> Result<Self> {
         let params = &cx.params;
         let cause = cx.params.cause();
+
         // Only the first of two values would count, and select more than was meant.
         if let Some((name, ..)) = CONDITIONS
             .iter()
@@ -66,6 +67,7 @@ impl<'a> Filter<'a> {
         {
             return Err(invalid("parameter", Some(name), "each condition once"));
         }
+
         // A tag or a key may begin or end with a space.
         let exactly = |name| params.get(name).map(String::from);
         let exact = Selector {
@@ -79,6 +81,7 @@ impl<'a> Filter<'a> {
             running_for: age(params, "running_for")?,
             reason: None,
         };
+
         let redaction = Redaction {
             error: hide_text,
             payload: if cx.hides_payloads() {
@@ -87,6 +90,7 @@ impl<'a> Filter<'a> {
                 |json| Some(hide_json(json))
             },
         };
+
         let search = params.typed("search");
         Ok(Self {
             cx,
@@ -131,7 +135,7 @@ impl<'a> Filter<'a> {
         self.jobs.matches(job, self.cx.now) == Some(true) && self.meets(job, false)
     }
 
-    /// Returns whether a job of the [selection](Self::selection) is meant by a change of all matches. A part of a name, a tag, a key or
+    /// Returns whether a job of the [selection](Self::selection) is included in an action on all matches. A part of a name, a tag, a key or
     /// an id is not enough, also where an error or a payload quotes one: `customer:7` must leave `customer:71` alone.
     pub(crate) fn selects(&self, job: &SelectedJob) -> bool {
         self.meets(job, true)
@@ -147,7 +151,7 @@ impl<'a> Filter<'a> {
                 .is_none_or(|text| self.has_text(job, text, is_whole))
     }
 
-    /// Searches what is shown and not what is stored, which would confirm guesses of hidden values.
+    /// Searches the redacted job, since a search in the stored job would confirm guesses of hidden values.
     fn has_text(&self, job: &SelectedJob, text: &str, is_whole: bool) -> bool {
         let (error, content): (_, Content) = match (job.live(), job.dead()) {
             (Some(job), _) => {
@@ -160,6 +164,7 @@ impl<'a> Filter<'a> {
             }
             _ => return false,
         };
+
         let payload = content.payload.as_ref().map_or("", |payload| payload.get());
         if let Some(Ok(value)) = text
             .strip_prefix("payload.")
@@ -167,6 +172,7 @@ impl<'a> Filter<'a> {
         {
             return value.is_in(payload);
         }
+
         let id = job.id().to_string();
         let lower = text.to_lowercase();
         let mut labels = job.labels().into_iter().chain(job.name());
@@ -187,11 +193,12 @@ pub(crate) fn has_cause(job: &SelectedJob, cause: &CauseKey) -> bool {
         && constant_part(job.error().unwrap_or_default()) == cause.error
 }
 
-/// The form of a list. `fixed` are the parameters that lead to its page, and `more` has further fields.
+/// Renders the search form of a list. `fixed` are the parameters that lead to its page, and `more` has further fields.
 pub(crate) fn form(cx: &RequestContext<'_>, fixed: &[(&str, &str)], more: &Markup) -> Markup {
     let params = &cx.params;
     let is_open =
         Filter::has_conditions(params) || (!more.0.is_empty() && params.get("in").is_some());
+
     html! {
         form method="get" {
             @for (name, value) in fixed { input type="hidden" name=(name) value=(value); }

@@ -60,6 +60,7 @@ impl Params {
         let new = changes
             .iter()
             .filter_map(|(name, value)| Some((*name, (*value)?)));
+
         link(&kept.chain(new).collect::<Vec<_>>())
     }
 }
@@ -81,6 +82,7 @@ mod tests {
         assert_eq!(params.get("queue"), Some("a b"));
         assert_eq!(params.get("error"), Some("100% & \"more\""));
         assert_eq!(params.get("missing"), None);
+
         let other = params.with(&[("error", None), ("after", Some("1"))]);
         assert_eq!(other, "?queue=a+b&after=1");
     }

@@ -28,15 +28,15 @@ use crate::report::{
 
 /// The shortest time between two readings.
 const MIN_REST: Duration = Duration::from_millis(1_500);
-/// Reading the counts may take one part in this many of the time.
+/// After a reading, the sampler waits this many times as long as the reading took.
 const REST: u32 = 20;
-/// The same while the backend is unavailable, so that its return is noticed.
+/// Replaces `REST` while the backend is unavailable, so that its return is noticed soon.
 const REST_AFTER_ERROR: u32 = 4;
 /// A backend that takes longer for one queue counts as unavailable.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two points of a line.
+/// The time between two points of a sparkline.
 const STEP: Duration = Duration::from_secs(15);
-/// The number of points of a line: 15 minutes.
+/// The number of points of a sparkline: 15 minutes.
 const POINTS: usize = 60;
 
 /// The counts at one time.
@@ -101,6 +101,7 @@ impl Sampler {
             (Err(_), Some(last)) => return last,
             (Err(_), None) => self.reading.lock().await,
         };
+
         if self.is_stale.swap(false, Relaxed) {
             reading.next = None;
         }
@@ -110,6 +111,7 @@ impl Sampler {
         {
             return Arc::clone(last);
         }
+
         let last = last.as_deref().cloned().unwrap_or_default();
         let sample = Arc::new(self.read(&mut reading, last).await);
         *self.last.write() = Some(Arc::clone(&sample));
@@ -126,13 +128,14 @@ impl Sampler {
         let result: Result<Vec<WatchedQueue>, String> = async {
             let mut lines = Vec::new();
             let names = in_time(async { self.queue.inspect()?.queues().await }).await?;
-            // Few share a timeout, since a count may take long.
+            // Only a few queues share one timeout, since a count may take long.
             for names in names.chunks(8) {
                 lines.extend(in_time(quick_counts(&self.queue, names)).await?);
             }
             Ok(lines)
         }
         .await;
+
         let lines = result.iter().flatten().map(|queue| &queue.line);
         let waiting = lines.filter(|line| line.ready + line.scheduled > 0);
         let names = Vec::from_iter(waiting.flat_map(|line| QueueName::new(&line.queue)));
@@ -141,6 +144,7 @@ impl Sampler {
             .unwrap_or_default();
         let by_name = backlogs.into_iter().map(|one| (one.queue.to_string(), one));
         sample.backlogs = by_name.collect();
+
         let ended = Instant::now();
         let rest = if result.is_ok() {
             REST
@@ -148,6 +152,7 @@ impl Sampler {
             REST_AFTER_ERROR
         };
         reading.next = Some(ended + ((ended - started) * rest).max(MIN_REST));
+
         match result {
             Ok(lines) => {
                 sample.stats = StatsUpdate {
@@ -162,6 +167,7 @@ impl Sampler {
             }
             Err(error) => sample.stats.error = Some(error),
         }
+
         sample
     }
 }
@@ -178,6 +184,7 @@ impl Sample {
         let queues = &self.stats.queues;
         self.lines
             .retain(|name, _| queues.iter().any(|queue| queue.line.queue == *name));
+
         for WatchedQueue { line, .. } in queues {
             let points = self.lines.entry(line.queue.clone()).or_default();
             if points.len() == POINTS {
@@ -188,7 +195,7 @@ impl Sample {
     }
 }
 
-/// Continues the lines while there is a dashboard, also when it is not watched.
+/// Takes samples until the dashboard is dropped, so that the sparklines have points even while there is no visitor.
 pub(crate) async fn sample_periodically(sampler: Weak<Sampler>) {
     while let Some(sampler) = sampler.upgrade() {
         sampler.sample().await;

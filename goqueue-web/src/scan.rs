@@ -52,12 +52,13 @@ impl Source {
         }
     }
 
-    /// Returns these lists of all queues, or of the one that the parameter `in` names. Those that were last seen empty come last.
+    /// Returns a list for each of `states` in every queue, or only in the queue that the parameter `in` names. Lists that were empty at the last count come last.
     pub(crate) async fn all(cx: &RequestContext<'_>, states: &[State]) -> Result<Vec<Self>> {
         let queues = match cx.params.typed("in") {
             Some(queue) => vec![QueueName::new(queue)?],
             None => cx.queue().inspect()?.queues().await?,
         };
+
         let all = states
             .iter()
             .flat_map(|state| queues.iter().map(|queue| Self::new(queue, *state)));
@@ -124,6 +125,7 @@ impl Found {
         limit: usize,
     ) -> Result<Vec<usize>> {
         let listed = reader.next_page(limit).await?;
+
         let has_state =
             |job: &SelectedJob| source.state != State::Retrying || job.state() == State::Retrying;
         for job in listed
@@ -135,6 +137,7 @@ impl Found {
             self.jobs
                 .extend(Row::of(job, |info| redacted_job(cx, info)));
         }
+
         source.next = reader.position();
         Ok(listed.iter().map(SelectedJob::size).collect())
     }
@@ -156,6 +159,7 @@ pub(crate) async fn scan(
     let mut found = Found::default();
     let mut calls = 0;
     let mut bytes = 0;
+
     let mut unread = VecDeque::new();
     for list in &mut lists {
         let jobs = cx
@@ -167,6 +171,7 @@ pub(crate) async fn scan(
         reader.is_newest_first = true;
         unread.push_back((list, reader));
     }
+
     while found.matches() < limits.enough
         && found.checked < limits.checked
         && calls < limits.calls
@@ -182,6 +187,7 @@ pub(crate) async fn scan(
             // Each call reads all dead letters.
             false => left,
         };
+
         calls += 1;
         let sizes = match found.read(cx, &filter, source, &mut reader, limit).await {
             Err(error) if !error.is_transient() => {
@@ -191,16 +197,19 @@ pub(crate) async fn scan(
             }
             sizes => sizes?,
         };
+
         source.checked += sizes.len();
         source.complete = source.next.is_none();
         found.checked += sizes.len();
         bytes += sizes.iter().sum::<usize>();
-        // For a short page of running jobs, the backend has passed thousands of scheduled ones.
+
+        // A short page of running jobs means that the backend has skipped thousands of scheduled jobs, so the scan of this list stops.
         let is_sparse = source.state == State::Running && sizes.len() < limit;
         if !source.complete && !is_sparse {
             unread.push_back((source, reader));
         }
     }
+
     found.complete = lists.iter().all(|list| list.complete);
     Ok(Found { lists, ..found })
 }

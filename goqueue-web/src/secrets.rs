@@ -73,6 +73,7 @@ fn hide(cx: &RequestContext<'_>, mut content: Content) -> Content {
         let hidden = cx.shown_json(payload.get());
         RawValue::from_string(hidden).ok()
     });
+
     for (name, value) in &mut content.headers {
         *value = if is_secret(name, value) {
             HIDDEN.into()
@@ -80,17 +81,20 @@ fn hide(cx: &RequestContext<'_>, mut content: Content) -> Content {
             hide_text(value).into_owned()
         };
     }
+
     if cx.hides_payloads() && content.body.take().is_some() {
         // The reason may quote the body.
         content.unreadable = Some("not a job envelope of this version".into());
     }
-    // Perhaps a job of a newer version.
+
+    // An undecodable body may be the JSON of a job from a newer version.
     content.body = content
         .body
         .map(|body| match serde_json::from_str::<&RawValue>(&body) {
             Ok(json) => hide_json(json.get()),
             Err(_) => hide_text(&body).into_owned(),
         });
+
     content
 }
 
@@ -100,6 +104,7 @@ pub(crate) fn hide_json(json: &str) -> String {
     let bytes = json.as_bytes();
     let mut shown = String::with_capacity(json.len());
     let mut at = 0;
+
     while at < bytes.len() {
         let start = at;
         if bytes[at] != b'"' {
@@ -109,6 +114,7 @@ pub(crate) fn hide_json(json: &str) -> String {
             shown.push_str(&json[start..at]);
             continue;
         }
+
         at = end_of_string(bytes, at);
         let raw = &json[start..at];
         // A lone surrogate cannot be decoded.
@@ -117,6 +123,7 @@ pub(crate) fn hide_json(json: &str) -> String {
             hidden if hidden == string => shown.push_str(raw),
             hidden => shown.push_str(&serde_json::Value::from(hidden).to_string()),
         }
+
         let colon = after_spaces(bytes, at);
         let (separator, value) = if bytes.get(colon) == Some(&b':') {
             (":", after_spaces(bytes, colon + 1))
@@ -130,6 +137,7 @@ pub(crate) fn hide_json(json: &str) -> String {
             shown.extend([separator, "\"", HIDDEN, "\""]);
         }
     }
+
     shown
 }
 
@@ -175,6 +183,7 @@ fn end_of_value(bytes: &[u8], mut at: usize) -> usize {
         }
         at += 1;
     }
+
     at
 }
 
@@ -254,6 +263,7 @@ mod tests {
         ] {
             assert_eq!(hide_text(text), shown);
         }
+
         assert!(hide_text(&"é".repeat(MAX_TEXT)).len() < MAX_TEXT + 4);
     }
 }

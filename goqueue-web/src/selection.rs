@@ -27,7 +27,7 @@ use crate::{
 const STEP: u64 = 1_000;
 const STEP_CHECKED: u64 = 100_000;
 const STEP_TIME: Duration = Duration::from_secs(1);
-/// The question comes when so many jobs are chosen, since their ids have to fit into a form.
+/// The confirmation is requested as soon as this many jobs are chosen, since their ids have to fit into a form.
 pub(crate) const MAX_CHOSEN: u64 = 10_000;
 /// The most dead letters that one retry asks about. Further ones stay dead too, and a later retry asks about them.
 const MAX_SET_ASIDE: usize = 1_000;
@@ -77,18 +77,21 @@ pub(crate) async fn run(
 ) -> Result<Reply> {
     let mut run = Run::resume(cx, form, button).await?;
     let mut error = run.step(by).await.err();
+
     let found = std::mem::take(&mut run.change.details.followed.found);
     let room = MAX_SET_ASIDE.saturating_sub(run.set_aside.len());
     run.set_aside.extend(found.into_keys().take(room));
     if run.is_confirmed {
         cx.shared.expire().await;
     }
+
     // After other errors, the page has the form to continue with.
     if let Some(error) = error.take_if(|error| {
         cx.wants_json || matches!(error, Error::Unsupported { .. } | Error::Invalid { .. })
     }) {
         return Err(error);
     }
+
     let change = &run.change;
     if cx.wants_json {
         let mut counts = json!(change.changed());
@@ -96,6 +99,7 @@ pub(crate) async fn run(
         let jobs = Vec::from_iter(change.chosen().iter().map(field_of));
         return Ok(Reply::json(&json!({ "counts": counts, "jobs": jobs })));
     }
+
     let command = run.command();
     if change.is_done() || (run.must_ask() && change.left() == 0) {
         let (title, content) = changes::end(&run);
@@ -106,10 +110,12 @@ pub(crate) async fn run(
         }
         return Ok(page(cx, title, &command, &content));
     }
+
     if error.is_none() && run.must_ask() {
         let (title, content) = changes::question(cx, &run, &run.fields(true));
         return Ok(cx.page(&title, &command, &content));
     }
+
     let content = html! {
         @if let Some(error) = &error { p.notice { (plain(&error.to_string())) } }
         (changes::progress(&run, run.is_confirmed))
@@ -148,6 +154,7 @@ fn jobs_in(form: &Params, name: &str) -> Result<Vec<(QueueName, JobId)>> {
             jobs.push((queue.clone(), id.parse()?));
         }
     }
+
     Ok(jobs)
 }
 
@@ -162,12 +169,14 @@ impl<'a> Run<'a> {
         let (_, action, is_all) = known
             .cloned()
             .ok_or_else(|| invalid("action", Some(button), "one of the buttons"))?;
+
         let queue = form
             .get("queue")
             .or(cx.params.get("queue"))
             .or(cx.params.typed("in"));
         let filter = Filter::new(cx)?;
         let queue = queue.map(QueueName::new).transpose()?;
+
         let is_of_dead = matches!(action, Action::Retry | Action::Delete);
         let is_narrowed = queue.is_some() || form.has("error") || form.has("member_of");
         if is_all
@@ -181,6 +190,7 @@ impl<'a> Run<'a> {
                 "the name of a queue, or a condition",
             ));
         }
+
         let has_begun = form.has("checked");
         let state = form
             .get("state")
@@ -192,6 +202,7 @@ impl<'a> Run<'a> {
             .into_iter()
             .fold(jobs, |jobs, state| jobs.state(state))
             .change(action.clone());
+
         let mut change = match form.get("at") {
             Some(position) => change.after(position)?,
             None if !is_all || has_begun => change.of_ids(chosen(form, "run-now")?),
@@ -204,8 +215,10 @@ impl<'a> Run<'a> {
             }
             None => change,
         };
+
         let single = change.chosen().pop_first().filter(|_| change.left() == 1);
         let single = single.and_then(|(queue, ids)| Some((queue, *ids.first()?)));
+
         let number = |name| {
             form.get(name)
                 .and_then(|text| text.parse::<u32>().ok())
@@ -223,6 +236,7 @@ impl<'a> Run<'a> {
         if action == Action::Retry && button != followed::RETRY && !cx.wants_json {
             details.followed.handling = OnFollowed::SetAside;
         }
+
         details.checked = number("checked");
         details.changed.done = number("done");
         details.changed.stopping = number("stopping");
@@ -230,14 +244,16 @@ impl<'a> Run<'a> {
         if let Some(summary) = form.get("summary") {
             details.summary = serde_json::from_str(summary).unwrap_or_default();
         }
+
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
             // The button of a cause stands beside the number of its jobs, so a question would add nothing.
             Action::RunNow if form.has("error") && form.get("state") == Some("retrying") => true,
-            // A retry destroys nothing, so it only asks what a filter has selected.
+            // A retry destroys nothing, so it needs a confirmation only if a filter has selected the jobs.
             Action::Retry if filter.exact.is_empty() && filter.search.is_none() => true,
             _ => form.get("confirmed").is_some() && (!is_all || is_of_dead || has_begun),
         };
+
         Ok(Self {
             form,
             button,
@@ -261,6 +277,7 @@ impl<'a> Run<'a> {
         let started = Instant::now();
         let checked = self.change.checked();
         let mut changed = 0;
+
         while changed < STEP
             && self.change.checked() - checked < STEP_CHECKED
             && started.elapsed() < STEP_TIME
@@ -271,6 +288,7 @@ impl<'a> Run<'a> {
             let before = self.change.changed();
             let queue = self.change.next_queue().cloned();
             self.one_step().await?;
+
             // A later search would find the jobs that have failed again, and use up their attempts.
             if self.action == Action::RunNow
                 && !self.change.is_choosing()
@@ -279,6 +297,7 @@ impl<'a> Run<'a> {
                 self.change.end_search();
                 self.is_partial = true;
             }
+
             changed += left.saturating_sub(self.change.left());
             let after = self.change.changed();
             let jobs = after.done + after.stopping - before.done - before.stopping;
@@ -286,13 +305,14 @@ impl<'a> Run<'a> {
                 tracing::info!(by, action = self.button, %queue, changed = jobs, "{}s changed in the dashboard", noun(&self.action));
             }
         }
+
         Ok(())
     }
 
     async fn one_step(&mut self) -> Result<()> {
         let cause = self.form.cause();
         let batches = self.form.get("member_of");
-        // A cancellation reads each list twice.
+        // A cancellation reads each list twice, and only the first read counts towards `left_out`.
         let counts = !self.change.reads_page_again();
         let filter = &self.filter;
         let left_out = &mut self.left_out;
@@ -304,6 +324,7 @@ impl<'a> Run<'a> {
                 u64::from(counts && !is_meant && filter.search.is_some() && filter.finds(job));
             is_meant
         };
+
         self.change.step_with(&mut is_meant).await.map(drop)
     }
 
@@ -320,6 +341,7 @@ impl<'a> Run<'a> {
             ("checked", change.checked()),
             ("left_out", self.left_out),
         ];
+
         html! {
             input type="hidden" name="action" value=(self.button);
             @if is_confirmed { input type="hidden" name="confirmed" value="yes"; }
@@ -343,6 +365,7 @@ impl<'a> Run<'a> {
             Action::Delete => "dead delete",
             Action::MoveToQueue(_) | Action::MoveToPriority(_) => "reassign",
         };
+
         if !self.button.ends_with("-all") {
             let one = self
                 .single
@@ -350,10 +373,12 @@ impl<'a> Run<'a> {
                 .map(|(queue, id)| format!("{queue} {id}"));
             return format!("goqueue {name} {}", one.as_deref().unwrap_or("QUEUE ID…"));
         }
+
         let can_select = !self.form.has("error") && !self.form.has("member_of");
         let Some(conditions) = self.filter.arguments().filter(|_| can_select) else {
             return String::new();
         };
+
         let which = match (&self.action, self.form.get("state")) {
             (Action::Cancel, Some(state)) => format!(" --state {}", plain(state)),
             (Action::RunNow, Some("retrying")) => " --retries".into(),

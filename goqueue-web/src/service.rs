@@ -1,3 +1,5 @@
+//! The dashboard as a `tower` service: it checks access, routes each request and builds the response.
+
 use std::{
     convert::Infallible,
     fmt,
@@ -45,7 +47,7 @@ const FILES: [(&str, &str, &str); 2] = [
     ),
 ];
 
-/// Changes with the files. The version of the crate does not between two commits.
+/// A hash of the files. Unlike the version of the crate, it changes with every edit of a file.
 pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
     format!(
         "{:x}",
@@ -159,11 +161,13 @@ where
             } else {
                 PAGE_TIMEOUT
             };
+
             let answer = timeout(limit, answer(&shared, &parts, body)).await;
             let mut response = answer.unwrap_or_else(|_| {
                 let text = format!("no answer from the backend within {limit:?}");
                 failure(StatusCode::GATEWAY_TIMEOUT, &text)
             });
+
             secure(&mut response);
             Ok(response)
         })
@@ -187,10 +191,12 @@ where
         Right::Denied => return failure(StatusCode::FORBIDDEN, shared.access.denial),
         Right::Read | Right::Change => {}
     }
+
     let params = Params::parse(parts.uri.query().unwrap_or_default().as_bytes());
     if let Some(name) = params.get("file") {
         return file(name);
     }
+
     let form = match parts.method {
         Method::GET | Method::HEAD => None,
         Method::POST if right != Right::Change => {
@@ -209,6 +215,7 @@ where
         },
         _ => return failure(StatusCode::METHOD_NOT_ALLOWED, "expected GET or POST"),
     };
+
     let accept = parts.headers.get(header::ACCEPT);
     let accept = accept.and_then(|accept| accept.to_str().ok());
     let cx = RequestContext {
@@ -220,6 +227,7 @@ where
         deployed: Default::default(),
         params,
     };
+
     let reply = match &form {
         None => pages::show(&cx).await,
         Some(form) => change::run(&cx, form, user(&parts.headers).as_deref()).await,
@@ -254,6 +262,7 @@ fn file(name: &str) -> Response<Full<Bytes>> {
     let Some((_, kind, content)) = found else {
         return failure(StatusCode::NOT_FOUND, "no such file");
     };
+
     let mut response = text(StatusCode::OK, kind, *content);
     let keep = HeaderValue::from_static("private, max-age=86400");
     response.headers_mut().insert(header::CACHE_CONTROL, keep);
@@ -275,6 +284,7 @@ fn failed(cx: &RequestContext<'_>, error: &Error) -> Response<Full<Bytes>> {
         error if error.is_transient() => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
+
     if cx.wants_json {
         let body = serde_json::json!({ "error": error.to_string() });
         return text(status, JSON, body.to_string());
@@ -297,6 +307,7 @@ fn secure(response: &mut Response<Full<Bytes>>) {
     ] {
         headers.insert(name, HeaderValue::from_static(value));
     }
+
     let keep = headers.entry(header::CACHE_CONTROL);
     keep.or_insert(HeaderValue::from_static("no-store"));
 }

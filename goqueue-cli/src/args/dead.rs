@@ -157,6 +157,7 @@ impl Dead {
         if which.all || !which.ids.is_empty() || !which.filter.selector().is_empty() {
             return Ok(());
         }
+
         Err(Failure::usage(
             "no dead letters selected: pass their IDs, `--all`, or a condition such as `--name`, `--tag` or `--error`",
         ))

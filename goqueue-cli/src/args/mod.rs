@@ -353,6 +353,7 @@ pub(crate) fn is_destructive(name: &str) -> bool {
         let mut subcommands = command.get_subcommands();
         command.get_name() == name && has_yes() || subcommands.any(|sub| asks_first(sub, name))
     }
+
     name == "--yes" || name.starts_with("--all") || asks_first(&Cli::command(), name)
 }
 
@@ -364,8 +365,10 @@ mod tests {
         let help = command.get_after_help().map(ToString::to_string);
         let help = help.unwrap_or_default();
         assert!(help.contains("Examples:\n"), "`{path}` has no examples");
+
         let too_long = help.lines().find(|line| line.len() > 100);
         assert_eq!(too_long, None, "`{path}`: longer than 100 characters");
+
         seen.push(path.to_owned());
         for sub in command.get_subcommands() {
             visit(sub, &format!("{path} {}", sub.get_name()), seen);
@@ -375,6 +378,7 @@ mod tests {
     #[test]
     fn every_command_has_examples_and_they_are_commands() {
         Cli::command().debug_assert();
+
         let mut seen = Vec::new();
         visit(&Cli::command(), "goqueue", &mut seen);
         assert!(seen.contains(&"goqueue dead retry".to_owned()), "{seen:?}");

@@ -79,6 +79,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
         let expected = "expected a duration with a unit, such as 500ms, 30s, 5m or 2h";
         return Err(warning.unwrap_or_else(|| expected.into()));
     };
+
     if let Some(warning) = warning {
         say!("warning: {warning}");
     }
@@ -110,6 +111,7 @@ pub(super) fn time(text: &str) -> Result<SystemTime, String> {
                 }),
         )
     };
+
     let time = absolute(text).or_else(ago);
     time.ok_or_else(|| {
         "expected a duration such as 2h, a date such as 2026-12-24, or a time such as 2026-12-24T18:00:00+01:00".into()
@@ -122,6 +124,7 @@ fn absolute(text: &str) -> Option<SystemTime> {
         let time: jiff::civil::DateTime = text.parse().ok()?;
         jiff::tz::Offset::UTC.to_timestamp(time).ok()
     };
+
     let time: jiff::Timestamp = text.parse().ok().or_else(in_utc)?;
     let millis = u64::try_from(time.as_millisecond()).unwrap_or_default();
     Some(SystemTime::UNIX_EPOCH + Duration::from_millis(millis))
@@ -147,6 +150,7 @@ mod tests {
             let expected = humantime::parse_rfc3339(expected).unwrap();
             assert_eq!(time(given), Ok(expected), "{given}");
         }
+
         for invalid in ["2027-02-30", "02.01.2027", "2027", ""] {
             assert!(time(invalid).unwrap_err().starts_with("expected"));
         }

@@ -59,6 +59,7 @@ impl Web {
             }
             None => env::var_os(PASSWORD).map(|_| format!("{PASSWORD} is empty"))?,
         };
+
         Some(format!("this dashboard has no password: {why}"))
     }
 
@@ -72,6 +73,7 @@ impl Web {
                 "{PASSWORD}: expected a password, got a placeholder such as `null`"
             )));
         }
+
         if self.listen.ip().is_loopback() || Self::password().is_some() {
             return Ok(());
         }

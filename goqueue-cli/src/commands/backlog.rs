@@ -17,6 +17,7 @@ pub(super) async fn chosen(backend: &Backend, given: &[QueueName]) -> Result<Vec
     if given.is_empty() {
         return Ok(backend.inspect()?.queues().await?);
     }
+
     for name in given {
         backend.note_unknown(name, Guess::Nearest).await;
     }
@@ -29,9 +30,11 @@ pub(super) async fn run(backend: &Backend, args: &Backlog) -> Result {
     if args.output.json {
         return output::json(&all);
     }
+
     if names.is_empty() {
         say!("note: no queue has been used yet");
     }
+
     let mut table = Table::new(&[
         "QUEUE",
         ">STARTABLE",
@@ -58,6 +61,7 @@ pub(super) async fn run(backend: &Backend, args: &Backlog) -> Result {
             &waits(waiting.child),
         ]);
     }
+
     table.print()
 }
 

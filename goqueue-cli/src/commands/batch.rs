@@ -60,6 +60,7 @@ async fn ask(
     if args.confirm.yes || !can_ask() {
         return Ok(());
     }
+
     let what = match status.await {
         Ok(status) if status.pending == 0 && status.has_ended() => return Ok(()),
         Ok(status) => format!(
@@ -68,10 +69,11 @@ async fn ask(
             String::from_iter(status.tags.iter().map(|tag| format!(", tagged `{tag}`,"))),
             counted(status.pending, "pending job")
         ),
-        // It may still be packed into a job.
+        // An unknown batch may exist nevertheless: it may still be packed into a job.
         Err(goqueue::Error::UnknownBatch { .. }) => format!("{kind} {}", args.one.id),
         Err(error) => return Err(error.into()),
     };
+
     confirm(&format!("this cancels {what}"), false)
 }
 
@@ -95,11 +97,12 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
     let labels = [args.tag.clone(), args.name.clone()];
     let filter = filter(args.state, labels, [args.older_than, args.newer_than]);
     let limit = args.limit as usize;
+
     let mut all = Vec::new();
     let mut after = None;
     let mut progress = Progress::new("searching");
     let mut checked = 0;
-    // One more shows whether the list is complete.
+    // One entry beyond the limit shows whether the list is complete.
     while all.len() <= limit {
         let request = PageRequest {
             limit: (limit + 1 - all.len()).min(100),
@@ -108,6 +111,7 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
         let (page, read) = queue
             .find_batches(what == "workflows", &filter, request, 0)
             .await?;
+
         all.extend(page.items);
         (after, checked) = (page.next, checked + read);
         progress.at(checked, None);
@@ -116,8 +120,10 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
         }
     }
     drop(progress);
+
     let more = all.len() > limit;
     all.truncate(limit);
+
     if args.output.json {
         let listed = all.iter().map(Status::from).collect();
         return output::json(&match what {
@@ -131,6 +137,7 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
             }),
         });
     }
+
     let mut table = Table::new(&[
         "ID", "STATE", ">TOTAL", ">PENDING", ">DEAD", "CREATED", "NAME",
     ]);
@@ -146,6 +153,7 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
         ]);
     }
     table.print()?;
+
     if more {
         say!("note: there are more {what}; raise --limit to list them");
     }
@@ -179,6 +187,7 @@ fn facts(status: &BatchStatus) -> Result {
             .map(|(name, value)| format!("{name:<11}{value}\n"))
             .concat(),
     )?;
+
     if let Some(key) = &status.key {
         output::text(&format!("key        {key}\n"))?;
     }
@@ -200,6 +209,7 @@ fn facts(status: &BatchStatus) -> Result {
             "fan-outs   {total} jobs, {pending} pending, {dead} dead\n"
         ))?;
     }
+
     Ok(())
 }
 
@@ -210,10 +220,12 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
     if args.output.json {
         return output::json(&batch_json(&status, &jobs));
     }
+
     facts(&status)?;
     if jobs.is_empty() {
         return Ok(());
     }
+
     output::text("\n")?;
     let mut table = Table::new(&["ID", "STATE", "QUEUE", "NAME"]);
     for job in &jobs {
@@ -227,6 +239,7 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
         table.note(&job.why.why);
     }
     table.print()?;
+
     let all = status.pending + status.dead;
     if (jobs.len() as u64) < all {
         say!(
@@ -235,6 +248,7 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
             count(all)
         );
     }
+
     Ok(())
 }
 
@@ -246,8 +260,10 @@ async fn show_workflow(queue: &Queue, args: &One) -> Result {
     if args.output.json {
         return output::json(&workflow_json(&status, &jobs, &whys));
     }
+
     facts(&status)?;
     output::text(&format!("skipped    {}\n\n", count(status.skipped)))?;
+
     let mut table = Table::new(&["JOB", "STATE", "QUEUE", "ID", "AFTER"]);
     for (job, why) in jobs.iter().zip(&whys) {
         let ends = job.after_end.iter().map(|name| format!("end of {name}"));
@@ -265,6 +281,7 @@ async fn show_workflow(queue: &Queue, args: &One) -> Result {
             None => {}
         }
     }
+
     table.print()
 }
 

@@ -1,3 +1,5 @@
+//! `goqueue config check`
+
 use crate::{
     args::{Global, Output},
     backend,
@@ -12,9 +14,12 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
     for (key, other) in backend::others(&config) {
         goqueue::driver::check(&other).map_err(|error| Failure::from(error).of_backend(key))?;
     }
+
+    // Checking the server's settings needs a `Queue`. The memory driver gives one without a connection.
     let in_memory = config.without_other_backends().with_driver("memory://");
     let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::connect(&in_memory)?);
     goqueue::serve::Server::check(&unconnected)?;
+
     let mut settings = config.settings();
     if global.driver.is_some() {
         for setting in settings
@@ -24,6 +29,7 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
             setting.source = Some("--driver".into());
         }
     }
+
     if output.json {
         let line = |setting: goqueue::config::Setting| json::SettingLine {
             key: setting.key,
@@ -33,6 +39,7 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
         let settings = settings.into_iter().map(line).collect();
         return output::json(&json::Settings { settings });
     }
+
     let mut table = Table::new(&["KEY", "VALUE", "SET BY"]);
     for setting in &settings {
         let source = setting.source.as_deref().unwrap_or("-");

@@ -27,6 +27,7 @@ const SEARCH_TIME: Duration = Duration::from_secs(2);
 pub(super) async fn pause(backend: &Backend, args: Pause) -> Result {
     let queue = args.queue.as_str();
     backend.note_unknown(&args.queue, Guess::Nearest).await;
+
     let mut pause = backend.queue().pause(queue);
     if let Some(duration) = args.duration {
         pause = pause.resume_after(duration);
@@ -38,6 +39,7 @@ pub(super) async fn pause(backend: &Backend, args: Pause) -> Result {
         pause = pause.by(user);
     }
     pause.await?;
+
     let until = args
         .duration
         .map_or_else(String::new, |duration| format!(" for {}", age(duration)));
@@ -50,6 +52,7 @@ pub(super) async fn resume(backend: &Backend, args: &Resume) -> Result {
         say!("note: queue `{queue}` is not paused");
         return Ok(());
     }
+
     backend.queue().resume(queue).await?;
     output::text(&format!("resumed queue `{queue}`\n"))
 }
@@ -59,14 +62,17 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
     let mut others = args.conditions.selector();
     let is_plain = args.state.is_none() && !args.dry_run && !args.output.json;
     let name = others.name.take().filter(|_| others.is_empty() && is_plain);
+
     match (&args.queues.queue, name) {
         (Some(queue), _) if !args.ids.is_empty() => cancel_ids(backend, queue.as_str(), args).await,
         (Some(queue), Some(name)) => {
             let what = format!("all jobs named `{name}` of queue `{queue}`");
             confirm(&format!("this cancels {what}"), args.confirm.yes)?;
+
             let may_match = may_have_job(backend, queue, &name).await?;
-            // Also without a match, since jobs may be on their way, as in an outbox.
+            // The cancellation is stored even without a match, since jobs may be on their way, as in an outbox.
             backend.queue().cancel_named(queue.as_str(), &name).await?;
+
             if !may_match || !backend.can_page() {
                 backend.note_unknown(queue, Guess::Nothing).await;
             }
@@ -91,6 +97,7 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
                 .state
                 .as_ref()
                 .map_or(&State::LIVE[..], |states| &states.0);
+
             let advice = "a queue with only `--name`, or IDs, needs no list of jobs";
             run.all(states)
                 .await
@@ -105,6 +112,7 @@ async fn may_have_job(backend: &Backend, queue: &QueueName, name: &str) -> Resul
     if !backend.can_page() {
         return Ok(true);
     }
+
     let jobs = backend.queue().jobs().queue(queue.as_str()).name(name);
     let mut list = jobs.states(State::LIVE).list();
     Ok(!matches!(timeout(SEARCH_TIME, list.next()).await, Ok(None)))
@@ -127,6 +135,7 @@ async fn cancel_ids(backend: &Backend, queue: &str, args: &Cancel) -> Result {
         };
         printed = printed.and_then(|()| output::text(&format!("{id}  {done}\n")));
     }
+
     if missing > 0 {
         return Err(Failure::new(format!(
             "{missing} of {} jobs not found",

@@ -1,3 +1,5 @@
+//! `goqueue enqueue`
+
 use goqueue::{
     Enqueued,
     job::{DEFAULT_QUEUE, reserved},
@@ -58,15 +60,18 @@ pub(super) async fn run(backend: &Backend, args: Enqueue) -> Result {
         args.unique_key.as_deref(),
         args.ordering_key.as_deref(),
     )?;
+
     let given = args.payload.as_deref().filter(|given| *given != "-");
     if args.lines {
         return lines::run(queue, given, &args).await;
     }
+
     let payload = match given {
         Some(json) => json.to_owned(),
         None => input::read_all(queue.capabilities())?,
     };
     input::check(&payload, given.is_some())?;
+
     let mut enqueue = with_options!(queue.enqueue_raw(&args.name, payload), args);
     if let Some(key) = args.unique_key {
         enqueue = enqueue.unique_key(key);
@@ -74,12 +79,14 @@ pub(super) async fn run(backend: &Backend, args: Enqueue) -> Result {
     if args.replace {
         enqueue = enqueue.replace();
     }
+
     let enqueued = enqueue.await.map_err(|error| {
         Failure::from(error).instead(
             "omit this option, or use a backend that supports it: any but SQS, where FIFO queues support \
              keys",
         )
     })?;
+
     if args.output.json {
         return output::json(&json::Enqueued {
             id: enqueued.id().to_string(),
@@ -87,6 +94,7 @@ pub(super) async fn run(backend: &Backend, args: Enqueue) -> Result {
             duplicate: enqueued.is_duplicate(),
         });
     }
+
     if let Enqueued::Duplicate(_) = enqueued {
         say!("note: nothing was enqueued: this job already has the unique key");
     } else if args.queue.as_str() == DEFAULT_QUEUE {

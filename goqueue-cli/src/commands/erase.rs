@@ -1,3 +1,5 @@
+//! `goqueue erase`
+
 use goqueue::web::report::finished::erased_json;
 
 use crate::{
@@ -21,6 +23,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
 
     let (_, unread) = Unpaged::of(backend, None).await?.ids(true).await?;
     let erased = backend.queue().erase(tag).await?;
+
     let jobs = erased
         .live_jobs
         .iter()
@@ -30,6 +33,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
     let live = Vec::from_iter(
         jobs.chain(others.map(|(kind, id)| [kind.into(), id.to_string(), "-".into()])),
     );
+
     if args.output.json {
         output::json(&erased_json(&erased))?;
     } else {
@@ -41,6 +45,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
         ];
         let lines = numbers.map(|(what, number)| format!("  {what:<15}{}\n", count(number)));
         output::text(&format!("erased with the tag `{tag}`:\n{}", lines.concat()))?;
+
         if !live.is_empty() {
             let mut table = Table::new(&["STILL LIVE", "ID", "QUEUE"]);
             for [kind, id, queue] in live.iter().take(MAX_LIVE) {
@@ -50,6 +55,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
             table.print()?;
         }
     }
+
     if !erased.has_searched_queues {
         say!("note: this backend cannot list waiting jobs, so some may have the tag");
     }
@@ -59,6 +65,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
     if live.is_empty() {
         return Ok(());
     }
+
     let message = format!(
         "jobs, batches or workflows with this tag that have not ended: {}",
         count(live.len() as u64)

@@ -1,3 +1,5 @@
+//! `goqueue finished list` and `show`.
+
 use goqueue::web::report::{
     finished::{Finished, FinishedPage},
     timeline::Timeline,
@@ -48,6 +50,7 @@ async fn list(backend: &Backend, args: List) -> Result {
     if let Some(cursor) = args.after {
         query = query.after(cursor);
     }
+
     let page = query.await?;
     let jobs = page.items.into_iter().map(Finished::from).collect();
     let page = FinishedPage {
@@ -57,6 +60,7 @@ async fn list(backend: &Backend, args: List) -> Result {
     if args.output.json {
         return output::json(&page);
     }
+
     let mut table = Table::new(&[
         "ID",
         "ENDED",
@@ -87,6 +91,7 @@ async fn list(backend: &Backend, args: List) -> Result {
         }
     }
     table.print()?;
+
     match &page.next {
         Some(next) => say!("note: there may be more; continue with `--after {next}`"),
         None if is_empty && backend.queue().config().finished.keep.is_none() => {
@@ -94,6 +99,7 @@ async fn list(backend: &Backend, args: List) -> Result {
         }
         None => {}
     }
+
     Ok(())
 }
 
@@ -104,14 +110,17 @@ async fn show(backend: &Backend, args: &Show) -> Result {
         Some(id) => (all.id(id), format!("the id `{id}`")),
         None => (all.tag(tag), format!("the tag `{tag}`")),
     };
+
     let mut page = query.limit(1).await?;
     let Some(job) = page.items.pop().map(Finished::from) else {
         let advice = format!("it may not have ended yet, or too long ago; {NOT_KEPT}");
         return Err(Failure::new(format!("no finished job has {which}")).help(advice));
     };
+
     if page.next.is_some() {
         say!("note: this is the latest job with the tag; `goqueue finished list --tag` lists all");
     }
+
     if args.output.json {
         output::json(&job)
     } else {
@@ -136,6 +145,7 @@ fn text(job: &Finished) -> String {
     let line =
         |(name, value): (&str, Option<String>)| Some(format!("{name:<14}{}\n", plain(&value?)));
     let mut text: String = facts.into_iter().filter_map(line).collect();
+
     text += &timeline::section(&Timeline::of_finished(job));
     for (name, json) in [("output", &job.output), ("payload", &job.payload)] {
         if let Some(json) = json {
@@ -149,5 +159,6 @@ fn text(job: &Finished) -> String {
             plain(start)
         );
     }
+
     text
 }

@@ -24,6 +24,7 @@ async fn check(queue: &Queue) -> goqueue::Result<Option<Finding>> {
     let Some(limits) = inspect.connection_limits().await? else {
         return Ok(None);
     };
+
     let workers = queue.workers().await?;
     let processes = BTreeSet::from_iter(workers.iter().map(|one| (&one.host, one.process)));
     let driver = queue.capabilities().driver;
@@ -36,12 +37,14 @@ fn compare(driver: &str, processes: u64, limits: ConnectionLimits) -> Finding {
     let server = limits.server;
     let all = processes * each;
     let room = server * 4 / 5;
+
     let found = format!(
         "under load, workers open up to {all} of the server's {server} connections ({processes} × {each})"
     );
     if all <= room {
         return Finding::good(CHECK, found);
     }
+
     let fix = format!(
         "lower `{driver}.max_connections` by {}, or raise the server's limit to {}: other programs may get no connection",
         each - room / processes,

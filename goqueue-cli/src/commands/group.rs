@@ -34,6 +34,7 @@ pub(super) async fn run(backend: &Backend, command: Group) -> Result {
         Group::Hold { which, duration } => hold(backend, &which, duration).await,
         Group::Resume(which) => resume(backend, &which).await,
     };
+
     done.map_err(|failure| {
         failure.instead(
             "give the tenant a queue of its own, and use `goqueue stats` and `goqueue pause`",
@@ -47,11 +48,13 @@ async fn list(backend: &Backend, queues: &[QueueName], most: usize, output: Outp
     if output.json {
         return output::json(&all);
     }
+
     if all.groups.is_empty() {
         say!("note: no group is held or has a job that is due");
     } else if !all.is_complete {
         say!("note: there are too many groups to compare all, so a large one may be missing");
     }
+
     let mut table = Table::new(&["QUEUE", ">BLOCKED", ">PLACES", "RATE", "STATE", "GROUP"]);
     for line in &all.groups {
         table.plain_row(&[
@@ -63,6 +66,7 @@ async fn list(backend: &Backend, queues: &[QueueName], most: usize, output: Outp
             &line.group.key,
         ]);
     }
+
     table.print()
 }
 
@@ -81,6 +85,7 @@ async fn show(backend: &Backend, which: &Which, output: Output) -> Result {
     if output.json {
         return output::json(&line);
     }
+
     let facts = [
         ("group", Some(plain(&line.group.key))),
         ("queue", Some(line.queue.to_string())),
@@ -98,14 +103,17 @@ async fn hold(backend: &Backend, which: &Which, duration: Option<Duration>) -> R
     let queue = which.queue.as_str();
     let key = &which.key;
     let before = read(backend, which).await?;
+
     backend.queue().hold_group(queue, key, duration).await?;
     let hold = backend.queue().group(queue, key).await?.hold;
     let key = plain(key);
+
     if hold.is_some() && hold == before.group.hold {
         say!("note: a hold is never shortened; `goqueue group resume` ends it");
         let state = before.state();
         return output::text(&format!("group `{key}` of `{queue}` is already {state}\n"));
     }
+
     if duration.is_some_and(|time| time > MAX_HOLD) {
         say!("note: `--for` is at most {}", age(MAX_HOLD));
     }

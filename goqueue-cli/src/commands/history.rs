@@ -33,12 +33,14 @@ pub(super) async fn run(backend: &Backend, args: &History) -> Result {
     if args.output.json {
         return output::json(&runs::json(&history));
     }
+
     if history.jobs.is_empty() {
         say!(
             "note: no such runs in the last {}; workers report every 15 seconds",
             args.period
         );
     }
+
     let labels: &[&str] = if args.by_time {
         &["FROM"]
     } else {
@@ -62,12 +64,14 @@ pub(super) async fn run(backend: &Backend, args: &History) -> Result {
             );
         }
     }
+
     table.print()
 }
 
 fn row(table: &mut Table, labels: &[&str], runs: &Runs) {
     let counts = [runs.finished(), runs.retried, runs.dead].map(count);
     let times = [runs.wait, runs.duration].map(|times| spans(times, "-"));
+
     let mut cells = labels.to_vec();
     cells.extend(
         counts

@@ -14,7 +14,7 @@ const CHECK: &str = "encryption";
 /// The longest time for reading what is stored.
 const TIME: Duration = Duration::from_secs(30);
 
-/// Returns nothing without `[encryption]`, since it reads all jobs.
+/// Reports the use of each encryption key. The check reads all jobs, so it is skipped without `[encryption]`.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     let mut names = Vec::new();
     let mut write = String::new();
@@ -28,6 +28,7 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     if names.is_empty() {
         return Vec::new();
     }
+
     match queue.key_usage(TIME).await {
         Ok(usage) => findings(&names, &write, &usage),
         Err(error) => vec![Finding::unknown(CHECK, error.to_string(), "run this again")],
@@ -54,6 +55,7 @@ fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
             format!("key `{name}` {role}, and {used}"),
         ));
     }
+
     for (label, uses) in usage.labels.iter().filter(|(_, uses)| !uses.is_known) {
         let (what, fix) = match key_of(label) {
             Some(name) if names.iter().any(|own| own == name) => (
@@ -75,11 +77,13 @@ fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
             fix,
         ));
     }
+
     if usage.plain > 0 && names.iter().any(|name| name == write) {
         let found = format!("not encrypted: {}", counted(usage.plain, "job"));
         let fix = "if they are new, give their producers the settings in `[encryption]`";
         findings.push(Finding::warning(CHECK, found, fix));
     }
+
     if !usage.is_complete {
         let why = format!(
             "not everything was read: the backend cannot list it, or not within {TIME:?}, or a record is from a newer release"
@@ -88,6 +92,7 @@ fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
             "keep a former key for as long as jobs, dead letters and their values may be kept";
         findings.push(Finding::unknown(CHECK, why, fix));
     }
+
     findings
 }
 

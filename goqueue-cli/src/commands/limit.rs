@@ -50,6 +50,7 @@ async fn hold(queue: &Queue, name: &str, duration: Duration) -> Result {
             .find(|info| info.name == name)
             .and_then(|info| info.held_until))
     };
+
     let before = end().await?;
     queue.hold_limit(name, duration).await?;
     if let Some(until) = before
@@ -61,6 +62,7 @@ async fn hold(queue: &Queue, name: &str, duration: Duration) -> Result {
             time(until)
         ));
     }
+
     if duration > MAX_HOLD {
         say!("note: a hold lasts at most {}", age(MAX_HOLD));
     }
@@ -75,9 +77,11 @@ async fn list(queue: &Queue, output: Output) -> Result {
     if output.json {
         return output::json(&all);
     }
+
     if all.limits.is_empty() {
         say!("note: no limit is configured or set");
     }
+
     let mut table = Table::new(&["NAME", ">PERMITS", ">STARTS", "FROM", "STATE", "QUEUES"]);
     let mut holders = Table::new(&["NAME", ">PERMITS", "UNTIL", ">PROCESS", "HOST"]);
     for limit in &all.limits {
@@ -100,6 +104,7 @@ async fn list(queue: &Queue, output: Output) -> Result {
             &limit.state(),
             &limit.queues.join(", "),
         ]);
+
         for holder in &limit.holders {
             let permits = holder.permits.to_string();
             let process = holder.process.to_string();
@@ -112,12 +117,14 @@ async fn list(queue: &Queue, output: Output) -> Result {
             ]);
         }
     }
+
     table.print()?;
     note_uncounted(queue, &all).await;
 
     if all.limits.iter().all(|limit| limit.holders.is_empty()) {
         return Ok(());
     }
+
     output::text("\n")?;
     holders.print()
 }
@@ -171,13 +178,16 @@ async fn set(queue: &Queue, args: Set) -> Result {
         .or(limit.concurrency)
         .filter(|_| !args.no_concurrency);
     limit.rate = args.rate.or(limit.rate).filter(|_| !args.no_rate);
+
     queue.set_limit(name, limit.clone()).await?;
+
     // The limit is set, even if the queues cannot be listed.
     if let Ok(known) = known_queues(queue).await {
         for warning in unknown_queues(name, &limit, &known) {
             say!("warning: {warning}");
         }
     }
+
     let is_new = before.concurrency.is_none() || before.queues != limit.queues;
     if limit.concurrency.is_some() && is_new {
         say!("note: jobs that are already running are not counted, so more may run until they end");
@@ -216,6 +226,7 @@ fn unknown_queues(
         .queues
         .iter()
         .filter(|queue| !known.contains(&queue.as_str()));
+
     let warn = |queue: &String| {
         let guess = nearest(queue, &known).map(|near| format!("; did you mean `{near}`?"));
         format!(
@@ -229,11 +240,13 @@ fn unknown_queues(
 /// Checks the queues of all limits. Returns nothing if there are no limits.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     const CHECK: &str = "limits";
+
     let check = async {
         let limits = queue.limits().await?;
         if limits.is_empty() {
             return Ok(Vec::new());
         }
+
         let known = known_queues(queue).await?;
         let warnings = limits
             .iter()
@@ -246,6 +259,7 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
         }
         Ok(findings)
     };
+
     let checked: goqueue::Result<_> = check.await;
     match checked {
         Ok(findings) => findings,

@@ -69,6 +69,7 @@ pub(crate) async fn run(cli: Cli) -> Result {
                 Command::Web(web) => web.check()?,
                 _ => {}
             }
+
             let may_create = matches!(
                 command,
                 Command::Enqueue(_)
@@ -78,6 +79,7 @@ pub(crate) async fn run(cli: Cli) -> Result {
                     | Command::Serve(_)
             );
             backend::check_exists(global, may_create)?;
+
             let backend = Backend::connect(global).await?;
             let done = on_backend(&backend, command).await;
             backend.close().await;

@@ -28,6 +28,7 @@ struct Moved<'a> {
 pub(super) async fn run(backend: &Backend, args: &Move) -> Result {
     let target = connect(backend.queue(), args).await;
     let target = target.map_err(|error| Failure::new(format!("target: {error}")))?;
+
     let done = move_to(backend, &target, args).await;
     // Everything is stored by now, so an error changes nothing.
     let _ = target.close().await;
@@ -42,12 +43,14 @@ async fn connect(source: &Queue, args: &Move) -> goqueue::Result<Queue> {
     if let Some(url) = &args.to {
         config = config.with_driver(url.clone());
     }
+
     if driver::check(&config).is_ok() && driver::check_exists(&config).is_err() {
         say!(
             "note: there is no database at `{}`; creating it",
             config.driver
         );
     }
+
     Queue::connect(&config).await
 }
 
@@ -58,13 +61,16 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
             "target `{url}` would lose the jobs when this command ends"
         )));
     }
+
     let all = announce(backend, target, args).await?;
+
     let (steps, mut latest) = watch::channel(MoveReport::default());
     let mut mover = Mover::new(backend.queue(), target)
         .on_progress(move |report| drop(steps.send_replace(report.clone())));
     if !args.queues.is_empty() {
         mover = mover.queues(args.queues.iter().map(QueueName::as_str));
     }
+
     let interrupt = Interrupt::listen();
     let work = async {
         if args.follow {
@@ -73,6 +79,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
             mover.run_until(interrupt.pressed()).await
         }
     };
+
     let show = async {
         let mut progress = Progress::new("moving");
         while latest.changed().await.is_ok() {
@@ -83,6 +90,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
             );
         }
     };
+
     let mut report = tokio::join!(work, show).0.map_err(|error| {
         let done = moved(&latest.borrow());
         Failure::from(error).help(format!("{done}; fix the cause and repeat the command"))
@@ -103,6 +111,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
     for what in &report.not_carried {
         say!("warning: did not carry {what}");
     }
+
     let interrupted = interrupt.is_on() && !args.follow;
     if args.output.json {
         output::json(&Moved {
@@ -112,6 +121,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
     } else {
         output::text(&text(&report))?;
     }
+
     if interrupted {
         return Err(Failure::new("interrupted").help("the same command continues with the rest"));
     }
@@ -121,7 +131,7 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
     Ok(())
 }
 
-/// Returns whether the mover knows of these only from the counts of the source.
+/// Returns whether the mover has not read these jobs, and knows of them only from the counts of the source.
 fn is_only_counted(left: &Left) -> bool {
     left.example.is_none()
 }
@@ -157,6 +167,7 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
     if queues.is_empty() {
         queues = inspect.queues().await?;
     }
+
     let mut jobs = 0;
     let mut dead = 0;
     for queue in &queues {
@@ -164,12 +175,14 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
         jobs += stats.ready + stats.scheduled;
         dead += stats.dead;
     }
+
     note_state(backend.queue(), target, &queues, args.follow).await?;
     if !args.follow {
         say!(
             "note: the target does not learn which keys `unique_for` still holds for finished jobs"
         );
     }
+
     let more = if args.follow {
         "all later ones".into()
     } else {
@@ -181,6 +194,7 @@ async fn announce(backend: &Backend, target: &Queue, args: &Move) -> Result<Opti
         &format!("this moves {waiting} and {more} to `{url}`"),
         args.confirm.yes,
     )?;
+
     Ok((!args.follow).then_some(jobs + dead))
 }
 
@@ -196,6 +210,7 @@ async fn note_state(
     if source.state_store().is_none() || is_shared {
         return Ok(());
     }
+
     let workers = source.workers().await?;
     for queue in queues {
         if source.paused(queue.as_str()).await?.is_some() {
@@ -213,6 +228,7 @@ async fn note_state(
             );
         }
     }
+
     if is_outbox {
         say!(
             "note: `--follow` moves only jobs; pauses, limits, steps, results, batches and schedules stay in the source"
@@ -241,6 +257,7 @@ fn text(report: &MoveReport) -> String {
             text += &format!("{verb} {}{why}\n", counted(count, "job"));
         }
     }
+
     for left in &report.left {
         let what = counted(left.count, if left.dead { "dead letter" } else { "job" });
         let example = left
@@ -251,5 +268,6 @@ fn text(report: &MoveReport) -> String {
             left.queue, left.reason
         );
     }
+
     text
 }

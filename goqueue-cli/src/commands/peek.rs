@@ -1,3 +1,5 @@
+//! `goqueue peek`, and the helpers for paging that other lists share with it.
+
 use goqueue::{
     driver::PageRequest,
     select::State,
@@ -36,6 +38,7 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
              letters"
         ))
     })?;
+
     let deployed = Deployed::read(backend.queue()).await;
     let row = |job| Row::of(job, |info| deployed.job(info));
     let jobs = Vec::from_iter(found.iter().filter_map(row));
@@ -48,6 +51,7 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
             next,
         });
     }
+
     if jobs.is_empty() && args.page.after.is_none() {
         let which = if selector.is_empty() { "" } else { "matching " };
         match queue {
@@ -58,6 +62,7 @@ pub(super) async fn run(backend: &Backend, args: &Peek) -> Result {
             None => say!("note: no queue has {which}{state} jobs"),
         }
     }
+
     table(&jobs, queue.is_none(), &args.state.0).print()?;
     more(next.as_deref());
     Ok(())
@@ -69,12 +74,15 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
         [State::Running] => "LEASE EXPIRES IN",
         _ => "DUE IN",
     };
+    // Which of the columns in `names` are shown.
     let columns = [true, has_queues, states.len() > 1, true, true, true, true];
+
     fn shown(cells: [&str; 7], columns: [bool; 7]) -> Vec<&str> {
         let all = cells.into_iter().zip(columns);
         all.filter_map(|(cell, is_shown)| is_shown.then_some(cell))
             .collect()
     }
+
     let names = ["ID", "QUEUE", "STATE", "NAME", ">ATTEMPTS", due, "PAYLOAD"];
     let mut table = Table::new(&shown(names, columns));
     for Row {
@@ -96,6 +104,7 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
             State::Running if states.len() > 1 => "-".into(),
             _ => age(std::time::Duration::from_millis(job.due_in_ms)),
         };
+
         let cells = [
             job.id.as_str(),
             queue.as_str(),
@@ -109,6 +118,7 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
                 .map_or(absent, |payload| payload.get()),
         ];
         table.plain_row(&shown(cells, columns));
+
         if let Some(run) = run {
             table.note(&format!("running {}", run_text(run)));
         }
@@ -116,6 +126,7 @@ fn table(jobs: &[Row], has_queues: bool, states: &[State]) -> Table {
             table.note(&format!("failed: {error}"));
         }
     }
+
     table
 }
 

@@ -12,7 +12,7 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
         Err(error) => return vec![failed(&error.to_string())],
     };
 
-    // The driver's own finding also says what fills the backend.
+    // A full backend is left out: the driver reports that itself, and also says what fills the backend.
     let problems = found
         .problems
         .iter()

@@ -1,3 +1,5 @@
+//! `goqueue purge`
+
 use crate::{
     args::Purge,
     backend::{Backend, Guess},
@@ -15,6 +17,7 @@ pub(super) async fn run(backend: &Backend, args: &Purge) -> Result {
     if waiting == 0 {
         backend.note_unknown(queue, Guess::Nothing).await;
     }
+
     let jobs = counted(waiting, "job");
     confirm(
         &format!("this permanently removes {jobs} from queue `{queue}`"),
@@ -29,6 +32,7 @@ pub(super) async fn run(backend: &Backend, args: &Purge) -> Result {
     let done = done.map_err(|error| {
         Failure::from(error).instead("let workers drain the queue, or delete it in the backend")
     })?;
+
     if args.output.json {
         let queue = queue.to_string();
         return output::json(&json::Purged { queue, done });

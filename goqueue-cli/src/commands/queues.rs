@@ -34,7 +34,8 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     if output.json {
         return output::json(&overview);
     }
-    // The last column, so that the others are where `goqueue stats` has them.
+
+    // `RETRYING` comes last, so that the other columns are where `goqueue stats` has them.
     let mut table = Table::new(&[&COLUMNS[..], &[">RETRYING"]].concat());
     for row in &overview.queues {
         let retrying = if row.has_more_retrying {
@@ -50,6 +51,7 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
         );
     }
     table.print()?;
+
     for problem in &overview.found.problems {
         say!("problem: {}", problem.text());
         say!("  -> {}", plain(&problem.fix));
@@ -60,6 +62,7 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     for spot in &overview.found.blind_spots {
         say!("note: {}", plain(spot));
     }
+
     Ok(())
 }
 
@@ -74,7 +77,7 @@ pub(super) async fn all_counts(backend: &Backend, output: Output) -> Result<Vec<
 
 /// Returns the counts of each queue.
 pub(super) async fn counts(backend: &Backend, names: &[QueueName]) -> Result<Vec<QueueLine>> {
-    // Its error has advice.
+    // Fails with advice if the backend cannot be inspected.
     backend.inspect()?;
     Ok(report::counts(backend.queue(), names).await?)
 }
@@ -84,6 +87,7 @@ pub(super) async fn print(backend: &Backend, queues: Vec<QueueLine>, output: Out
     if output.json {
         return output::json(&Queues { queues });
     }
+
     let backlogs = super::backlog::of_ready(backend, &queues).await;
     let mut table = Table::new(&COLUMNS);
     for line in &queues {
@@ -94,6 +98,7 @@ pub(super) async fn print(backend: &Backend, queues: Vec<QueueLine>, output: Out
             backlogs.iter().find(|one| one.queue.as_str() == line.queue),
         );
     }
+
     table.print()
 }
 
@@ -101,6 +106,7 @@ fn add_row(table: &mut Table, line: &QueueLine, retrying: Option<&str>, backlog:
     let [ready, scheduled, running, dead] =
         [line.ready, line.scheduled, line.running, line.dead].map(count);
     let oldest = oldest(line);
+
     let mut cells = vec![
         (line.queue.as_str(), Look::Plain),
         (&ready, Look::Plain),
@@ -118,6 +124,7 @@ fn add_row(table: &mut Table, line: &QueueLine, retrying: Option<&str>, backlog:
     ];
     cells.extend(retrying.map(|jobs| (jobs, Look::Plain)));
     table.row(&cells);
+
     let note = line.paused.as_ref().map(paused);
     if let Some(note) = note.or_else(|| super::backlog::note(backlog?)) {
         table.note(&note);
@@ -136,6 +143,7 @@ fn paused(pause: &PauseInfo) -> String {
     if let Some(reason) = &pause.reason {
         text += &format!(": {reason}");
     }
+
     text
 }
 

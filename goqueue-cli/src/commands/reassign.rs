@@ -20,6 +20,7 @@ pub(super) async fn run(backend: &Backend, args: &Reassign) -> Result {
     if let Some(queue) = &args.to_queue {
         note_unserved(backend, queue).await;
     }
+
     let run = Run {
         backend,
         action,
@@ -33,6 +34,7 @@ pub(super) async fn run(backend: &Backend, args: &Reassign) -> Result {
         .state
         .as_ref()
         .map_or(&State::LIVE[..], |states| &states.0);
+
     if run.all(states).await? > 0 && args.to_queue.is_some() {
         say!(
             "note: a job stays if it has started, if its unique key is taken in the other queue, or if another job with its \
@@ -48,6 +50,7 @@ async fn note_unserved(backend: &Backend, queue: &QueueName) {
     let Ok(workers) = backend.queue().workers().await else {
         return;
     };
+
     let served = Vec::from_iter(
         workers
             .iter()

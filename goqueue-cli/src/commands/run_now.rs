@@ -23,6 +23,7 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
         is_confirmed: args.confirm.yes,
         output: args.output,
     };
+
     let Some(queue) = args.queues.queue.as_ref().filter(|_| !args.ids.is_empty()) else {
         run.all(&[if args.retries {
             State::Retrying
@@ -35,6 +36,7 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
         }
         return Ok(());
     };
+
     let queue = queue.as_str();
     let matched = args.ids.len();
     let mut done = 0;
@@ -52,6 +54,7 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
             }
             continue;
         }
+
         let status = job.status().await?;
         missing += usize::from(status.has_ended());
         let why = match status {
@@ -62,10 +65,12 @@ pub(super) async fn run(backend: &Backend, args: &RunNow) -> Result {
         };
         say!("note: job `{id}` {why}");
     }
+
     let mut change = run.change(&[]);
     change.details.summary.matched = matched as u64;
     change.details.changed.done = done;
     run.report(&change, false)?;
+
     if missing > 0 {
         return Err(Failure::new(format!(
             "{missing} of {matched} jobs are not in the queue"

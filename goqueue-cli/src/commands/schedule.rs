@@ -48,6 +48,7 @@ async fn set(backend: &Backend, args: Set) -> Result {
     let queue = backend.queue();
     let name = &args.name;
     reserved::check_job(&args.job, None, None)?;
+
     let mut rule = match args.cron {
         Some(cron) => goqueue::Schedule::cron(cron),
         None => goqueue::Schedule::every(args.every.unwrap_or_default()),
@@ -63,6 +64,7 @@ async fn set(backend: &Backend, args: Set) -> Result {
             Overlap::Queue => schedule::Overlap::Queue,
             Overlap::Allow => schedule::Overlap::Allow,
         });
+
     let payload = match args.payload.as_str() {
         "-" => input::read_all(queue.capabilities())?,
         _ => args.payload,
@@ -77,10 +79,12 @@ async fn set(backend: &Backend, args: Set) -> Result {
     for (name, value) in args.headers {
         job = job.header(name, value);
     }
+
     queue.set_schedule(name, rule, job).await?;
     if args.queue.as_str() == DEFAULT_QUEUE {
         say!("note: its jobs go to queue `{DEFAULT_QUEUE}`; use `--queue` to choose another");
     }
+
     let next = match queue.schedule(name).await? {
         Some(stored) if stored.is_paused => "it is paused".into(),
         stored => stored.and_then(|stored| stored.next).map_or_else(
@@ -94,6 +98,7 @@ async fn set(backend: &Backend, args: Set) -> Result {
 async fn list(backend: &Backend, args: List) -> Result {
     let prefix = args.prefix.as_deref().unwrap_or_default();
     let most = args.limit.map_or(usize::MAX, |limit| limit as usize);
+
     let mut schedules = Vec::new();
     let mut next = args.after.clone();
     loop {
@@ -101,19 +106,23 @@ async fn list(backend: &Backend, args: List) -> Result {
         let after = next;
         let request = PageRequest { limit, after };
         let page = backend.queue().schedules_page(prefix, request).await?;
+
         schedules.extend(page.items);
         next = page.next;
         if next.is_none() || schedules.len() == most {
             break;
         }
     }
+
     if args.output.json {
         let schedules = schedules.iter().map(json::ScheduleLine::new).collect();
         return output::json(&json::Schedules { schedules, next });
     }
+
     if schedules.is_empty() && prefix.is_empty() && args.after.is_none() {
         say!("note: no schedule has been declared or set yet");
     }
+
     let mut table = Table::new(&["NAME", "NEXT", "LAST", ">SKIPPED", "SCHEDULE"]);
     for schedule in &schedules {
         let next = if schedule.is_paused {
@@ -130,6 +139,7 @@ async fn list(backend: &Backend, args: List) -> Result {
         ]);
     }
     table.print()?;
+
     more(next.as_deref());
     Ok(())
 }
@@ -142,6 +152,7 @@ async fn next(backend: &Backend, name: &str, count: u32) -> Result {
     if schedule.is_paused {
         say!("note: schedule `{name}` is paused");
     }
+
     let times = schedule.upcoming(count as usize).into_iter();
     let lines: String = times.map(|at| time(at) + "\n").collect();
     output::text(&lines)

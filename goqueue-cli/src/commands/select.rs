@@ -31,6 +31,7 @@ pub(super) async fn list(
         .select(backend.queue(), queues.queue.as_ref())
         .states(states.iter().copied());
     let mut listing = jobs.listing(page.after.as_deref()).await?;
+
     let mut progress = Progress::new("searching");
     let mut found = Vec::new();
     let mut unreadable = 0;
@@ -40,10 +41,11 @@ pub(super) async fn list(
     {
         found.extend(jobs);
         progress.at(listing.reader.checked, None);
-        // A second pass counts them again, from 0.
+        // A second pass counts the unreadable jobs again from 0, so the maximum is kept.
         unreadable = listing.reader.unreadable.max(unreadable);
     }
     drop(progress);
+
     note_unreadable(unreadable);
     Ok((found, listing.position()))
 }
@@ -90,6 +92,7 @@ impl Run<'_> {
         let of = self.queues.label();
         let of_queue = format!("{jobs} of {of}");
         let from_queue = format!("{jobs} from {of}");
+
         let (verbs, what, doing) = match &self.action {
             Action::RunNow => {
                 return [
@@ -117,6 +120,7 @@ impl Run<'_> {
                 "deleting",
             ),
         };
+
         let [would, past, present] = verbs.map(|verb| format!("{verb} {what}"));
         [would, past, present, doing.into()]
     }
@@ -145,6 +149,7 @@ impl Run<'_> {
             progress.at(change.checked(), None);
         }
         drop(progress);
+
         note_unreadable(change.details.summary.unreadable);
         Ok(change)
     }
@@ -160,9 +165,11 @@ impl Run<'_> {
             };
             self.backend.note_unknown(queue, guess).await;
         }
+
         if (self.is_dry && !self.output.json) || !(self.is_dry || self.is_confirmed) {
             describe(&change.details.summary, self.queues);
         }
+
         if !self.is_dry && (matched > 0 || is_whole) {
             let [_, _, present, _] = self.words(matched);
             let more = if is_whole {
@@ -177,6 +184,7 @@ impl Run<'_> {
             };
             confirm(&format!("this {present}{rest}{more}"), self.is_confirmed)?;
         }
+
         Ok(!self.is_dry)
     }
 
@@ -185,6 +193,7 @@ impl Run<'_> {
         let interrupt = Interrupt::listen();
         let [.., doing] = self.words(0);
         let mut progress = Progress::new(doing);
+
         while !change.is_done() && !interrupt.is_on() {
             let stepped = change.step().await;
             let counts = change.changed();
@@ -196,9 +205,11 @@ impl Run<'_> {
                     _ => Failure::from(error).help(advice),
                 });
             }
+
             let over = counts.done + counts.stopping + counts.unchanged;
             progress.at(over, (!change.is_searching()).then(|| over + change.left()));
         }
+
         Ok(!change.is_done())
     }
 
@@ -213,6 +224,7 @@ impl Run<'_> {
     pub(super) fn report(&self, change: &Change, is_interrupted: bool) -> Result {
         let matched = change.details.summary.matched;
         let counts = change.changed();
+
         if self.output.json {
             let queue = self.queues.queue.as_ref();
             output::json(&Outcome::new(&change.details, queue, is_interrupted))?;
@@ -228,6 +240,7 @@ impl Run<'_> {
                 say!("note: {} matched", count(matched));
             }
         }
+
         if counts.workflows > 0 && !self.output.json {
             let verb = if self.is_dry {
                 "to cancel"
@@ -239,6 +252,7 @@ impl Run<'_> {
                 count(counts.workflows)
             ))?;
         }
+
         if is_interrupted {
             return Err(Failure::new("interrupted")
                 .help("the rest is unchanged; run the command again to continue"));

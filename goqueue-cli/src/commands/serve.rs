@@ -15,7 +15,8 @@ pub(super) async fn run(backend: &Backend, args: &Serve) -> Result {
             "warning: ignoring GOQUEUE_WEB_PASSWORD: here the passwords of the dashboard are `serve.tokens`"
         );
     }
-    // First, so that a signal right after the line below stops it gracefully.
+
+    // The handler is installed first, so that a signal right after `listening on` is printed stops the server gracefully.
     let signal = goqueue::shutdown_signal();
     let server = Server::bind(backend.queue(), args.listen).await?;
     output::text(&format!("listening on http://{}\n", server.address()))?;

@@ -1,3 +1,5 @@
+//! `goqueue show`
+
 use goqueue::{
     JobStatus,
     web::report::{
@@ -39,15 +41,17 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         };
         return Err(Failure::new(message).help(advice));
     }
+
     // Not all backends can look up jobs; then the status is all there is.
     let info = reference.info().await.ok().flatten();
     let details = reference.details().await?;
-    // Those of a cancelled job stay for a while.
+    // The steps of a cancelled job stay in the store for a while, and are not shown.
     let steps = if status.has_ended() && !matches!(status, JobStatus::Dead { .. }) {
         Vec::new()
     } else {
         waits::steps(backend, id).await?
     };
+
     let deployed = Deployed::read(backend.queue()).await;
     let shown = json::Shown {
         id: id.to_string(),
@@ -57,10 +61,12 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     };
     let mut all = json::Detailed::new(shown, &status, details.clone());
     all.explain(backend.queue(), info.as_ref()).await?;
+
     if args.output.json {
         all.steps = steps;
         return output::json(&all);
     }
+
     let mut text = format!(
         "id            {id}\nqueue         {queue}\nstatus        {}\n",
         match all.state.filter(|_| !status.has_ended()) {
@@ -73,6 +79,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         let label = if at == 0 { "why" } else { "" };
         text += &format!("{label:<14}{}\n", plain(&reason.to_string()));
     }
+
     if let Some(run) = &all.run {
         text += &format!("running       {}\n", run_text(run));
         text += &format!("started       {}\n", time(run.started_at));
@@ -86,6 +93,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         let what = plain(&progress.text);
         text += &format!("progress      {done} of {total}  {what}\n");
     }
+
     if let Some(info) = info {
         let content = content_in(backend.queue(), &info.body);
         text += &format!(
@@ -105,6 +113,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         if let Some(error) = &info.last_error {
             text += &format!("last error    {}\n", plain(error));
         }
+
         if let Some(payload) = &content.payload {
             text += &format!("\npayload\n{}\n", plain_lines(&pretty(payload.get())));
         } else if let Some(reason) = &content.unreadable {
@@ -113,6 +122,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
     } else if let Some(name) = &details.name {
         text += &format!("name          {}\n", plain(name));
     }
+
     if let Some(output) = &details.output {
         text += &format!("\noutput\n{}\n", plain_lines(&pretty(output.get())));
     } else if let Some(error) = &details.unreadable_output {
@@ -121,6 +131,7 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
             plain(&error.to_string())
         );
     }
+
     let attempts = attempts(backend.queue(), id).await.unwrap_or_else(|error| {
         say!("note: finished jobs cannot be read: {error}");
         Vec::new()
@@ -132,12 +143,14 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         .as_ref()
         .and_then(|job| job.content.enqueued_at);
     (story.steps, story.attempts, story.errors) = (&steps, &attempts, &details.errors);
+
     let finished = if status.has_ended() && steps.is_empty() && !attempts.is_empty() {
         backend.queue().finished_job(id).await?
     } else {
         None
     };
     let finished = finished.map(|job| Finished::from(job).without_logged_secrets());
+
     text += &timeline::section(&finished.as_ref().map_or(story, Timeline::of_finished));
     output::text(&text)
 }

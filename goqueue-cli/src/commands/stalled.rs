@@ -12,7 +12,7 @@ const CHECK: &str = "batches";
 /// The longest time for the batches, and again for the workflows.
 const TIME: Duration = Duration::from_secs(15);
 
-/// Returns nothing if none is running, or the backend cannot look up jobs.
+/// Returns nothing if no batch or workflow is running, or the backend cannot look up jobs.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     match check(queue).await {
         Ok(findings) => findings,
@@ -27,6 +27,7 @@ async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
     if queue.capabilities().inspect != InspectCapability::Full {
         return Ok(findings);
     }
+
     for kind in ["batch", "workflow"] {
         match timeout(TIME, check_all(queue, kind, &mut findings)).await {
             Ok(checked) => running += checked?,
@@ -37,6 +38,7 @@ async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
             )),
         }
     }
+
     if findings.is_empty() && running > 0 {
         let found = format!("no stalled batch or workflow found among {running} running");
         findings.push(Finding::good(CHECK, found));
@@ -44,11 +46,12 @@ async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Adds a warning for each stalled one of a kind, and returns the number that are running.
+/// Adds a warning for each stalled batch or workflow, depending on `kind`, and returns the number that are running.
 async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> goqueue::Result<u64> {
     let is_batch = kind == "batch";
     let mut running = 0;
     let mut after = None;
+
     loop {
         let request = PageRequest { limit: 100, after };
         let page = if is_batch {
@@ -56,6 +59,7 @@ async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> go
         } else {
             queue.workflows(request).await?
         };
+
         for status in page.items.iter().filter(|status| !status.has_ended()) {
             let id = status.id;
             let name = &status.name;
@@ -64,6 +68,7 @@ async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> go
             } else {
                 queue.workflow_by_id(id).is_stalled().await
             };
+
             running += 1;
             if !matches!(is_stalled, Err(Error::UnknownBatch { .. })) && is_stalled? {
                 findings.push(Finding::warning(
@@ -73,6 +78,7 @@ async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> go
                 ));
             }
         }
+
         after = page.next;
         if after.is_none() {
             return Ok(running);

@@ -35,6 +35,7 @@ async fn by_ids(backend: &Backend, queue: &str, ids: &[JobId]) -> Result {
             say!("note: job `{id}` is not running")
         }
     }
+
     report(stopping)?;
     match ids.len() as u64 - stopping {
         0 => Ok(()),
@@ -48,6 +49,7 @@ async fn by_ids(backend: &Backend, queue: &str, ids: &[JobId]) -> Result {
 async fn by_conditions(backend: &Backend, args: &StopRun) -> Result {
     let jobs = (args.conditions.selector()).select(backend.queue(), args.queues.queue.as_ref());
     let mut running = jobs.state(State::Running).list();
+
     let mut found = BTreeMap::<_, Vec<_>>::new();
     let mut matched = 0;
     while let Some(job) = running.next().await.transpose()? {
@@ -62,9 +64,11 @@ async fn by_conditions(backend: &Backend, args: &StopRun) -> Result {
         }
         found.entry(job.queue().clone()).or_default().push(job.id());
     }
+
     if let Some(queue) = args.queues.queue.as_ref().filter(|_| matched == 0) {
         backend.note_unknown(queue, Guess::Nothing).await;
     }
+
     let what = format!("{} of {}", counted(matched, "run"), args.queues.label());
     if args.dry_run {
         return output::text(&format!("would stop {what}\n"));
@@ -72,7 +76,8 @@ async fn by_conditions(backend: &Backend, args: &StopRun) -> Result {
     if matched > 0 {
         confirm(&format!("this stops {what}"), args.confirm.yes)?;
     }
-    // Only the jobs that were counted, although others may match by now.
+
+    // Only the jobs that were counted are stopped, although others may match by now.
     let mut stopping = 0;
     for (queue, ids) in found {
         stopping += backend
@@ -83,6 +88,7 @@ async fn by_conditions(backend: &Backend, args: &StopRun) -> Result {
             .stop_runs()
             .await?;
     }
+
     report(stopping)
 }
 

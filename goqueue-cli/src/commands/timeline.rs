@@ -22,6 +22,7 @@ pub(super) fn section(story: &Timeline<'_>) -> String {
     {
         return text;
     }
+
     for (at, event) in events {
         let (title, details) = match event {
             Event::Enqueued => ("enqueued".into(), Vec::new()),
@@ -47,6 +48,7 @@ pub(super) fn section(story: &Timeline<'_>) -> String {
                 Vec::from_iter(why.map(String::from)),
             ),
         };
+
         text += &format!(
             "  {:20}  {}\n",
             at.map(time).unwrap_or_default(),
@@ -58,6 +60,7 @@ pub(super) fn section(story: &Timeline<'_>) -> String {
                 .map(|line| format!("{:26}{}\n", "", plain(line))),
         );
     }
+
     format!("\ntimeline\n{text}")
 }
 
@@ -76,6 +79,7 @@ fn attempt(attempt: &Attempt) -> (String, Vec<String>) {
         attempt.label(),
         attempt.worker
     );
+
     let log = attempt.log.iter();
     let mut lines = Vec::from_iter(
         log.map(|line| format!("{} {:<5} {}", attempt.offset(line), line.level, line.text)),
@@ -87,5 +91,6 @@ fn attempt(attempt: &Attempt) -> (String, Vec<String>) {
         ));
     }
     lines.extend(attempt.error.iter().map(|error| format!("error: {error}")));
+
     (title, lines)
 }

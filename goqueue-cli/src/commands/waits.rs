@@ -46,11 +46,13 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
     let queue = backend.queue();
     let key = &args.key;
     reserved::check_signal(key)?;
+
     let waiters = if args.delete {
         Vec::new()
     } else {
         queue.waiting_for(key, false, usize::MAX).await?
     };
+
     let value = parse("signal", key, args.value.as_deref())?;
     let keep = args.keep.unwrap_or(DEFAULT_KEEP);
     let is_changed = match (args.dry_run, args.delete) {
@@ -58,6 +60,7 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
         (_, true) => queue.delete_signal(key).await?,
         _ => queue.signal(key, value).keep(keep).await?,
     };
+
     let all = waiters.len();
     let jobs = &waiters[..waiters.len().min(LISTED)];
     let whom = format!("signal `{key}` to {}", counted(all as u64, "waiting job"));
@@ -87,6 +90,7 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
             );
         }
     }
+
     match (is_changed || args.dry_run, args.delete) {
         (true, _) => Ok(()),
         (false, true) => Err(Failure::new(format!("there is no signal `{key}`"))),
@@ -112,6 +116,7 @@ pub(super) async fn send(backend: &Backend, args: &Send) -> Result {
         message = message.id(id);
     }
     let is_new = message.await?;
+
     if args.output.json {
         return output::json(&json!(Sent {
             key,
@@ -141,6 +146,7 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
             "`--from-step` needs the ID of exactly one dead letter",
         ));
     };
+
     let missing = || {
         Failure::new(format!(
             "queue `{queue}` has no dead letter `{id}`, or a live job has its unique key"
@@ -151,6 +157,7 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         .dead_letter(queue, id)
         .await?
         .ok_or_else(missing)?;
+
     let repeated = match backend.queue().steps_from(id, step).await {
         Err(error @ goqueue::Error::Invalid { .. }) => {
             let steps = backend.queue().steps(id).await?;
@@ -168,6 +175,7 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         repeated => repeated?,
     };
     let repeated = Vec::from_iter(repeated.into_iter().map(Step::from));
+
     let dry_run = args.which.dry_run;
     if !args.output.json {
         output::text(&format!(
@@ -175,9 +183,11 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
             lines(&repeated)
         ))?;
     }
+
     if !dry_run && !backend.queue().retry_from(queue.as_str(), id, step).await? {
         return Err(missing());
     }
+
     if args.output.json {
         let mut change = goqueue::select::Details::default();
         change.is_dry = dry_run;
@@ -185,6 +195,7 @@ pub(super) async fn retry_from(backend: &Backend, args: &Retry, step: &str) -> R
         change.changed.done = (!dry_run).into();
         return output::json(&Outcome::new(&change, Some(queue), false));
     }
+
     let verb = if dry_run { "would retry" } else { "retried" };
     output::text(&format!(
         "{verb} dead letter `{id}` from step `{}`\n",
@@ -200,6 +211,7 @@ pub(super) async fn steps(backend: &Backend, job: JobId) -> Result<Vec<Step>> {
 fn lines(steps: &[Step]) -> String {
     let width = steps.iter().map(|step| step.name.chars().count()).max();
     let width = width.unwrap_or_default();
+
     let mut text = String::new();
     for step in steps {
         let detail = cut(step.detail());

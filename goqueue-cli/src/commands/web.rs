@@ -16,8 +16,9 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, args: Web) -> Result {
-    // Its error has advice.
+    // Fails with advice if the backend cannot be inspected.
     backend.inspect()?;
+
     let listener = TcpListener::bind(args.listen).await.map_err(|error| {
         let failure = Failure::new(format!("failed to listen on {}: {error}", args.listen));
         match error.kind() {
@@ -26,6 +27,7 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
         }
     })?;
     let address = listener.local_addr()?;
+
     let warning = args.warning();
     let hides_payloads = args.hide_payloads;
     let mut access = access(args);
@@ -33,12 +35,15 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
         say!("warning: {warning}");
         access = access.with_warning(warning);
     }
+
     let mut dashboard = Dashboard::new(backend.queue(), access);
     if hides_payloads {
         dashboard = dashboard.hide_payloads();
     }
+
     output::text(&format!("http://{address}/\n"))?;
     say!("note: Ctrl-C stops the dashboard");
+
     let server = axum::serve(listener, Router::new().fallback_service(dashboard));
     let served = server.with_graceful_shutdown(goqueue::shutdown_signal());
     served
@@ -51,6 +56,7 @@ fn access(args: Web) -> Access {
     if let Some(password) = &password {
         warn_if_short("the dashboard's password", password);
     }
+
     let right = if args.read_only {
         Right::Read
     } else {

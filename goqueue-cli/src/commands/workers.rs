@@ -1,3 +1,5 @@
+//! `goqueue workers`
+
 use std::time::Duration;
 
 use crate::{
@@ -17,9 +19,11 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     if output.json {
         return output::json(&json::Workers { workers });
     }
+
     if workers.is_empty() {
         say!("note: no worker is running, or it started less than five seconds ago");
     }
+
     let mut table = Table::new(&[
         "HOST",
         ">PROCESS",
@@ -47,5 +51,6 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
             &queues.join(" "),
         ]);
     }
+
     table.print()
 }

@@ -80,11 +80,13 @@ impl Table {
                 .max()
                 .unwrap_or_default()
         };
+
         let is_text = !self.names[last].starts_with('>');
         let room = width.filter(|_| is_text).map(|width| {
             let others: usize = (0..last).map(|at| widest(at) + 2).sum();
             width.saturating_sub(others + 1).max(NARROWEST)
         });
+
         let mut text = String::new();
         let mut rows = self.rows.iter();
         for line in self.laid_out(room).lines() {
@@ -96,11 +98,13 @@ impl Table {
                 _ => text += line,
             }
             text.push('\n');
+
             if let Some(note) = row.and_then(|row| row.note.as_deref()) {
                 let most = width.map_or(usize::MAX, |width| width * NOTE_LINES - 2);
                 text += &format!("  {}\n", shortened(note, most));
             }
         }
+
         text
     }
 
@@ -116,6 +120,7 @@ impl Table {
         } else {
             table.force_no_tty();
         }
+
         let last = self.names.len() - 1;
         let is_number = |at: usize| self.names[at].starts_with('>');
         let head = self.names.iter().map(|name| {
@@ -127,6 +132,7 @@ impl Table {
             }
         });
         table.set_header(Row::from(head.collect::<Vec<_>>()));
+
         for row in &self.rows {
             let cells = row.cells.iter().enumerate().map(|(at, (text, look))| {
                 // Laying out a payload of megabytes takes many seconds.
@@ -144,6 +150,7 @@ impl Table {
             cells.max_height(1);
             table.add_row(cells);
         }
+
         for (at, column) in table.column_iter_mut().enumerate() {
             column.set_padding((0, if at == last { 0 } else { 2 }));
             if is_number(at) {
@@ -158,6 +165,7 @@ impl Table {
                 column.set_constraint(ColumnConstraint::UpperBoundary(Width::Fixed(room)));
             }
         }
+
         table
     }
 }
@@ -209,6 +217,7 @@ a-longer-name      3  x y
         table.plain_row(&["1", "{}"]);
         table.note(&"n".repeat(100));
         table.plain_row(&["2", "{}"]);
+
         let with = |note: &str| format!("ID  PAYLOAD\n1   {{}}\n  {note}\n2   {{}}\n");
         assert_eq!(table.lines(None), with(&"n".repeat(100)));
         assert_eq!(table.lines(Some(20)), with(&("n".repeat(57) + "…")));
@@ -219,6 +228,7 @@ a-longer-name      3  x y
         let mut table = Table::new(&["ID", "PAYLOAD"]);
         let payload = "x".repeat(5_000_000);
         table.plain_row(&["1", &payload]);
+
         assert_eq!(table.lines(None), format!("ID  PAYLOAD\n1   {payload}\n"));
         assert_eq!(
             table.lines(Some(20)).lines().last(),

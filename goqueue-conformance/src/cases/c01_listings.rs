@@ -14,12 +14,14 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
     let (Some(inspect), InspectCapability::Full) = (client.inspect(), b.can().inspect) else {
         return not_applicable("the backend cannot list jobs");
     };
+
     let ordered = || NewJob {
         ordering_key: b.can().ordering.then(|| "k".into()),
         ..client.job("ordered")
     };
     let running = vec![client.store(ordered()).await];
     client.take_one().await;
+
     let mut ready = Vec::new();
     let mut scheduled = Vec::new();
     for n in 0..6 {
@@ -40,6 +42,7 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
                 .await,
         );
     }
+
     for (state, expected) in [
         (JobState::Ready, ready),
         (JobState::Scheduled, scheduled),
@@ -58,6 +61,7 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
                 break;
             }
         }
+
         found.sort_unstable();
         promise!(found == expected, "the {state} jobs are {expected:?}"; "{found:?}");
     }

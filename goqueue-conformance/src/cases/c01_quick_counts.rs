@@ -15,6 +15,7 @@ pub(crate) async fn quick_counts_of_a_short_queue_are_exact(h: &dyn Harness) {
     let (Some(inspect), InspectCapability::Full) = (client.inspect(), can) else {
         return not_applicable("the backend cannot tell all states apart");
     };
+
     let ordered = || NewJob {
         ordering_key: b.can().ordering.then(|| "k".into()),
         ..client.job("ordered")
@@ -22,6 +23,7 @@ pub(crate) async fn quick_counts_of_a_short_queue_are_exact(h: &dyn Harness) {
     let later = |job| NewJob { delay: FAR, ..job };
     client.put("dead").await;
     client.dead_letter(&client.take_one().await.lease).await;
+
     let jobs = [
         ordered(),
         ordered(),
@@ -34,6 +36,7 @@ pub(crate) async fn quick_counts_of_a_short_queue_are_exact(h: &dyn Harness) {
         client.push_all(jobs.to_vec()).await;
     }
     client.take_one().await;
+
     let counts = inspect.quick_stats(&client.queue).await;
     let is_right = counts.as_ref().is_ok_and(|counts| {
         counts.is_exact()

@@ -47,6 +47,7 @@ impl Test {
                 .lease(FAR);
             worker.build()?.drain().await
         });
+
         promise!(
             report.as_ref().is_ok_and(|report| report.finished == 1),
             "each runtime can enqueue a job and run it";
@@ -64,6 +65,7 @@ pub(crate) async fn one_queue_serves_runtimes_that_come_and_go(h: &dyn Harness) 
                 Test::new().use_queue(b, queue, &format!("q{number}"));
             }
         };
+
         thread::scope(|scope| {
             let threads = (0..THREADS).map(|first| scope.spawn(move || tests(first)));
             for thread in Vec::from_iter(threads) {
@@ -79,9 +81,11 @@ pub(crate) async fn a_runtime_that_stands_still_holds_up_no_other(h: &dyn Harnes
         let first = Test::new();
         let second = Test::new();
         let queue = &first.connect(b);
+
         first.use_queue(b, queue, "a");
         second.use_queue(b, queue, "b");
         first.use_queue(b, queue, "c");
+
         drop(first);
         second.use_queue(b, queue, "d");
     });

@@ -118,6 +118,7 @@ struct NewNode {
 pub(super) async fn create_batch(call: Call) -> Reply {
     let given: NewBatch = call.json()?;
     let batch = builder!(call, batch, given);
+
     let Members { jobs } = call.json()?;
     let job = |json: &RawValue| {
         serde_json::from_str::<NewJob>(json.get())
@@ -126,7 +127,8 @@ pub(super) async fn create_batch(call: Call) -> Reply {
             .ok()
     };
     debug_assert_eq!(jobs.len(), given.jobs.len());
-    // Each has been checked.
+
+    // `ValidJob` has checked each job, so `filter_map` drops none.
     let id = batch
         .enqueue_all(jobs.into_iter().filter_map(job))
         .await?
@@ -141,6 +143,7 @@ pub(super) async fn create_batch(call: Call) -> Reply {
 pub(super) async fn create_workflow(call: Call) -> Reply {
     let given: NewWorkflow = call.json()?;
     let mut flow = builder!(call, workflow, given);
+
     let mut ids = BTreeMap::new();
     for node in given.jobs.0 {
         let find = |name: String| {
@@ -154,6 +157,7 @@ pub(super) async fn create_workflow(call: Call) -> Reply {
                 .copied()
                 .ok_or_else(|| Problem::bad_request(detail()))
         };
+
         let mut job = flow.add(&node.name, node.job.traced(&call)?);
         for name in items(node.after) {
             job = job.after(find(name)?);
@@ -163,6 +167,7 @@ pub(super) async fn create_workflow(call: Call) -> Reply {
         }
         ids.insert(node.name, job.id());
     }
+
     let id = flow.enqueue().await?.id();
     created(json!({ "id": id }))
 }
@@ -184,16 +189,19 @@ struct Filter {
 }
 
 async fn list(what: &str, call: &Call) -> Reply {
-    /// How many a page reads at most.
+    /// The most batches or workflows that are checked for one page.
     const CHECKED: u64 = 20_000;
+
     let given: Filter = call.query()?;
     let state = given.state.map(|state| state.parse()).transpose()?;
     let ages = [given.older_than_ms, given.newer_than_ms].map(|age| age.map(Into::into));
     let filter = filter(state, [given.tag, given.name], ages);
+
     let found = call
         .backend()
         .find_batches(what == "workflows", &filter, call.page()?, CHECKED);
     let (page, _) = found.await?;
+
     let all = Vec::from_iter(page.items.iter().map(status_json));
     ok(json!({ what: all, "more": page.next.is_some(), "next": page.next }))
 }

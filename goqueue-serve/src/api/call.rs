@@ -43,6 +43,7 @@ impl Call {
         let (mut parts, body) = request.into_parts();
         shared.guard.check(&parts, right)?;
         query::check(&parts.uri, parameters)?;
+
         let path = RawPathParams::from_request_parts(&mut parts, &()).await;
         let path = path.map_err(|_| Problem::bad_request("expected a path in UTF-8"))?;
         let body = if right.changes() {
@@ -50,6 +51,7 @@ impl Call {
         } else {
             body::Content::default()
         };
+
         Ok(Self {
             shared,
             parts,
@@ -68,7 +70,7 @@ impl Call {
         &self.shared.queue
     }
 
-    /// Returns a parameter of the path. Those of an outer router come first.
+    /// Returns a parameter of the path. Takes the last match, since the parameters of an outer router come first.
     pub(super) fn param(&self, name: &str) -> &str {
         let found = self.path.iter().filter(|(known, _)| *known == name).last();
         found.map_or("", |(_, value)| value)
@@ -108,6 +110,7 @@ impl Call {
             let detail = format!("invalid `limit`: expected 1 to {LARGEST_PAGE}, got {limit}");
             return Err(Problem::bad_request(detail));
         }
+
         if after
             .as_ref()
             .is_some_and(|after| after.contains(char::is_control))
@@ -116,6 +119,7 @@ impl Call {
                 "invalid `after`: expected the `next` of a page",
             ));
         }
+
         Ok(PageRequest { limit, after })
     }
 
@@ -141,12 +145,14 @@ impl Call {
         let Some(key) = self.parts.headers.get("idempotency-key") else {
             return Ok(None);
         };
-        // The draft of the IETF puts it in quotes, and most clients do not.
+
+        // The IETF draft puts the key in quotes, and most clients do not.
         let key = key.to_str().unwrap_or_default();
         let key = key
             .strip_prefix('"')
             .and_then(|key| key.strip_suffix('"'))
             .unwrap_or(key);
+
         if (1..=LONGEST_KEY).contains(&key.len()) && !key.contains('\t') {
             return Ok(Some(key));
         }

@@ -39,6 +39,7 @@ pub(super) async fn list_dead_letters(call: Call) -> Reply {
     let queue = call.queue()?;
     let backend = call.backend();
     let selector = call.query::<Conditions>()?.selector()?;
+
     let deployed = job::Deployed::read(backend).await;
     let letter = |found: SelectedJob| Some(deployed.dead_letter(found.dead()?));
     let page = call.read_page(|page| async {
@@ -48,6 +49,7 @@ pub(super) async fn list_dead_letters(call: Call) -> Reply {
         ))
     });
     let page = page.await?;
+
     ok(json::DeadLetters {
         queue: queue.to_string(),
         dead_letters: page.items,
@@ -75,6 +77,7 @@ pub(super) async fn retry_dead_letter(call: Call) -> Reply {
     let queue = call.queue()?;
     let id = call.id::<JobId>()?;
     let inspect = call.backend().inspect()?;
+
     if inspect
         .requeue_dead(&queue, Selection::Ids(vec![id]))
         .await?
@@ -82,6 +85,7 @@ pub(super) async fn retry_dead_letter(call: Call) -> Reply {
     {
         return changed(&call, 1, 1);
     }
+
     inspect
         .dead_letter(&queue, id)
         .await?
@@ -100,6 +104,7 @@ pub(super) async fn retry_dead_letters(call: Call) -> Reply {
             "expected no body; `/v1/jobs/retry` takes conditions",
         ));
     }
+
     let queue = call.queue()?;
     let inspect = call.backend().inspect()?;
     let matched = inspect.quick_stats(&queue).await?.stats.dead;

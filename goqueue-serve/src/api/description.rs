@@ -51,6 +51,7 @@ impl Description {
             .map(|right| json!({ "token": [right.as_str()] }))
             .collect();
         operation["tags"] = json!([path.split('/').nth(2)]);
+
         let names = path
             .split('/')
             .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
@@ -63,6 +64,7 @@ impl Description {
             .filter_map(|one| Some(one["name"].as_str()?.to_owned()))
             .collect();
         operation["parameters"] = names.map(parameter).chain(own).collect();
+
         // OpenAPI 3.1 has no field for the data of an event.
         if let Some(stream) = operation.pointer_mut("/responses/200/content/text~1event-stream") {
             let data = match handler {
@@ -72,6 +74,7 @@ impl Description {
             let schema = |name: &str| json!({ "$ref": format!("#/components/schemas/{name}") });
             stream["x-events"] = json!({ "status": schema(data), "problem": schema("Problem") });
         }
+
         let of_changes: &[u16] = if method == Method::GET {
             &[]
         } else {
@@ -83,6 +86,7 @@ impl Description {
                 "content": { PROBLEM_JSON: { "schema": { "$ref": "#/components/schemas/Problem" } } },
             });
         }
+
         (method, path.clone(), in_query)
     }
 
@@ -104,5 +108,6 @@ fn parameter(name: &str) -> Value {
         "name" => "The name of the schedule.",
         _ => "The key of the signal or message.",
     };
+
     json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema })
 }

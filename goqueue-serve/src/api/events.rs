@@ -47,13 +47,15 @@ pub(super) struct JobEvent {
 pub(super) async fn watch_job(call: Call) -> Reply {
     let job = call.job()?;
     let permit = permit(&call)?;
+
     let mut updates = job.watch();
     let first = updates
         .try_next()
         .await?
         .filter(|first| *first != JobStatus::Gone);
     let first = job_event(job.clone(), first.ok_or_else(|| call.unknown_job())?).await?;
-    // Boxed, so that a stream which waits has no room for it.
+
+    // The future is boxed, so that an idle stream does not reserve memory for it.
     let rest = updates.and_then(move |status| Box::pin(job_event(job.clone(), status)));
     open(&call, permit, first, rest.boxed())
 }
@@ -128,7 +130,8 @@ fn open(
     let events = stream::iter([first])
         .chain(rest)
         .map(Ok::<_, std::convert::Infallible>);
-    // nginx would otherwise collect the events.
+
+    // nginx would otherwise buffer the events.
     let unbuffered = [("x-accel-buffering", "no")];
     Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::new())).into_response())
 }

@@ -40,6 +40,7 @@ struct Filter {
 pub(super) async fn list_finished_jobs(call: Call) -> Reply {
     let filter: Filter = call.query()?;
     let outcome = filter.outcome.as_deref().map(str::parse).transpose()?;
+
     let page = call.read_page(|page| {
         let mut query = call.backend().finished().limit(page.limit);
         query = set(query, filter.tag.clone(), FinishedQuery::tag);
@@ -49,6 +50,7 @@ pub(super) async fn list_finished_jobs(call: Call) -> Reply {
         query = set(query, filter.since.map(|time| time.0), FinishedQuery::since);
         query = set(query, filter.until.map(|time| time.0), FinishedQuery::until);
         query = set(query, page.after, FinishedQuery::after);
+
         async {
             Ok(pages::filter_map(query.await?, |job| {
                 Some(Finished::from(job))
@@ -56,6 +58,7 @@ pub(super) async fn list_finished_jobs(call: Call) -> Reply {
         }
     });
     let page = page.await?;
+
     ok(FinishedPage {
         jobs: page.items,
         next: page.next,

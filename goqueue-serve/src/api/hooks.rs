@@ -29,6 +29,7 @@ pub(super) fn describe(all: &mut Value) {
     {
         all["components"]["schemas"][name] = schema.clone();
     }
+
     let header = |name: &str, required: bool, text: &str| json!({ "name": name, "in": "header", "required": required, "description": text, "schema": { "type": "string" } });
     let callback = json!({
         "operationId": "call_back",
@@ -45,6 +46,7 @@ pub(super) fn describe(all: &mut Value) {
             ("503", "Repeat the callback"),
         ]),
     });
+
     all["webhooks"]["job"]["post"] = json!({
         "operationId": "run_job",
         "summary": "Run a job",

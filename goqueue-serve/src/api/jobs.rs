@@ -55,10 +55,12 @@ pub(super) async fn enqueue(call: Call) -> Reply {
         queue: queue.to_string(),
         duplicate: stored.is_duplicate(),
     };
+
     if !call.body.trim_ascii_start().starts_with(b"[") {
         let job = prepare(&call, &queue, 0, call.json()?)?;
         return created(reply(job.await?));
     }
+
     let AtMost::<NewJob, MOST_JOBS>(jobs) = call.json()?;
     let jobs = jobs.into_iter().enumerate();
     let jobs: Result<Vec<_>, _> = jobs
@@ -73,17 +75,20 @@ fn prepare(call: &Call, queue: &QueueName, at: usize, job: NewJob) -> Result<Enq
         let detail = format!("expected the queue of the path, `{queue}`, got `{other}`");
         return Err(Problem::bad_request(detail));
     }
+
     let is_unique = job.is_unique();
     let job = job.traced(call)?.queue(queue.as_str());
     let Some(key) = call.idempotency_key()? else {
         return Ok(job);
     };
-    // It becomes the unique key, which the backend takes in the same step as it stores the job. So no crash can separate them.
+
+    // The idempotency key becomes the unique key, which the backend takes in the same step as it stores the job. So no crash can separate them.
     if is_unique {
         return Err(Problem::bad_request(
             "expected either an `Idempotency-Key` or a unique key, got both; `unique_for_ms` makes a unique key safe to repeat",
         ));
     }
+
     let hold = match call.backend().capabilities().unique {
         UniqueCapability::Window(longest) => longest.min(IDEMPOTENT_FOR),
         _ => IDEMPOTENT_FOR,
@@ -111,6 +116,7 @@ pub(super) async fn list_jobs(call: Call) -> Reply {
     let state = state.as_deref().unwrap_or("ready");
     let selector = call.query::<Conditions>()?.selector()?;
     let states = State::parse_live(state)?;
+
     let deployed = job::Deployed::read(backend).await;
     let row = |found: SelectedJob| json::Row::of(&found, |info| deployed.job(info));
     let page = call.read_page(|page| async {
@@ -120,6 +126,7 @@ pub(super) async fn list_jobs(call: Call) -> Reply {
         ))
     });
     let page = page.await?;
+
     ok(json::Rows {
         queue: queue.as_str(),
         state,
@@ -137,6 +144,7 @@ pub(super) async fn get_job(call: Call) -> Reply {
     if status == JobStatus::Gone {
         return Err(call.unknown_job());
     }
+
     // Not all backends can look up jobs; then the status is all there is.
     let info = job.info().await.ok().flatten();
     let shown = json::Shown {
@@ -148,12 +156,14 @@ pub(super) async fn get_job(call: Call) -> Reply {
             None => None,
         },
     };
+
     let mut all = json::Detailed::new(shown, &status, job.details().await?);
     all.explain(call.backend(), info.as_ref()).await?;
     if !status.has_ended() || matches!(status, JobStatus::Dead { .. }) {
         let steps = call.backend().steps(job.id()).await?;
         all.steps = steps.into_iter().map(Into::into).collect();
     }
+
     ok(all)
 }
 

@@ -100,8 +100,7 @@ impl Api {
         self
     }
 
-    /// Ends the streams of events of all clones, and later ones after their first event. Call it when the server begins to shut
-    /// down, or it waits for them.
+    /// Ends the event streams of all clones. Streams that are opened later end after their first event. Call this when the server begins to shut down; otherwise the server waits for the streams.
     pub fn close_streams(&self) {
         self.0.closed.cancel();
     }

@@ -16,7 +16,7 @@ use crate::{
     problem::Problem,
 };
 
-/// Tags as they are read. The core has a lower limit for different ones.
+/// The tags of a request. The core has a lower limit on the number of distinct tags.
 pub(super) type Tags = Option<AtMost<String, 1_000>>;
 
 /// A job to enqueue.
@@ -97,6 +97,7 @@ impl Retry {
             let detail = format!("invalid `jitter`: expected 0 to 1, got {jitter}");
             return Err(Problem::bad_request(detail));
         }
+
         let policy = RetryPolicy::exponential(self.initial_delay_ms.into()).jitter(jitter);
         let policy = set(policy, self.multiplier, RetryPolicy::multiplier);
         Ok(set(
@@ -124,6 +125,7 @@ impl NewJob {
                 headers.extend(given);
             }
         }
+
         self.into_enqueue(call.backend())
     }
 
@@ -139,6 +141,7 @@ impl NewJob {
         if self.unique_key.is_some() && self.unique_by.is_some() {
             return conflict("`unique_key` or `unique_by`");
         }
+
         reserved::check_job(
             &self.name,
             self.unique_key.as_deref(),
@@ -149,6 +152,7 @@ impl NewJob {
 
     pub(super) fn into_enqueue(self, backend: &Queue) -> Result<Enqueue, Problem> {
         self.check()?;
+
         let time = |millis: Option<Millis>| millis.map(Duration::from);
         let payload = self.payload.unwrap_or_else(|| RawValue::NULL.to_owned());
         let mut job = backend.enqueue_raw(self.name, payload);
@@ -168,6 +172,7 @@ impl NewJob {
             Enqueue::retry,
         );
         job = set(job, self.priority, Enqueue::priority);
+
         job = set(job, self.unique_key, Enqueue::unique_key);
         job = set(job, self.unique_by, Enqueue::unique_by);
         job = set(job, time(self.unique_for_ms), Enqueue::unique_for);
@@ -179,10 +184,12 @@ impl NewJob {
             Enqueue::group_concurrency,
         );
         job = set(job, self.group_rate, Enqueue::group_rate);
+
         job = items(self.tags).fold(job, Enqueue::tag);
         for (name, value) in self.headers.into_iter().flatten() {
             job = job.header(name, value);
         }
+
         Ok(if self.replace == Some(true) {
             job.replace()
         } else {

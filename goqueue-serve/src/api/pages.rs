@@ -10,9 +10,9 @@ use tokio::sync::Semaphore;
 use super::Call;
 use crate::problem::Problem;
 
-/// A page ends with the entries at which it reaches this size.
+/// A page ends once its entries reach this size.
 const BYTES: usize = 4 << 20;
-/// The most entries per call. They may be far larger than those before them.
+/// The most entries per call. The number is small, since the next entries may be far larger than the earlier ones.
 const STEP: usize = 16;
 
 static READERS: Semaphore = Semaphore::const_new(2);
@@ -25,15 +25,18 @@ impl Call {
     ) -> Result<Page<T>, Problem> {
         let asked = self.page()?;
         let _turn = READERS.acquire().await;
-        // Other backends only return a sample, which has no next page.
+
+        // Backends without full inspection only return a sample, which has no next page.
         if self.backend().capabilities().inspect != InspectCapability::Full {
             return Ok(read(asked).await?);
         }
+
         let mut items = Vec::new();
         let mut next = asked.after;
         let mut bytes = 0;
         let mut largest = 1;
         let mut step = 2;
+
         loop {
             let limit = step.min(asked.limit - items.len());
             let page = read(PageRequest { limit, after: next }).await?;
@@ -41,6 +44,7 @@ impl Call {
                 let size = serde_json::to_vec(item).map_or(0, |json| json.len());
                 (bytes, largest) = (bytes + size, size.max(largest));
             }
+
             let is_short = page.items.len() < limit;
             items.extend(page.items);
             (next, step) = (page.next, (BYTES.saturating_sub(bytes) / largest).min(STEP));

@@ -5,11 +5,11 @@ use url::form_urlencoded;
 
 use crate::problem::Problem;
 
-/// The parameters of all routes, and the words that callers may take for some.
+/// The parameters of all routes, and the words that callers may mistake for parameters.
 const LIKELY: &str = "after cursor delay_ms dry_run error filter group id job keep keep_ms key limit name newer_than next offset \
                       older_than outcome page page_size payload per_page prefix priority queue search since state status tag until";
 
-/// Returns whether two names differ by little more than case, punctuation, a plural or a slip.
+/// Returns whether two names differ by little more than case, punctuation, a plural or a typo.
 fn is_near(given: &str, known: &str) -> bool {
     let plain = |name: &str| {
         name.to_ascii_lowercase()
@@ -17,11 +17,12 @@ fn is_near(given: &str, known: &str) -> bool {
     };
     let given = plain(given);
     let known = plain(known);
+
     let slips = usize::from(known.len() > 2) + usize::from(known.len() > 6);
     given.len().abs_diff(known.len()) <= slips && strsim::osa_distance(&given, &known) <= slips
 }
 
-/// Leaves other parameters alone, such as those that a browser or a gateway adds.
+/// Refuses an unknown parameter that resembles one of `own` or `LIKELY`. Ignores other parameters, such as those that a browser or a gateway adds.
 pub(super) fn check(uri: &Uri, own: &[String]) -> Result<(), Problem> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     for (name, _) in pairs.filter(|(name, _)| !own.iter().any(|own| own == name)) {
@@ -35,6 +36,7 @@ pub(super) fn check(uri: &Uri, own: &[String]) -> Result<(), Problem> {
             "unknown parameter `{name}`: expected {expected}"
         )));
     }
+
     Ok(())
 }
 
@@ -50,6 +52,7 @@ pub(super) fn with_escaped_key(uri: &Uri) -> Option<Uri> {
         _ => return None,
     };
     let (key, action) = Some(rest.split_at(end)).filter(|(key, _)| key.contains('/'))?;
+
     let key = key.replace('/', "%2F");
     let query = uri.query().unwrap_or_default();
     format!("/v1/{kind}/{key}{action}?{query}").parse().ok()

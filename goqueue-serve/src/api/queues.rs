@@ -70,6 +70,7 @@ pub(super) async fn pause_queue(call: Call) -> Reply {
         call.json()?
     };
     let given = given.unwrap_or_default();
+
     if given
         .reason
         .iter()
@@ -79,6 +80,7 @@ pub(super) async fn pause_queue(call: Call) -> Reply {
         let detail = format!("expected `reason` and `by` of at most {LONGEST_TEXT} bytes");
         return Err(Problem::bad_request(detail));
     }
+
     let mut pause = call.backend().pause(call.queue()?);
     pause = set(
         pause,

@@ -1,4 +1,4 @@
-//! The handlers, and the right that each one needs. Method and path are those of its description, so the two cannot differ.
+//! The handlers, and the right that each one needs. A handler's method and path come from its OpenAPI description, so the routes and the description cannot differ.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -57,7 +57,7 @@ routes! {
         schedules::run_schedule, schedules::pause_schedule, schedules::resume_schedule;
 }
 
-/// The same for every `Api`, which adds its state to each request.
+/// The router that all `Api`s share. Each `Api` adds its own state to the request.
 pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     let mut description = Description::new(&Generated::openapi());
     let mut router = Router::new();
@@ -68,6 +68,7 @@ pub(super) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
             move |request: Request| answer(request, right, Arc::clone(&parameters), handler);
         router = router.route(&path, on(method, answer));
     }
+
     let json = Bytes::from(description.to_json());
     let json = ([(header::CONTENT_TYPE, "application/json")], json);
     router
@@ -85,6 +86,7 @@ async fn answer(
 ) -> Reply {
     let shared: Option<Arc<Shared>> = request.extensions_mut().remove();
     let call = Call::read(shared.expect("added by `Api`"), request, right, &parameters).await?;
+
     // New jobs and signals are too many for a log that is always on.
     let is_logged = right == Right::Admin || (right.changes() && tracing::enabled!(Level::DEBUG));
     let change = is_logged.then(|| call.summary());
@@ -98,6 +100,7 @@ async fn answer(
         let detail = format!("no answer from the backend within {TIMEOUT:?}");
         Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail))
     });
+
     if let Some((request, token)) = change {
         let status = reply
             .as_ref()
@@ -108,6 +111,7 @@ async fn answer(
             _ => tracing::debug!(request, token, status, "change through the API"),
         }
     }
+
     reply
 }
 

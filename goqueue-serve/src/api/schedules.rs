@@ -84,10 +84,12 @@ pub(super) async fn set_schedule(call: Call) -> Reply {
     rule = set(rule, given.jitter_ms.map(Into::into), Schedule::jitter);
     rule = set(rule, given.catch_up, Schedule::catch_up);
     rule = set(rule, given.overlap, Schedule::overlap);
+
     let job = given.job.into_enqueue(call.backend())?;
     call.backend()
         .set_schedule(call.param("name"), rule, job)
         .await?;
+
     get_schedule(call).await
 }
 

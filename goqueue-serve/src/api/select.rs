@@ -56,7 +56,7 @@ macro_rules! with_conditions {
         impl $name {
             pub(super) fn selector(&self) -> Result<Selector, Problem> {
                 let texts = [&self.name, &self.tag, &self.group, &self.error];
-                // It is most likely an unset variable, and an empty error would match all.
+                // An empty text most likely comes from an unset variable, and an empty `error` would match all jobs.
                 if texts.into_iter().flatten().any(String::is_empty) {
                     return Err(Problem::bad_request("expected some text in each condition, got none"));
                 }
@@ -109,6 +109,7 @@ impl Call {
             .select(self.backend(), Some(&self.queue()?))
             .states(states.iter().copied());
         let mut listing = jobs.listing(page.after.as_deref()).await?.in_one_pass();
+
         let mut items = Vec::new();
         while items.len() < page.limit
             && began.elapsed() < LIST_TIME
@@ -116,6 +117,7 @@ impl Call {
         {
             items.extend(jobs);
         }
+
         let next = listing.position();
         Ok(Page { items, next })
     }
@@ -127,23 +129,27 @@ async fn change(call: &Call, action: Action) -> Reply {
     let began = Instant::now();
     let selector = given.selector()?;
     let is_dry = given.dry_run == Some(true);
+
     if selector.is_empty() && given.state.is_none() {
         return Err(Problem::bad_request(
             "expected a condition such as `tag` or `state`, got none",
         ));
     }
+
     let queue = given.queue.map(QueueName::new).transpose()?;
     let state = given
         .state
         .map(|state| state.parse::<State>())
         .transpose()?;
     let states = state.as_ref().map_or(action.states(), std::slice::from_ref);
+
     let after = given.after.as_deref();
     if after.is_some_and(|after| after.contains(char::is_control)) {
         return Err(Problem::bad_request(
             "invalid `after`: expected the `next` of a reply",
         ));
     }
+
     let jobs = selector
         .select(backend, queue.as_ref())
         .states(states.iter().copied());
@@ -156,6 +162,7 @@ async fn change(call: &Call, action: Action) -> Reply {
     if !is_dry && action != Action::RunNow {
         change.details.most = MOST_CHOSEN;
     }
+
     // The cursor of the reply has no ids: it is the last position at which no chosen job was left.
     let mut next = change.position();
     while began.elapsed() < CHANGE_TIME && change.step().await? {
@@ -165,6 +172,7 @@ async fn change(call: &Call, action: Action) -> Reply {
         if change.left() == 0 {
             next = change.position();
         }
+
         if is_enough || began.elapsed() >= SEARCH_TIME {
             if change.left() == 0 {
                 break;
@@ -172,6 +180,7 @@ async fn change(call: &Call, action: Action) -> Reply {
             change.stop_choosing();
         }
     }
+
     let mut reply = json!(Outcome::new(
         &change.details,
         queue.as_ref(),

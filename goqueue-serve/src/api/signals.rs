@@ -40,6 +40,7 @@ pub(super) async fn send_signal(call: Call) -> Reply {
     let key = call.param("key");
     let Keep { keep_ms } = call.query()?;
     reserved::check_signal(key)?;
+
     let keep = keep_ms.map(Into::into);
     let is_first = set(
         call.backend().signal(key, value(&call)?),

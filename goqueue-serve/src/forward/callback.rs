@@ -64,10 +64,12 @@ impl Callbacks {
             let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "expected POST");
             return Ok(([(header::ALLOW, "POST")], problem).into_response());
         }
+
         let token = head.uri.path().rsplit('/').next().unwrap_or_default();
         let query = head.uri.query().unwrap_or_default();
         let verified = self.tokens.verify(&self.queue, token, query).await?;
         let (request, ticket) = verified.ok_or_else(|| Problem::not_found("no such callback"))?;
+
         let needs_output = ticket.as_ref().is_none_or(Ticket::needs_output);
         let callback = Callback::parse(&body::read_start(content, LARGEST).await?, needs_output);
         let (answer, problem) = match (callback, &ticket) {
@@ -93,6 +95,7 @@ impl Callbacks {
                 return Err(problem);
             }
         };
+
         let detail = match (answer, problem) {
             (Answer::Stored, None) => return Ok(StatusCode::ACCEPTED.into_response()),
             (Answer::Stored, Some(problem)) => return Err(problem),
@@ -116,6 +119,7 @@ impl Callbacks {
                 Answer::Late
             });
         };
+
         let answer = ticket
             .end(&self.queue, outcome, outcome.may_retry())
             .await?;

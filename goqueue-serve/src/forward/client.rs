@@ -43,7 +43,7 @@ const READY_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) struct Client {
     uri: Uri,
     connector: HttpsConnector<HttpConnector>,
-    /// With the times since when they are idle, the latest last.
+    /// The idle connections, each with the time at which it became idle. The most recent is last.
     idle: Mutex<Vec<(Instant, Connection)>>,
 }
 
@@ -71,12 +71,14 @@ impl Client {
             .map_err(|error| Invalid::new("url", "a usable crypto provider", error))?
             .with_root_certificates(roots)
             .with_no_client_auth();
+
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_keepalive(Some(KEEPALIVE));
         tcp.set_keepalive_interval(Some(KEEPALIVE));
+
         Ok(Self {
             uri,
             connector: HttpsConnector::from((tcp, tls)),
@@ -102,14 +104,17 @@ impl Client {
         let connect = async {
             let stream = self.connector.clone().oneshot(self.uri.clone()).await?;
             let (mut sender, task) = http1::handshake(stream).await?;
+
             let guard = closed.clone().drop_guard();
             tokio::spawn(async move {
                 let _ends_last = guard;
                 task.await
             });
+
             sender.ready().await?;
             Ok::<_, JobError>(sender)
         };
+
         match timeout(CONNECT_TIMEOUT, connect).await {
             Ok(Ok(sender)) => Ok(Connection {
                 sender,
@@ -145,11 +150,12 @@ impl Connection {
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Failure> {
         let mut reply = pin!(self.sender.try_send_request(request));
-        // A request that is passed to the task just as that ends stays in their channel, and would never get an answer.
+        // If the connection's task ends just as it is handed a request, the request stays in the channel and would never get an answer.
         let reply = match self.closed.run_until_cancelled(&mut reply).await {
             Some(reply) => reply,
             None => unconstrained(reply).now_or_never().ok_or(Failure::Unsent)?,
         };
+
         reply.map_err(|mut error| match error.take_message() {
             Some(_) => Failure::Unsent,
             None => Failure::Sent(error.into_error()),
@@ -187,6 +193,7 @@ fn own_roots(pem: &[u8]) -> Result<RootCertStore, Invalid> {
         let root = root.map_err(|_| invalid(&"invalid PEM"))?;
         roots.add(root).map_err(|error| invalid(&error))?;
     }
+
     if roots.is_empty() {
         Err(invalid(&"none"))
     } else {
@@ -201,6 +208,7 @@ fn system_roots() -> Result<RootCertStore, Invalid> {
         tracing::warn!(%error, "failed to read root certificates");
     }
     roots.add_parsable_certificates(found.certs);
+
     if roots.is_empty() {
         Err(Invalid::new(
             "ca",

@@ -72,6 +72,7 @@ pub fn worker(queue: &Queue, public_url: &str) -> Result<Option<WorkerBuilder>> 
     if tables.is_empty() {
         return Ok(None);
     }
+
     let mut builder = Worker::builder(queue).only_registered();
     let mut queues = BTreeSet::new();
     for (name, table) in tables {
@@ -84,17 +85,21 @@ pub fn worker(queue: &Queue, public_url: &str) -> Result<Option<WorkerBuilder>> 
             let problem = format!("expected {}, got {}", invalid.allowed, invalid.given);
             config.located(ConfigError::new(key, problem).into())
         };
+
         let own = table.queues().map_err(located)?;
         queues.extend(own.clone());
+
         let endpoint = table.endpoint(public_url);
         let target = endpoint.and_then(|endpoint| endpoint.into_target(&name, own));
         let target = target.map_err(located)?;
         builder = builder.register_raw(table.jobs, Forwarder(Ok(target)));
     }
+
     for name in queues {
         let weight = config.worker.queues.get(&name).copied();
         builder = builder.queue(name, weight.unwrap_or(1));
     }
+
     Ok(Some(builder))
 }
 
@@ -108,6 +113,7 @@ impl Table {
         if names.is_empty() {
             return Err(Invalid::new("queues", "at least one queue", "none"));
         }
+
         let parse = |name: &str| {
             QueueName::new(name).map_err(|error| {
                 let allowed = match error {
@@ -131,6 +137,7 @@ impl Table {
             }
             endpoint = keys.into_iter().fold(endpoint, Endpoint::secret);
         }
+
         if let Some(file) = &self.ca_file {
             endpoint = endpoint.ca(read("ca", file)?);
         }
@@ -140,6 +147,7 @@ impl Table {
         if let Some(jobs) = self.max_accepted {
             endpoint = endpoint.max_accepted(jobs);
         }
+
         for (name, value) in &self.headers {
             endpoint = endpoint.header(name, value);
         }
@@ -155,6 +163,7 @@ impl Table {
             };
             endpoint = endpoint.header(name, value);
         }
+
         Ok(endpoint)
     }
 }
@@ -174,6 +183,7 @@ fn keys_in(text: &str) -> Vec<String> {
         }
         keys.extend(whole);
     }
+
     keys
 }
 
@@ -189,6 +199,7 @@ fn read(setting: &'static str, path: &Path) -> Result<String, Invalid> {
     if unexpanded(path).is_some() {
         return Err(invalid(&"`~` and variables are not expanded"));
     }
+
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_string(&mut text));
     match read.map_err(|error| invalid(&error))? as u64 {

@@ -40,11 +40,11 @@ pub struct Endpoint {
 /// An endpoint whose settings are valid.
 pub(super) struct Target {
     pub(super) name: String,
-    /// The queues in which it comes before other endpoints.
+    /// The queues in which this endpoint takes precedence over other endpoints.
     pub(super) queues: Vec<QueueName>,
-    /// With the query.
+    /// The path of the URL, with its query.
     pub(super) path: Uri,
-    /// Those that every request has.
+    /// The headers that every request has.
     pub(super) headers: HeaderMap,
     pub(super) gate: Gate,
     pub(super) places: Option<Places>,
@@ -157,6 +157,7 @@ impl Endpoint {
             (header::USER_AGENT.as_str(), USER_AGENT),
         ];
         let given = self.headers.iter().map(|(name, value)| (&**name, &**value));
+
         let mut all = HeaderMap::new();
         for (name, value) in usual.into_iter().chain(given) {
             let invalid =
@@ -165,11 +166,13 @@ impl Endpoint {
             if OWN_HEADERS.contains(&name.as_str()) {
                 return Err(invalid("only headers that goqueue does not set itself"));
             }
+
             let value = HeaderValue::try_from(value);
             let mut value = value.map_err(|_| invalid("values of one line each"))?;
             value.set_sensitive(true);
             all.insert(name, value);
         }
+
         all.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/json"),
@@ -183,6 +186,7 @@ impl Endpoint {
             text.parse::<Uri>()
                 .map_err(|error| Invalid::new("url", URL, error))
         };
+
         match self.max_accepted {
             Some(jobs) if !(1..=MOST_ACCEPTED).contains(&jobs) => {
                 return Err(Invalid::new("max_accepted", "1 to 10000", jobs));
@@ -200,6 +204,7 @@ impl Endpoint {
             let given = format!("{:?}", self.callback_timeout);
             return Err(Invalid::new("callback_timeout", "at least 1ms", given));
         }
+
         let secrets = self.secrets.iter().map(|key| Secret::parse(key));
         Ok(Target {
             name: name.into(),
@@ -239,6 +244,7 @@ fn base_url(text: &str) -> Result<String, Invalid> {
             given,
         ));
     }
+
     Ok(url.as_str().trim_end_matches('/').into())
 }
 

@@ -1,4 +1,6 @@
-//! The state of an endpoint in one worker, and whose fault a missing reply is.
+//! Tracks the state of an endpoint in one worker, and decides whether the job or the endpoint is at fault for a missing reply.
+//!
+//! A *miss* is a request without a reply from the handler. An *absence* is a period in which the endpoint gets no jobs, and a *rest* is an absence that the endpoint has asked for. A *trial* is a single job that is sent to test whether the endpoint is back.
 //!
 //! An endpoint that refuses connections is probed with connections alone, since no request is harmless to every handler. Behind a
 //! proxy, and after a rest, one job is the trial while the others wait.
@@ -48,7 +50,7 @@ pub(super) enum Away {
 struct Absence {
     why: Away,
     since: Instant,
-    /// When a job may be tried, if that is how it ends.
+    /// When the trial may be sent. `None` if the absence ends without a trial.
     trial_at: Option<Instant>,
     tried_at: Option<Instant>,
 }
@@ -65,7 +67,7 @@ struct Miss {
 #[derive(Debug, Default)]
 struct State {
     absence: Option<Absence>,
-    /// The recent ones, and those that no reply has followed. The latest is first.
+    /// The recent misses, and older misses that no reply has followed. The latest is first.
     misses: Vec<Miss>,
     /// When the endpoint was last found to be down.
     down_at: Option<Instant>,
@@ -84,12 +86,12 @@ pub(super) struct Gate {
 
 impl State {
     fn forget_old_misses(&mut self) {
-        // Longer than the doubt, since a busy worker may wake its job late.
+        // A miss is kept for longer than `DOUBT`, since a busy worker may wake its job late.
         let is_kept = |miss: &Miss| miss.replies == 0 || miss.at.elapsed() < TRIAL;
         self.misses.retain(is_kept);
     }
 
-    /// Returns whether this job shares its miss with the others.
+    /// Returns whether the endpoint is at fault for this job's miss: several jobs have had misses, and few replies have followed.
     fn is_failing(&mut self, job: JobId) -> bool {
         self.forget_old_misses();
         let own = self.misses.iter().find(|miss| miss.job == job);
@@ -126,11 +128,12 @@ impl Gate {
         self.state.lock().absence.as_ref().is_none_or(is_due)
     }
 
-    /// Ends an absence that no job has tried in time. Returns when that or a trial is next due.
+    /// Ends an absence that no job has tried in time. Otherwise returns when the trial or that end is due.
     pub(super) fn review(&self) -> Option<Instant> {
         let mut state = self.state.lock();
         let now = Instant::now();
         let trial_at = state.absence.as_ref()?.trial_at?;
+
         let next = [trial_at, trial_at + UNTRIED]
             .into_iter()
             .find(|at| *at > now);
@@ -140,7 +143,7 @@ impl Gate {
         next
     }
 
-    /// Waits until a job may be sent. Otherwise returns for how long that is known to stay so.
+    /// Waits until a job may be sent. If the endpoint is away, fails with the known remaining time, or with zero.
     pub(super) async fn admit(&self) -> Result<(), Duration> {
         loop {
             let news = self.news.notified();
@@ -150,6 +153,7 @@ impl Gate {
                 let Some(absence) = &mut state.absence else {
                     return Ok(());
                 };
+
                 match (absence.trial_at, absence.tried_at) {
                     (None, _) => return Err(Duration::ZERO),
                     (Some(at), _) if now < at => return Err(at - now),
@@ -164,6 +168,7 @@ impl Gate {
                     }
                 }
             };
+
             let _ = timeout_at(until, news).await;
         }
     }
@@ -175,6 +180,7 @@ impl Gate {
             miss.replies += usize::from(miss.at < sent_at);
         }
         state.forget_old_misses();
+
         let is_over = |absence: &Absence| absence.tried_at.is_some_and(|at| at <= sent_at);
         if state.absence.as_ref().is_some_and(is_over) {
             self.clear(&mut state);
@@ -196,11 +202,13 @@ impl Gate {
         if matches!(why, Away::Unreachable(_) | Away::Failing(_)) {
             state.down_at = Some(now);
         }
+
         let before = state.absence.as_ref();
         let is_longer = |known: &Absence| known.trial_at > trial_at.max(Some(now));
         if before.is_some_and(is_longer) {
             return;
         }
+
         let same = before
             .filter(|known| std::mem::discriminant(&known.why) == std::mem::discriminant(&why));
         match (&why, &self.name) {
@@ -213,6 +221,7 @@ impl Gate {
             }
             (Away::Full, _) => {}
         }
+
         state.absence = Some(Absence {
             since: same.map_or(now, |known| known.since),
             why,
@@ -268,6 +277,7 @@ impl Gate {
                 },
             );
         }
+
         let was_down = || self.state.lock().down_at >= Some(sent_at);
         probe().await;
         while Instant::now() < failed_at + DOUBT {
@@ -277,11 +287,13 @@ impl Gate {
             }
             let _ = timeout_at(failed_at + DOUBT, news).await;
         }
+
         // A process that is killed may close its connections before it stops listening.
         probe().await;
         if !was_down() && self.state.lock().is_failing(job) {
             self.leave(Away::Failing(error.into()), Some(TRIAL));
         }
+
         was_down()
     }
 
@@ -291,6 +303,7 @@ impl Gate {
         if excused.len() >= MOST_EXCUSED {
             excused.clear();
         }
+
         let count = excused.entry(job).or_default();
         *count = count.saturating_add(1);
         *count <= EXCUSES

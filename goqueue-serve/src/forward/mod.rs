@@ -96,6 +96,7 @@ impl RawHandler for Forwarder {
             }
             _ => {}
         }
+
         result
     }
 
@@ -109,7 +110,7 @@ impl RawHandler for Forwarder {
 }
 
 impl Target {
-    /// Returns whether a connection can be had, which the next job then gets.
+    /// Returns whether a connection to the endpoint is available, and keeps that connection for the next job.
     async fn probe(&self) -> bool {
         let connection = self.client.connection().await;
         let put = connection.map(|connection| self.client.put(connection));
@@ -166,15 +167,18 @@ impl Remote for Target {
                 if std::mem::replace(&mut known, now) != known {
                     changed();
                 }
+
                 self.recover(queue, review_at).await;
             }
         };
+
         let connections = async {
             loop {
                 sleep(client::IDLE).await;
                 self.client.close_idle();
             }
         };
+
         tokio::join!(states, connections);
     }
 }

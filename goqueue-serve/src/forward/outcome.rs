@@ -68,9 +68,9 @@ pub(super) struct Outcome {
 }
 
 pub(super) enum Callback {
-    /// `None` keeps the last one.
+    /// A report of progress. `None` keeps the previous progress.
     Progress(Option<Progress>),
-    /// With the answer, if the result is not the one that was sent.
+    /// The result of the job. The `Problem` is the reply to the endpoint if its result was too large and has been replaced.
     Result(Outcome, Option<Problem>),
 }
 
@@ -83,6 +83,7 @@ impl Callback {
                 "expected a JSON object with `output`, `error` or `progress`, or `{}`",
             ));
         }
+
         if json.len() > LARGEST {
             let fields = fields_with_values(json);
             let has = |name: &str| fields.iter().any(|field| field == name);
@@ -98,6 +99,7 @@ impl Callback {
                 }
             };
         }
+
         let Report {
             output,
             mut error,
@@ -105,6 +107,7 @@ impl Callback {
             progress,
         } = body::parse(json)?;
         let permanent = permanent.unwrap_or_default();
+
         match (&output, &mut error, progress) {
             (Some(_), Some(_), _) => {
                 return Err(Problem::bad_request(
@@ -121,6 +124,7 @@ impl Callback {
             (_, Some(error), _) => *error = goqueue_core::worker::shortened(std::mem::take(error)),
             _ => {}
         }
+
         let outcome = Outcome {
             output,
             error,
@@ -129,11 +133,12 @@ impl Callback {
         Ok(Self::Result(outcome, None))
     }
 
-    /// The work is done, so it is not repeated.
+    /// Returns the result for an output that is too large. The endpoint has done the work, so the job is not retried.
     fn too_large(needs_output: bool) -> Self {
         if !needs_output {
             return Self::Result(Outcome::default(), None);
         }
+
         let error = format!("output of the callback is too large: limit is {MAX_OUTPUT} bytes");
         let detail = format!("{error}; the job becomes a dead letter");
         let outcome = Outcome {

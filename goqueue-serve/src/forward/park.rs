@@ -24,6 +24,7 @@ const PLACE_LEASE: Duration = Duration::from_secs(30);
 
 pub(super) async fn run(target: &Target, cx: &JobContext) -> JobResult {
     cx.defer_timeout();
+
     let queue = cx.queue_handle();
     let public_url = match &target.public_url {
         None => Err("`public_url` is not set"),
@@ -31,6 +32,7 @@ pub(super) async fn run(target: &Target, cx: &JobContext) -> JobResult {
         _ if !queue.capabilities().release_without_attempt => Err("FIFO queues have no waits"),
         Some(url) => Ok(url),
     };
+
     let result = match public_url {
         Ok(url) => run_with_callback(target, cx, url).await,
         Err(why) => {
@@ -45,6 +47,7 @@ pub(super) async fn run(target: &Target, cx: &JobContext) -> JobResult {
                 })
         }
     };
+
     result.map_err(postpone)
 }
 
@@ -62,6 +65,7 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
         round += 1;
         let step = format!("request {round}");
         let mut new = JobId::new();
+
         let is_stored = cx.is_step_stored(&step).await?;
         if !is_stored && let Some(lost) = cx.lost_request(&step).await? {
             new = lost;
@@ -79,14 +83,17 @@ async fn run_with_callback(target: &Target, cx: &JobContext, public_url: &str) -
             }
         }
         let request = cx.step(step, || ready(Ok::<_, JobError>(new))).await?;
+
         let step = format!("failure {round}");
         if !cx.is_step_stored(&step).await? {
             let outcome = Box::pin(wait(target, cx, request)).await?;
             Box::pin(cx.release_result(request)).await;
+
             // Only a run with a lease can count an attempt.
             if cx.is_in_place() && outcome.may_retry() && !cx.is_last_attempt() {
                 return Err(cx.put_back(Duration::ZERO));
             }
+
             let Err(error) = outcome.into_result(cx) else {
                 return Ok(());
             };
@@ -133,11 +140,12 @@ async fn offer_at(
         target.gate.leave(Away::Full, None);
         return Err(cx.leave_for_endpoint(Duration::ZERO));
     };
+
     let mut held = Held(Some((queue.clone(), place.clone(), request)));
     let renew = async {
         loop {
             sleep(PLACE_LEASE / 3).await;
-            // After an error, the next round comes in time.
+            // An error is ignored, since the next renewal still comes before the lease ends.
             let _ = place.keep(queue, request, PLACE_LEASE).await;
         }
     };
@@ -145,6 +153,7 @@ async fn offer_at(
         offered = offer(target, cx, (public_url, step, request), Some(place.clone())) => offered,
         never = renew => never,
     };
+
     match offered {
         Ok(Success::Accepted) => {
             held.0 = None;
@@ -157,6 +166,7 @@ async fn offer_at(
             held.0 = None;
         }
     }
+
     offered
 }
 
@@ -168,18 +178,20 @@ async fn wait(target: &Target, cx: &JobContext, request: JobId) -> Result<Outcom
     if let Some(left) = cx.time_for(request).await? {
         return Err(cx.put_back(left));
     }
+
     let timeout = humantime::format_duration(target.callback_timeout);
     let failure = Outcome::failure(match cx.refusal_for(request).await? {
         Some(why) => format!("no valid callback from the endpoint within {timeout}: {why}"),
         None => format!("no callback from the endpoint within {timeout}"),
     });
+
     // The first value of a signal wins: either later callbacks are refused, or one has been accepted and counts.
     Ticket::send(cx.queue_handle(), request, &failure).await?;
-    // Also after a first value, since an earlier run may have taken a result that has expired by now.
+    // The job reads its result even if this failure was the first value, since an earlier run may have taken a result that has expired by now.
     Ok(cx.wait_for(&key, Duration::ZERO).await?.unwrap_or(failure))
 }
 
-/// A state store that is away is no failure of the job.
+/// Turns a transient error into a snooze, since an unavailable state store is not the job's fault.
 fn postpone(error: JobError) -> JobError {
     match error.downcast_ref::<Error>() {
         Some(cause) if cause.is_transient() => JobError::snooze(AFTER_ERROR),

@@ -14,7 +14,7 @@ const EXCERPT: usize = 1024;
 const EXCERPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The body of a 202 is only read so that its connection can be used again.
 const ACCEPTED_TIMEOUT: Duration = Duration::from_millis(50);
-/// The bounds of a snooze. Without the first, `Retry-After: 0` would keep a worker and the endpoint busy.
+/// The bounds of a snooze. Without the lower bound, `Retry-After: 0` would keep a worker and the endpoint busy.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 const LONGEST_SNOOZE: Duration = Duration::from_secs(24 * 3600);
 
@@ -35,11 +35,12 @@ pub(super) enum Reply {
     Doubtful(String),
 }
 
-/// Also returns whether the body was read to its end.
+/// Interprets the reply of an endpoint. Also returns whether the body was read to its end.
 pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, bool) {
     let (head, mut body) = reply.into_parts();
     let status = head.status;
     let mut bytes = Vec::new();
+
     if status.is_success() && status != StatusCode::ACCEPTED {
         let read = read_beyond(MAX_OUTPUT, &mut body, &mut bytes).await;
         let is_whole = read.is_ok() && bytes.len() <= MAX_OUTPUT;
@@ -47,12 +48,14 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
             let error = JobError::from(error);
             format!("failed to read the reply of the endpoint: {error}").into()
         });
+
         let done = match output.and_then(|()| set_output(cx, &bytes)) {
             Err(error) if cx.needs_output() => Err(error),
             _ => Ok(Success::Done),
         };
         return (Reply::Of(done), is_whole);
     }
+
     let patience = match status {
         StatusCode::ACCEPTED => ACCEPTED_TIMEOUT,
         _ => EXCERPT_TIMEOUT,
@@ -60,10 +63,12 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
     // More than the excerpt is read, to find the last line of a traceback.
     let read = timeout(patience, read_beyond(MAX_OUTPUT, &mut body, &mut bytes)).await;
     let is_whole = matches!(read, Ok(Ok(()))) && bytes.len() <= MAX_OUTPUT;
+
     let kept = if is_whole { MAX_OUTPUT } else { EXCERPT };
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(kept)]);
     let excerpt = goqueue_core::worker::shortened_to(text.into(), EXCERPT);
     let error = || failure(status, excerpt.trim());
+
     let reply = match (status, retry_after(&head.headers)) {
         (StatusCode::ACCEPTED, _) => Reply::Of(Ok(Success::Accepted)),
         (StatusCode::TOO_MANY_REQUESTS, Some(delay)) => {
@@ -77,6 +82,7 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
         }
         _ => Reply::Of(Err(error().into())),
     };
+
     (reply, is_whole)
 }
 
@@ -103,17 +109,19 @@ async fn read_beyond(limit: usize, body: &mut Incoming, bytes: &mut Vec<u8>) -> 
     Ok(())
 }
 
-/// These errors are permanent, since the endpoint has done the work.
+/// Sets the body as the job's output. Its errors are permanent, since the endpoint has done the work.
 fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
     if body.len() > MAX_OUTPUT {
         let error = format!("reply of the endpoint is too large: limit is {MAX_OUTPUT} bytes");
         return Err(JobError::permanent(error));
     }
+
     let text = str::from_utf8(body)
         .map_err(|_| JobError::permanent("reply of the endpoint is not UTF-8"))?;
     if text.is_empty() {
         return Ok(());
     }
+
     match serde_json::from_str::<&RawValue>(text) {
         Ok(json) => cx.output(&json),
         Err(_) => cx.output(&text),

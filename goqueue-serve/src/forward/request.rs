@@ -161,11 +161,13 @@ pub(super) async fn send(
     } else {
         Family::default()
     };
+
     let mut connection = target.client.connection().await.map_err(|error| {
         target.gate.leave(Away::Unreachable(error), None);
         cx.leave_for_endpoint(Duration::ZERO)
     })?;
     let request = build(target, cx, callback, family)?;
+
     cx.start()?;
     let sent_at = Instant::now();
     let (error, kind) = match connection.send(request).await {
@@ -175,6 +177,7 @@ pub(super) async fn send(
             if is_whole {
                 target.client.put(connection);
             }
+
             match reply {
                 Reply::Of(result) => {
                     target.gate.replied(sent_at);
@@ -201,6 +204,7 @@ pub(super) async fn send(
             }
         }
     };
+
     let miss = Miss {
         error,
         sent_at,
@@ -221,10 +225,11 @@ async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
     let is_down = gate
         .is_down((cx.id(), miss.sent_at), &miss.error, probe)
         .await;
+
     let is_excused = miss.kind == MissKind::Unsent
         || ((is_down || miss.kind == MissKind::Crossed) && gate.excuse(cx.id()));
     match is_excused {
-        // At the front, it would be the next trial, although it may be the cause.
+        // Without a delay, this job would be the next to test the endpoint, although the job may have caused the outage.
         true if is_down => cx.put_back(TRIAL),
         true => cx.put_back(Duration::ZERO),
         false => miss.error.into(),
@@ -261,6 +266,7 @@ fn build(
         workflow: family.workflow.map(Into::into),
     };
     serde_json::to_writer(&mut body, &job)?;
+
     let timestamp = system::now()
         .duration_since(UNIX_EPOCH)?
         .as_secs()
@@ -272,6 +278,7 @@ fn build(
     }
     headers.insert("webhook-id", id.try_into()?);
     headers.insert("webhook-timestamp", timestamp.try_into()?);
+
     for (name, value) in outgoing_context(cx.headers()) {
         // A broken trace must not fail the job.
         if let (Ok(name), Ok(value)) = (
@@ -281,6 +288,7 @@ fn build(
             headers.insert(name, value);
         }
     }
+
     let mut request = Request::new(Full::from(body));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = target.path.clone();

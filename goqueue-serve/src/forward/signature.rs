@@ -17,6 +17,7 @@ impl Secret {
         let text = String::from_iter(text.split_whitespace());
         let key = BASE64_STANDARD.decode(text.strip_prefix("whsec_").unwrap_or(&text));
         let key = key.map_err(|_| invalid("text that is not base64"))?;
+
         let mac = Hmac::new_from_slice(&key)
             .ok()
             .filter(|_| key.len() >= SHORTEST);

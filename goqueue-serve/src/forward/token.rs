@@ -1,4 +1,4 @@
-//! The end of the URL of a callback: the id of one request with a MAC, and as the query its ticket with another one. Earlier releases
+//! Issues and verifies the end of a callback URL. The path has the id of one request and a MAC. The query has the request's ticket and a second MAC. Earlier releases
 //! have no ticket, and ignore it.
 //!
 //! A callback may arrive before the 202, when nothing is stored about its request yet. So the token has to prove itself. Its key
@@ -21,7 +21,7 @@ use tokio::{
 
 use super::client::provider;
 
-/// How long a process uses the key before it reads it again. So all agree again after the store has lost its data.
+/// How long a process uses the key before it reads it again. So all processes agree on a key again after the store has lost its data.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);
 
 /// Begins the query.
@@ -47,6 +47,7 @@ impl Tokens {
         let ticket = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(ticket).unwrap_or_default());
         let [of_request, of_ticket] = macs(key, &request, &ticket)
             .map(|mac| BASE64_URL_SAFE_NO_PAD.encode(mac.finalize().into_bytes()));
+
         Ok(format!(
             "{request}_{of_request}?{TICKET}{ticket}.{of_ticket}"
         ))
@@ -67,6 +68,7 @@ impl Tokens {
         let (ticket, ticket_mac) = given
             .and_then(|text| text.split_once('.'))
             .unwrap_or_default();
+
         let has_signed = |key| {
             let [of_request, of_ticket] = macs(key, request, ticket);
             of_request.verify_slice(&decode(mac)).is_ok()
@@ -74,6 +76,7 @@ impl Tokens {
         };
         let (own, moved) = self.keys(queue).await?;
         let is_genuine = has_signed(own) || moved.is_some_and(has_signed);
+
         let ticket = serde_json::from_slice::<Ticket>(&decode(ticket)).ok();
         let request = request.parse().ok().filter(|_| is_genuine);
         Ok(request.map(|request| (request, ticket.map(|ticket| ticket.of(request)))))
@@ -86,6 +89,7 @@ impl Tokens {
         let store = queue
             .state_store()
             .ok_or(Error::Unsupported { driver, capability })?;
+
         let key = async {
             let mut known = self.0.lock().await;
             match &*known {
@@ -97,6 +101,7 @@ impl Tokens {
                 }
             }
         };
+
         let operation = "read state";
         let key = timeout(after, key).await;
         key.unwrap_or(Err(Error::Timeout {
@@ -125,10 +130,12 @@ async fn read_or_create(store: &dyn StateStore) -> Result<Keys> {
     let key_in = |record: &Record| {
         Key::new_from_slice(&record.value).map_err(|_| unusable("a wrong length"))
     };
+
     loop {
         if let [Some(own), moved] = &store.read(names.to_vec()).await?[..] {
             return Ok((key_in(own)?, moved.as_ref().map(key_in).transpose()?));
         }
+
         let mut key = [0; 32];
         let filled = provider().secure_random.fill(&mut key);
         filled.map_err(|_| unusable("none from the system"))?;

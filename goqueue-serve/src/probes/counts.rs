@@ -26,7 +26,7 @@ pub(super) const GROUP_HELD: &str = "goqueue_group_held";
 
 /// How many of the largest groups of a queue have gauges.
 const GROUPS: usize = 10;
-/// How many queues get their gauges at once. A sample that times out has those of the earlier ones.
+/// How many queues get their gauges at once. A sample that times out still has the gauges of the earlier chunks.
 const CHUNK: usize = 50;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,6 +55,7 @@ impl Counts {
         let stats = &backlog.counts.stats;
         let estimated = &backlog.counts.estimated;
         let waiting = backlog.waiting.by_reason();
+
         Self {
             jobs: [stats.ready, stats.scheduled, stats.running, stats.dead],
             oldest_ready: stats.oldest_ready,
@@ -84,6 +85,7 @@ impl Counts {
         if let Some(retries) = self.retries {
             Sampler::set_retries(queue, retries);
         }
+
         let label = (QUEUE_LABEL, queue.to_string());
         for (reason, jobs) in &self.waiting {
             gauge!(WAITING, &[label.clone(), ("reason", reason.clone())]).set(*jobs as f64);
@@ -109,7 +111,7 @@ impl From<GroupInfo> for Group {
     }
 }
 
-/// Its kind is that of the records that describe processes, which a move leaves behind.
+/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that kind.
 fn key(queue: &QueueName) -> RecordKey {
     RecordKey::new("worker", format!("counts {queue}"))
 }
@@ -124,6 +126,7 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             }
         }
     }
+
     let mut all = Vec::with_capacity(missing.len());
     let mut stats = Vec::new();
     for names in missing.chunks(CHUNK) {
@@ -134,6 +137,7 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             all.push(counts);
         }
     }
+
     // Last, since retries and groups take longest to count.
     for ((names, all), stats) in
         iter::zip(missing.chunks(CHUNK), all.chunks_mut(CHUNK)).zip(stats.chunks(CHUNK))
@@ -143,6 +147,7 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
         for (counts, retries) in iter::zip(&mut *all, few_at_a_time(Vec::from_iter(reads)).await?) {
             counts.retries = retries;
         }
+
         let groups = match queue.groups_of(names, GROUPS).await {
             Err(Error::Unsupported { .. }) => Vec::new(),
             groups => groups?,
@@ -151,8 +156,10 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             counts.groups = found.groups.into_iter().map(Group::from).collect();
             counts.set_gauges(name);
         }
+
         write(queue, names, all).await;
     }
+
     Ok(())
 }
 
@@ -176,6 +183,7 @@ async fn write(queue: &Queue, names: &[QueueName], all: &[Counts]) {
         Some(write)
     };
     let writes = Vec::from_iter(iter::zip(names, all).filter_map(write));
+
     if let Some(store) = queue.state_store().filter(|_| !writes.is_empty())
         && let Err(error) = store.write(writes).await
     {

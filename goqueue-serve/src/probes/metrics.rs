@@ -79,9 +79,11 @@ impl Samples {
         if let Some((_, text)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
             return text.clone();
         }
+
         let recorder = PrometheusBuilder::new().build_recorder();
         let mut sample = pin!(sample(queue, sampler, worker));
         poll_fn(|task| with_local_recorder(&recorder, || sample.as_mut().poll(task))).await;
+
         let text = recorder.handle().render();
         *last = Some((Instant::now(), text.clone()));
         text
@@ -93,10 +95,12 @@ async fn sample(queue: &Queue, mut sampler: Sampler, worker: Option<WorkerHandle
     for (name, help) in HELP {
         describe_gauge!(*name, *help);
     }
+
     if let Some(worker) = worker {
         gauge!(CONCURRENCY).set(worker.concurrency() as f64);
         sampler = sampler.worker(worker);
     }
+
     let all = async {
         sampler.sample_worker();
         let queues = async {
@@ -114,6 +118,7 @@ async fn sample(queue: &Queue, mut sampler: Sampler, worker: Option<WorkerHandle
         Ok(result) => result.err().map(|error| error.to_string()),
         Err(_) => Some(format!("timed out after {TIMEOUT:?}")),
     };
+
     gauge!(COMPLETE).set(u8::from(error.is_none()));
     if let Some(error) = error {
         tracing::warn!(%error, "failed to sample the queues");
@@ -143,6 +148,7 @@ pub(super) fn endpoints(worker: &WorkerHandle) -> String {
             }
         }
     });
+
     recorder.handle().render()
 }
 
@@ -150,6 +156,7 @@ async fn limits(queue: &Queue) -> Result<()> {
     if queue.state_store().is_none() {
         return Ok(());
     }
+
     for info in queue.limits().await? {
         let label = [("limit", info.name)];
         gauge!(LIMIT_HELD, &label).set(u8::from(info.held_until.is_some()));
@@ -162,6 +169,7 @@ async fn limits(queue: &Queue) -> Result<()> {
             gauge!(LIMIT_STARTS, &label).set(info.starts);
         }
     }
+
     Ok(())
 }
 
@@ -175,6 +183,7 @@ pub(super) fn install() -> Option<PrometheusHandle> {
     // Only an empty list of buckets is an error.
     let recorder = with_buckets().ok()?.build_recorder();
     let handle = recorder.handle();
+
     if set_global_recorder(recorder).is_err() {
         tracing::warn!(
             "the process already has a metrics recorder, so `/metrics` lacks what it records"
@@ -182,6 +191,7 @@ pub(super) fn install() -> Option<PrometheusHandle> {
         return None;
     }
     describe();
+
     let upkeep = handle.clone();
     // Otherwise the samples of histograms pile up while no client reads them.
     tokio::spawn(async move {
@@ -190,5 +200,6 @@ pub(super) fn install() -> Option<PrometheusHandle> {
             upkeep.run_upkeep();
         }
     });
+
     Some(handle)
 }

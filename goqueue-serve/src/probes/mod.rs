@@ -113,13 +113,14 @@ impl Probes {
             }
     }
 
-    /// The text has a line for each endpoint that takes no jobs. It has no error, since it needs no token.
+    /// The text has a line for each endpoint that takes no jobs. It omits their errors, since `/ready` needs no token.
     fn readiness(&self, counts_endpoints: bool) -> Response {
         let mut endpoints = self
             .worker
             .as_ref()
             .map_or(Vec::new(), WorkerHandle::endpoints);
         endpoints.retain(|one| one.state != EndpointState::Up);
+
         let is_down = endpoints
             .iter()
             .any(|one| matches!(one.state, EndpointState::Down { .. }));
@@ -128,6 +129,7 @@ impl Probes {
         } else {
             (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
         };
+
         let lines = endpoints
             .iter()
             .map(|one| format!("endpoint `{}` is {}\n", one.name, one.state));

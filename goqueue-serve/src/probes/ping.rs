@@ -37,6 +37,7 @@ impl Ping {
                 };
             });
         }
+
         !state.has_failed
     }
 }

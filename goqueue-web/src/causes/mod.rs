@@ -47,7 +47,7 @@ pub(crate) struct Causes {
     /// The scheduled jobs that were read, by queue.
     #[serde(skip)]
     pub(crate) scheduled: BTreeMap<String, Vec<SeenJob>>,
-    /// Why these are not current.
+    /// The error that has left the causes outdated or incomplete.
     pub(crate) error: Option<String>,
 }
 
@@ -131,23 +131,24 @@ impl<'a> Unread<'a> {
         Ok(Self { name, reader })
     }
 
-    /// Returns how many more jobs are read, if `most` are read in all.
+    /// Returns how many more jobs may be read under a total limit of `most`.
     fn room(&self, most: usize) -> usize {
         most.saturating_sub(self.reader.checked as usize)
     }
 }
 
-/// Reads the newest dead letters and the first scheduled jobs of the queues with these counts. Takes a page of each in turn,
-/// so that few are left out when time is up.
+/// Reads the newest dead letters and the first scheduled jobs of the queues in `lines`. Reads a page of each queue in turn, so that few queues are left out when time is up.
 pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Result<Causes> {
     let started = Instant::now();
     let page = if can_page(queue) { PAGE } else { MAX_READ };
     let mut found: HashMap<CauseKey, Cause> = HashMap::new();
     let mut causes = Causes::unread(queue, lines);
+
     let mut unread = VecDeque::new();
     for line in lines.iter().filter(|line| line.dead > 0) {
         unread.push_back(Unread::new(queue, &line.queue, State::Dead).await?);
     }
+
     while started.elapsed() < READ_TIME
         && let Some(mut one) = unread.pop_front()
     {
@@ -155,6 +156,7 @@ pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Resul
         let Some(letters) = causes.unless_refused(one.name, letters)? else {
             continue;
         };
+
         causes.read += letters.len() as u64;
         for letter in letters.iter().filter_map(SelectedJob::dead) {
             let cause = cause(&mut found, CauseKey::of(letter));
@@ -162,10 +164,12 @@ pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Resul
             let queue = cause.queues.entry(letter.queue.to_string()).or_default();
             queue.add(letter.died_at, now);
         }
+
         if !one.reader.is_done() && one.room(MAX_READ) > 0 {
             unread.push_back(one);
         }
     }
+
     if can_page(queue) {
         read_retries(queue, lines, &mut found, &mut causes).await?;
     }
@@ -192,11 +196,13 @@ async fn read_retries(
     for line in Vec::from_iter(lines.iter().filter(|line| line.scheduled > 0)) {
         unread.push_back(Unread::new(queue, &line.queue, State::Scheduled).await?);
     }
+
     while let Some(mut one) = unread.pop_front() {
         if one.room(RETRIES) == 0 || started.elapsed() > READ_TIME {
             causes.partly_checked.push(one.name.to_string());
             continue;
         }
+
         let jobs = one.reader.next_page(PAGE.min(one.room(RETRIES))).await;
         let Some(jobs) = causes.unless_refused(one.name, jobs)? else {
             continue;
@@ -214,10 +220,12 @@ async fn read_retries(
             }
             seen.push(job);
         }
+
         if !one.reader.is_done() {
             unread.push_back(one);
         }
     }
+
     Ok(())
 }
 
@@ -231,7 +239,7 @@ fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
 }
 
 impl Causes {
-    /// Returns what the counts alone show. Overviews use no more on a backend that cannot page,
+    /// Builds the result from the counts alone, without reading any job. Overviews use only this on a backend that cannot page,
     /// since listing its dead letters receives and hides all of them.
     pub(crate) fn unread(queue: &Queue, lines: &[&QueueLine]) -> Self {
         // SQS counts a job that waits for a retry as running.
@@ -285,6 +293,7 @@ impl Causes {
             let cause = cause.clone();
             Some(Cause { all, ..cause })
         };
+
         let mut causes: Vec<_> = self.causes.iter().filter_map(in_queue).collect();
         causes.sort_by_key(|cause| std::cmp::Reverse((cause.all.count, cause.all.retrying)));
         causes

@@ -1,4 +1,4 @@
-//! What the checks for problems keep of a live job.
+//! The summary of a live job that the checks for problems work with.
 
 use std::time::Duration;
 
@@ -59,6 +59,7 @@ impl SeenJob {
             }
             Err(_) => job.name = content(&info.body).name.unwrap_or_default(),
         }
+
         job
     }
 

@@ -4,9 +4,9 @@ use http::StatusCode;
 
 use crate::{report::human::plain, secrets::hide_text};
 
-/// The length of a cause in characters.
+/// The maximum length of a cause in characters.
 const MAX_CAUSE: usize = 160;
-/// The same for an error with JSON, whose code may come after a long message.
+/// The maximum length for an error with JSON, whose code may come after a long message.
 const MAX_WITH_FIELDS: usize = 800;
 
 /// Returns what the errors of one cause have in common: the first line without words that have digits, and
@@ -16,6 +16,7 @@ const MAX_WITH_FIELDS: usize = 800;
 pub(crate) fn constant_part(error: &str) -> String {
     let exception = exception_of(error.trim_start());
     let error = exception.as_deref().unwrap_or(error.trim_start());
+
     let first = error.lines().next().unwrap_or_default();
     let opens_object = first.trim_end().ends_with(['{', '[']);
     let most = if first.contains(['{', '[']) {
@@ -23,20 +24,25 @@ pub(crate) fn constant_part(error: &str) -> String {
     } else {
         MAX_CAUSE
     };
+
     let line = hide_text(if opens_object { error } else { first });
     let line = plain(&line.replace(['\n', '\r'], " "));
+
     let mut text = String::new();
+    // The first word may be a status code, like a word after a colon.
     let mut before = ":";
     let mut words = line.split_whitespace().take(most).peekable();
     while let Some(word) = words.next() {
         let after = words.peek().copied().unwrap_or_default();
         let is_constant = is_constant(word) || is_status(before, word, after);
         before = word;
+
         let word = if is_constant {
             word.into()
         } else {
             constant_fields(word)
         };
+
         if word == "…" && text.ends_with('…') {
             continue;
         }
@@ -45,6 +51,7 @@ pub(crate) fn constant_part(error: &str) -> String {
         }
         text.push_str(&word);
     }
+
     text.chars().take(most).collect()
 }
 
@@ -54,6 +61,7 @@ fn exception_of(error: &str) -> Option<String> {
         .lines()
         .next()?
         .split_once("Traceback (most recent call last):")?;
+
     // With chained exceptions, the last one was raised. Its message may have several lines.
     let (_, last_frame) = error.rsplit_once("\n  File ")?;
     let mut lines = last_frame.lines().skip(1);
@@ -64,11 +72,13 @@ fn exception_of(error: &str) -> Option<String> {
 /// Replaces the varying fields of a word such as `{"code":"stolen_card","request":"req_47"}`, or else the whole word.
 fn constant_fields(word: &str) -> String {
     const SEPARATORS: [char; 10] = ['"', '{', '}', '[', ']', ',', ';', '=', '&', '|'];
+
     let mut text = String::new();
     let mut name = "";
     for piece in word.split_inclusive(SEPARATORS) {
         let field = piece.trim_end_matches(SEPARATORS);
         let is_kept = is_constant(field) || (!name.is_empty() && is_status(name, field, ""));
+
         if is_kept {
             text.push_str(piece);
         } else if text.ends_with("…,") {
@@ -79,10 +89,12 @@ fn constant_fields(word: &str) -> String {
             text.push('…');
             text.push_str(&piece[field.len()..]);
         }
+
         if field.contains(char::is_alphabetic) {
             name = field;
         }
     }
+
     // The query of an address varies as a whole.
     let is_address = !word.contains('"') && (word.contains("://") || word.starts_with('/'));
     if text.contains(char::is_alphabetic) && !is_address {
@@ -102,16 +114,19 @@ fn is_status(before: &str, word: &str, after: &str) -> bool {
         word.trim_matches(|c: char| !c.is_alphanumeric())
             .to_lowercase()
     };
+
     let code = bare(word);
     let is_code = code.len() == 3 && code.starts_with(['4', '5']) && code.parse::<u16>().is_ok();
+
     let announces = "answered code error gave got http received replied responded response returned returns said status with";
     let reason = code
         .parse::<StatusCode>()
         .ok()
         .and_then(|code| code.canonical_reason());
-    // With its capital, so that `user 404 not found` has no status.
+    // The comparison is case-sensitive, so that `user 404 not found` has no status.
     let has_reason = reason.and_then(|reason| reason.split(' ').next())
         == Some(after.trim_end_matches([':', ',', ')']));
+
     is_code
         && (before.ends_with(':')
             || has_reason
@@ -149,6 +164,7 @@ mod tests {
         ] {
             assert_eq!(constant_part(error), cause);
         }
+
         assert_eq!(constant_part(&"x".repeat(1_000)).len(), MAX_CAUSE);
     }
 
@@ -166,6 +182,7 @@ mod tests {
         ] {
             let cause =
                 |code, number| constant_part(&form.replace("CODE", code).replace("NUMBER", number));
+
             assert_eq!(
                 cause("stolen_card", "4703"),
                 cause("stolen_card", "12"),
@@ -177,6 +194,7 @@ mod tests {
                 "{form}"
             );
         }
+
         let with_status = |status| constant_part(&format!(r#"got {{"status":{status},"id":7}}"#));
         assert_ne!(with_status(402), with_status(503));
     }
@@ -188,10 +206,12 @@ mod tests {
                 "Traceback (most recent call last):\n  File \"app.py\", line 7, in send\n    smtp.send(mail)\n{exception}\n"
             )
         };
+
         assert_eq!(
             constant_part(&traceback("KeyError: 'to'")),
             "KeyError: 'to'"
         );
+
         let forwarded = format!(
             "status 500: {}",
             traceback("OSError: no route to 10.0.0.7\nsecond line")
@@ -200,10 +220,12 @@ mod tests {
             constant_part(&forwarded),
             "status 500: OSError: no route to …"
         );
+
         let chained = traceback("KeyError: 'to'")
             + "\nWhile handling it:\n\n"
             + &traceback("ValueError: no address");
         assert_eq!(constant_part(&chained), "ValueError: no address");
+
         let cut = "Traceback (most recent call last):\n  File \"app.py\", li…";
         assert_eq!(constant_part(cut), "Traceback (most recent call last):");
     }

@@ -11,12 +11,14 @@ use crate::{
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let found = cx.shared.findings().await;
     let findings = found.as_deref().map_or(&[][..], Vec::as_slice);
+
     if cx.wants_json {
         return Ok(Reply::json(&Doctor {
             driver: cx.queue().config().driver.to_string(),
             findings: findings.iter().map(FindingLine::new).collect(),
         }));
     }
+
     Ok(cx.page("Backend", "goqueue doctor", &html! {
         @if found.is_none() {
             p.empty { "A diagnosis needs the URL of the backend. This program created its driver itself, so set `driver` in its configuration." }

@@ -1,4 +1,4 @@
-//! The pages of an action on many jobs: its question, its progress and its end.
+//! The pages of an action on many jobs: the question that asks for confirmation, the progress and the result.
 
 use goqueue_core::select::{Action, Summary};
 use maud::{Markup, html};
@@ -14,7 +14,7 @@ use crate::{
 /// How many queues, names and tags the question lists.
 const LISTED: usize = 8;
 
-/// Returns the title and the content of the question. `fields` are those of its form.
+/// Returns the title and the content of the question. `fields` go into its form.
 pub(crate) fn question(
     cx: &RequestContext<'_>,
     run: &Run<'_>,
@@ -22,12 +22,14 @@ pub(crate) fn question(
 ) -> (String, Markup) {
     let change = &run.change;
     let action = &run.action;
+
     let least = if change.is_searching() {
         "at least "
     } else {
         ""
     };
     let jobs = format!("{least}{}", counted(change.left(), noun(action)));
+
     let (label, effect) = match action {
         Action::RunNow => (
             format!("Run {jobs} now"),
@@ -45,11 +47,13 @@ pub(crate) fn question(
         Action::MoveToQueue(_) | Action::MoveToPriority(_) => (format!("Move {jobs}"), ""),
     };
     let destroys = matches!(action, Action::Cancel | Action::Delete);
+
     let mut summary = change.details.summary.clone();
     summary.queues.clear();
     for (name, ids) in change.chosen() {
         *summary.queues.entry(name.to_string()).or_default() += ids.len() as u64;
     }
+
     let content = html! {
         p.lead { (effect) }
         (selected(&summary))
@@ -67,6 +71,7 @@ pub(crate) fn question(
             a href=(cx.params.with(&[])) { "Back" }
         }
     };
+
     (format!("{label}?"), content)
 }
 
@@ -97,6 +102,7 @@ pub(crate) fn progress(run: &Run<'_>, is_confirmed: bool) -> Markup {
     let change = &run.change;
     let counts = run.change.changed();
     let over = counts.done + counts.stopping + counts.unchanged;
+
     html! {
         (report(run))
         @if !change.is_searching() && is_confirmed {
@@ -125,6 +131,7 @@ fn report(run: &Run<'_>) -> Markup {
     let counts = run.change.changed();
     let [done, stopping, unchanged] = [counts.done, counts.stopping, counts.unchanged]
         .map(|jobs| (jobs > 0).then(|| counted(jobs, "job")));
+
     let (did, stayed) = match run.action {
         Action::RunNow => ("made due now", "unchanged: already due, running or ended"),
         Action::Cancel => ("cancelled", "had already ended"),
@@ -135,6 +142,7 @@ fn report(run: &Run<'_>) -> Markup {
         Action::Delete => ("deleted", "already gone"),
         Action::MoveToQueue(_) | Action::MoveToPriority(_) => ("moved", "unchanged"),
     };
+
     html! {
         @if let Some(jobs) = done {
             p.done { (jobs) " " (did) "." }

@@ -44,6 +44,7 @@ pub(super) fn bars(title: &str, history: &History, series: &[Series<Count>]) -> 
         .map(|point| sum(&point.runs, series))
         .max();
     let top = round_up(most.unwrap_or_default());
+
     let mut paths = vec![String::new(); series.len()];
     for (at, point) in history.points.iter().enumerate() {
         let mut base = 100.0;
@@ -56,6 +57,7 @@ pub(super) fn bars(title: &str, history: &History, series: &[Series<Count>]) -> 
             }
         }
     }
+
     let values = |runs: &Runs| {
         series
             .iter()
@@ -67,6 +69,7 @@ pub(super) fn bars(title: &str, history: &History, series: &[Series<Count>]) -> 
         Period::Day => "per 30 minutes",
         _ => "per day",
     };
+
     let plot = html! { @for (path, (_, class, _)) in paths.iter().zip(series) { path.bars.(class) d=(path) {} } };
     figure(
         [title, unit],
@@ -87,6 +90,7 @@ pub(super) fn lines(
         ("median", "median", |of| of.p50),
         ("95th percentile", "tail", |of| of.p95),
     ];
+
     let points = || history.points.iter().map(|point| times(&point.runs));
     let marks = time_marks(
         points()
@@ -100,6 +104,7 @@ pub(super) fn lines(
             .max()
             .unwrap_or_default(),
     );
+
     let path = |of: Time| {
         let mut path = String::new();
         let mut command = 'M';
@@ -111,14 +116,17 @@ pub(super) fn lines(
             }
             command = if point.is_some() { 'L' } else { 'M' };
         }
+
         path
     };
+
     let values = |runs: &Runs| {
         let value = |of: Time| times(runs).map(of).map_or_else(|| "–".into(), span);
         series
             .map(|(label, class, of)| (label, class, value(of)))
             .to_vec()
     };
+
     let plot = html! { @for (_, class, of) in series.into_iter().rev() {
         @let path = path(of);
         path.curve.(class) d=(path) {}
@@ -138,6 +146,7 @@ fn figure(
 ) -> Markup {
     let points = &history.points;
     let width = history.points.len() * STEP;
+
     let text = |runs| {
         let values = values(runs)
             .into_iter()
@@ -145,6 +154,7 @@ fn figure(
         Vec::from_iter(values).join(", ")
     };
     let grid = (0..marks.len()).map(|at| format!("M0 {}H{width}", at * 100 / (marks.len() - 1)));
+
     html! {
         figure.chart {
             figcaption {
@@ -180,7 +190,7 @@ fn round_up(most: u64) -> u64 {
         .unwrap_or(most)
 }
 
-/// `500`, `1.5k`, `20M`.
+/// Abbreviates a number, as in `500`, `1.5k` or `20M`.
 fn short(number: u64) -> String {
     match number {
         ..1_000 => number.to_string(),
@@ -225,6 +235,7 @@ mod tests {
         let marks = time_marks(millis(20), millis(900));
         assert_eq!(marks, [10, 100, 1_000].map(millis));
         assert_eq!(height(&marks, millis(100)), 0.5);
+
         for (time, expected) in [
             (Duration::ZERO, 0.0),
             (millis(10), 1.0),

@@ -1,4 +1,4 @@
-//! The part of the search that is in no queue: finished jobs, batches and workflows.
+//! Searches the records outside the queues: finished jobs, batches and workflows.
 
 use goqueue_core::{
     BatchStatus, Error, Result,
@@ -31,9 +31,9 @@ const MAX_JOBS: usize = 50;
 #[derive(Default, Serialize)]
 pub(super) struct Ended {
     finished: Vec<Finished>,
-    /// `id`, `tag` or `name` if the jobs were found by it, among all. `text` if only the latest were searched.
+    /// How the jobs were found: `id`, `tag` or `name` for a lookup among all finished jobs, `text` for a search of only the latest.
     finished_by: Option<&'static str>,
-    /// How many were searched for a text.
+    /// How many finished jobs were searched for a text.
     finished_checked: usize,
     finished_complete: bool,
     batches: Vec<Value>,
@@ -69,12 +69,14 @@ impl Ended {
     /// Looks up the id of a finished job, a batch or a workflow.
     pub(super) async fn by_id(cx: &RequestContext<'_>, text: &str) -> Self {
         let mut ended = Self::default();
+
         if let Ok(id) = text.parse() {
             ended.finished = ended
                 .ok(finished::find(cx, &[id]).await)
                 .unwrap_or_default();
             (ended.finished_by, ended.finished_complete) = (Some("id"), true);
         }
+
         if let Ok(id) = text.parse()
             && ended.finished.is_empty()
             && cx.queue().state_store().is_some()
@@ -86,31 +88,37 @@ impl Ended {
                 Err(Error::UnknownBatch { .. }) => {}
                 Err(error) => ended.errors.push(error.to_string()),
             }
+
             found.is_complete = true;
             ended.set(found);
         }
+
         ended
     }
 
     pub(super) async fn by_text(cx: &RequestContext<'_>, text: &str) -> Self {
         let queue = cx.queue();
         let mut ended = Self::default();
+
         if queue.has_finished_store() {
             let searched = ended.search_finished(cx, text).await;
             ended.ok(searched);
         }
+
         if queue.state_store().is_some()
             && let Some(found) = ended.ok(queue.search_batches(text, BATCHES).await)
         {
             ended.set(found);
         }
+
         ended
     }
 
-    /// Finds by a tag or a name. Nothing that has ended is searched for other conditions.
+    /// Finds by a tag or a name. Skips the search if the filter has any other condition.
     pub(super) async fn by_labels(cx: &RequestContext<'_>, filter: &Filter<'_>) -> Self {
         let queue = cx.queue();
         let mut ended = Self::default();
+
         let mut others = filter.exact.clone();
         let tag = others.tag.take();
         let name = others.name.take();
@@ -120,17 +128,20 @@ impl Ended {
             ended.is_skipped = true;
             return ended;
         }
+
         if queue.has_finished_store() {
             let mut query = queue.finished().limit(MAX_JOBS);
             let by = if tag.is_some() { "tag" } else { "name" };
             query = tag.iter().fold(query, |query, tag| query.tag(tag));
             query = name.iter().fold(query, |query, name| query.name(name));
+
             if let Some(page) = ended.ok(query.await) {
                 ended.set_finished(cx, page, by);
                 let [tag, name] = [&tag, &name].map(|text| text.as_deref().unwrap_or_default());
                 ended.all_finished = link(&[("view", "finished"), ("tag", tag), ("name", name)]);
             }
         }
+
         let filter = batch::filter(None, [tag, name], [None; 2]);
         let mut all = BatchMatches::default();
         all.is_complete = true;
@@ -144,6 +155,7 @@ impl Ended {
                 (*found, all.looked_at) = (page.items, all.looked_at + read);
             }
         }
+
         ended.set(all);
         ended
     }
@@ -173,6 +185,7 @@ impl Ended {
     async fn search_finished(&mut self, cx: &RequestContext<'_>, text: &str) -> Result<()> {
         let all = || cx.queue().finished().limit(MAX_JOBS);
         let shown = |job: FinishedJob| finished::redacted(cx, job);
+
         let exact: [(_, FinishedQuery); 2] = [("tag", all().tag(text)), ("name", all().name(text))];
         for (by, query) in exact {
             let page = match query.await {
@@ -186,9 +199,10 @@ impl Ended {
                 return Ok(());
             }
         }
+
         let page = all().limit(LATEST).await?;
         let lower = text.to_lowercase();
-        // What is shown and not what is stored, which would confirm guesses of hidden values.
+        // Searches the redacted job, since a search in the stored job would confirm guesses of hidden values.
         let has_text = |job: &Finished| {
             let payload = job.payload.as_ref().map(|json| json.get());
             let others = [
@@ -204,6 +218,7 @@ impl Ended {
                 .chain(others.into_iter().flatten());
             texts.any(|text| text.to_lowercase().contains(&lower))
         };
+
         self.finished_checked = page.items.len();
         self.finished = page.items.into_iter().map(shown).filter(has_text).collect();
         self.finished_complete = page.next.is_none() && self.finished.len() <= MAX_JOBS;

@@ -19,6 +19,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&*causes));
     }
+
     let log = cx.shared.log_problems(&cx.sample).await;
     Ok(cx.page("Failures", "goqueue dead list QUEUE", &html! {
         (super::problems::list(cx, &log))
@@ -54,6 +55,7 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
             ("error", &cause.error),
         ])
     };
+
     html! {
         div.scroll { table.stack {
             tr {

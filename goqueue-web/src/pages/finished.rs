@@ -35,16 +35,17 @@ pub(super) fn redacted(cx: &RequestContext<'_>, job: FinishedJob) -> Finished {
     }
 }
 
-/// Returns those of these jobs that have finished. None without a store for them.
+/// Returns the finished jobs among `ids`. The list is empty if there is no store of finished jobs.
 pub(super) async fn find(cx: &RequestContext<'_>, ids: &[JobId]) -> Result<Vec<Finished>> {
     if !cx.queue().has_finished_store() {
         return Ok(Vec::new());
     }
+
     let jobs = cx.queue().finished_jobs(ids).await?;
     Ok(jobs.into_iter().map(|job| redacted(cx, job)).collect())
 }
 
-/// Says that a page lacks what the store of finished jobs has.
+/// Renders the notice that the store of finished jobs cannot be read.
 pub(super) fn unreadable(error: &goqueue_core::Error) -> Markup {
     html! { p.notice { "Finished jobs cannot be read: " (plain(&error.to_string())) } }
 }
@@ -61,7 +62,7 @@ pub(super) async fn list(cx: &RequestContext<'_>) -> Result<Reply> {
     if let Some(name) = param("name") {
         query = query.name(name);
     }
-    // The parameter `queue` leads to the page of a queue.
+    // This parameter is named `in`, because `queue` leads to the page of a queue.
     if let Some(queue) = param("in") {
         query = query.queue(queue);
     }
@@ -71,6 +72,7 @@ pub(super) async fn list(cx: &RequestContext<'_>) -> Result<Reply> {
     if let Some(cursor) = param("after") {
         query = query.after(cursor);
     }
+
     let page = query.await?;
     let jobs = page
         .items
@@ -81,9 +83,11 @@ pub(super) async fn list(cx: &RequestContext<'_>) -> Result<Reply> {
         jobs,
         next: page.next,
     };
+
     if cx.wants_json {
         return Ok(Reply::json(&page));
     }
+
     let outcomes = FinishedOutcome::ALL
         .iter()
         .map(|outcome| Some(outcome.as_str()));
@@ -106,6 +110,7 @@ pub(super) async fn list(cx: &RequestContext<'_>) -> Result<Reply> {
         @else { p.empty { "No finished jobs here. Workers keep them with " code { "finished.keep = \"7d\"" } " in the configuration." } }
         @if let Some(next) = &page.next { p { a href=(cx.params.with(&[("after", Some(next))])) { "Older jobs" } } }
     };
+
     Ok(cx.page("Finished jobs", "goqueue finished list", &content))
 }
 
@@ -150,8 +155,9 @@ pub(super) fn one(cx: &RequestContext<'_>, job: &Finished) -> Reply {
             @if let Some(reason) = job.reason { ": " (reason) }
         }
     };
+
     let content = html! {
-        // The page of a live job takes over these parts when it ends.
+        // When a live job ends, its open page refreshes itself with the parts that have these ids.
         div #summary { (summary) }
         div #buttons .actions { @if cx.can_change && job.can_run_again { (button("Run again", "run-again", &[("id", &id)])) } }
         div #results {
@@ -176,6 +182,7 @@ pub(super) fn one(cx: &RequestContext<'_>, job: &Finished) -> Reply {
             pre { (plain_lines(start)) "…" }
         }
     };
+
     cx.page(&name(job), &format!("goqueue finished show {id}"), &content)
 }
 
@@ -194,8 +201,10 @@ pub(crate) async fn run_again(
             "a finished job whose whole payload is kept",
         )
     };
+
     let job = queue.finished_job(id.parse()?).await?.ok_or_else(refused)?;
     let again = queue.enqueue_again(&job).ok_or_else(refused)?;
+
     if let Some(batch) = job.batch.filter(|_| !form.has("confirmed")) {
         let batch = link(&[("view", "batches"), ("id", &batch.to_string())]);
         let content = html! {
@@ -210,9 +219,11 @@ pub(crate) async fn run_again(
         };
         return Ok(cx.page("Run this job outside its batch?", "", &content));
     }
+
     let new = again.await?.id();
     tracing::info!(by, job = id, %new, "finished job run again in the dashboard");
     cx.shared.sampler.expire();
+
     Ok(Reply::Goto(link(&[
         ("queue", job.queue.as_str()),
         ("job", &new.to_string()),

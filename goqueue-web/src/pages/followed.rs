@@ -1,4 +1,4 @@
-//! The question about dead letters that have run further steps after their failure. A retry sets them aside, and ends with this.
+//! Asks for confirmation before retrying dead letters that ran further steps after their failure. A retry skips these dead letters, and shows this question at its end.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ use crate::{
     report::human::{counted, plain},
 };
 
-/// The action that retries them nevertheless.
+/// The action that retries such dead letters nevertheless.
 pub(crate) const RETRY: &str = "retry-followed";
 /// The command that starts such a job over.
 pub(crate) const COMMAND: &str = "goqueue dead retry QUEUE ID --from-step STEP";
-/// How many of them are described.
+/// The most dead letters that the question describes.
 const LISTED: usize = 20;
 
 /// Returns the title and the content of the question.
@@ -31,6 +31,7 @@ pub(crate) async fn question(
         let failure = failures.iter().find(|failure| failure.job == *id)?;
         Some((queue.as_str(), id.to_string(), failure))
     });
+
     let letters = counted(jobs.len() as u64, "dead letter");
     let content = html! {
         p.notice {
@@ -63,5 +64,6 @@ pub(crate) async fn question(
             button name="action" value=(RETRY) { "Retry only the failed steps" }
         } }
     };
+
     Ok((format!("Run {letters} again?"), content))
 }

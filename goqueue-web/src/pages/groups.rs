@@ -15,8 +15,9 @@ use crate::{
     },
 };
 
-/// The most queues on the page of all, and the most groups of each beside the held ones.
+/// The most queues that the page shows if no queue is chosen.
 const QUEUES: usize = 50;
+/// The most groups of each of these queues, not counting held groups.
 const OF_EACH: usize = 20;
 /// The choices for the length of a hold, with their labels.
 const HOLDS: [(&str, &str); 4] = [
@@ -37,6 +38,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if let (Some(name), Some(key)) = (&chosen, cx.params.get("group")) {
         return one(cx, name, key).await;
     }
+
     let mut all = Vec::from_iter(cx.sample.stats.queues.iter().map(|queue| &queue.line));
     all.sort_by_key(|line| std::cmp::Reverse(line.ready));
     let largest = all.iter().take(QUEUES);
@@ -47,10 +49,12 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             OF_EACH,
         ),
     };
+
     let found = GroupLines::read(cx.queue(), &names, most).await?;
     if cx.wants_json {
         return Ok(Reply::json(&found));
     }
+
     let (title, command) = match &chosen {
         Some(name) => (
             format!("Groups of {name}"),
@@ -58,6 +62,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         ),
         None => ("Groups".into(), "goqueue group list".into()),
     };
+
     Ok(cx.page(&title, &command, &html! {
         @if !all.is_empty() { form.actions method="get" {
             input type="hidden" name="view" value="groups";
@@ -91,6 +96,7 @@ async fn one(cx: &RequestContext<'_>, name: &QueueName, key: &str) -> Result<Rep
     if cx.wants_json {
         return Ok(Reply::json(&line));
     }
+
     let command = format!(
         "goqueue group show {name} -- '{}'",
         plain(key).replace('\'', r"'\''")
@@ -117,6 +123,7 @@ fn row(cx: &RequestContext<'_>, line: &GroupLine) -> Markup {
     let group = &line.group;
     let key = plain(&group.key);
     let fields = [("queue", queue), ("group", &group.key)];
+
     html! { tr {
         td.text.name title=(key) { a href=(address(queue, Some(&group.key))) { (key) } }
         td {
@@ -165,6 +172,7 @@ pub(crate) async fn change(
     } else {
         cx.queue().resume_group(queue, group).await?;
     }
+
     tracing::info!(by, action, queue, group, "group changed in the dashboard");
     cx.shared.sampler.expire();
     Ok(Reply::Goto(cx.params.with(&[])))

@@ -36,14 +36,17 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let period = cx.params.get("period").unwrap_or("hour").parse()?;
     let queue = cx.params.get("of");
     let name = cx.params.get("name");
+
     let history = runs::read(cx.queue(), period, queue, name).await?;
     if cx.wants_json {
         return Ok(Reply::json(&runs::json(&history)));
     }
+
     let mut command = format!("goqueue history --period {period}");
     command.extend(queue.map(|queue| format!(" --queue {queue}")));
     // A link must not put its own shell code into a command that people copy.
     command.extend(name.map(|name| format!(" --name '{}'", cell(name).replace(['\'', '\\'], ""))));
+
     let all = history.total.finished();
     let failed = history.total.failed();
     Ok(cx.page("History", &command, &html! {
@@ -83,6 +86,7 @@ pub(super) async fn read_last_hour(
     if cx.sample.stats.error.is_some() || cx.queue().state_store().is_none() {
         return None;
     }
+
     Some(runs::read(cx.queue(), Period::Hour, queue, None).await)
 }
 
@@ -91,8 +95,10 @@ pub(super) fn last_hour(history: Option<Result<History>>, queue: Option<&str>) -
     let Some(history) = history else {
         return html! {};
     };
+
     let mut params = vec![("view", "history")];
     params.extend(queue.map(|queue| ("of", queue)));
+
     html! { @match history {
         Err(error) => p.faint { "The history cannot be read: " (cell(&error.to_string())) },
         Ok(history) => @if history.total.finished() > 0 {
@@ -119,6 +125,7 @@ fn table(cx: &RequestContext<'_>, history: &History) -> Markup {
             @if let Some(text) = value { a href=(cx.params.with(&[(by, value)])) { (cell(text)) } } @else { (OTHER) }
         }
     };
+
     html! {
         div.scroll { table.stack {
             tr {

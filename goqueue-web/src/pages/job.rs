@@ -44,6 +44,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         let stored = async { Ok((details(cx, &reference).await?, steps::read(cx, id).await?)) };
         return Ok(dead(cx, &letter, stored.await, &attempts(queue, id).await));
     }
+
     let status = reference.status().await?;
     let info = if can_page(queue) {
         reference.info().await?
@@ -56,8 +57,9 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         status: plain(&hide_text(&status.to_string())),
         job: info.as_ref().map(|info| redacted_job(cx, info)),
     };
+
     let mut all = Detailed::new(shown, &status, details(cx, &reference).await?);
-    // Those of a cancelled job stay for a while.
+    // The steps of a cancelled job stay in the store for a while, and are not shown.
     if !status.has_ended() {
         all.steps = steps::read(cx, id).await?;
     }
@@ -68,19 +70,23 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
             hide_text(&progress.text).into()
         };
     }
+
     let why = why::job(cx, &mut all, info.as_ref()).await;
     if cx.wants_json {
         return Ok(Reply::json(&all));
     }
+
     if info.is_none()
         && status != JobStatus::Waiting
         && let Ok([job]) = finished::find(cx, &[id]).await.as_deref()
     {
         return Ok(finished::one(cx, job));
     }
+
     let attempts = attempts(queue, id).await;
     let live = info.as_ref().zip(all.shown.job.as_ref());
     let now = info.as_ref().map(State::of);
+
     let jobs = format!("{name} {id}");
     let can_cancel = now.is_some_and(|now| now != State::Running) || queue.state_store().is_some();
     let buttons = html! {
@@ -88,6 +94,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         @if now.is_some_and(|now| can_stop(cx, now)) { (button("Stop and retry", "stop-run", &[("jobs", &jobs)])) }
         @if !status.has_ended() && can_cancel { (button("Cancel", "cancel-jobs", &[("jobs", &jobs)])) }
     };
+
     let story = Timeline {
         enqueued_at: live.and_then(|(_, job)| job.content.enqueued_at),
         steps: &all.steps,
@@ -107,6 +114,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         @if let Err(error) = &attempts { (finished::unreadable(error)) }
         (timeline::show(&story, None))
     };
+
     // A job that has died since the first lookup gets its buttons with the next refresh.
     let may_change = !status.has_ended() || matches!(status, JobStatus::Dead { .. });
     let content = html! {
@@ -117,6 +125,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str, id: &str) -> Resu
         }
         @if let Some((_, job)) = live { (body(&job.content)) }
     };
+
     let title = plain(all.name.as_ref().unwrap_or(&all.shown.id));
     Ok(cx.page(&title, &format!("goqueue show {name} {id}"), &content))
 }
@@ -147,6 +156,7 @@ fn dead(
         errors: Option<Vec<FailedAttempt>>,
         steps: Option<Vec<Step>>,
     }
+
     let shown = redacted_dead_letter(cx, letter);
     let stored = stored.map(|(details, steps)| (details.errors, steps));
     if cx.wants_json {
@@ -157,6 +167,7 @@ fn dead(
             steps,
         });
     }
+
     let summary = html! {
         p.lead { (state("dead")) " after " (counted(shown.attempts.into(), "attempt")) ": " (shown.reason) }
         pre.error { (long(&shown.error)) }
@@ -164,6 +175,7 @@ fn dead(
     let fields = [("queue", &*shown.queue), ("id", &shown.id)];
     let buttons =
         html! { (button("Run again", "retry", &fields)) (button("Delete", "delete", &fields)) };
+
     let results = match stored {
         Ok((errors, steps)) => {
             let story = Timeline {
@@ -182,6 +194,7 @@ fn dead(
             html! { p.notice { "Earlier attempts cannot be read: " (plain(&error.to_string())) } }
         }
     };
+
     let content = html! {
         (changing(cx, false, &summary, &buttons, &results))
         dl {
@@ -191,6 +204,7 @@ fn dead(
         }
         (body(&shown.content))
     };
+
     let title = plain(shown.content.name.as_ref().unwrap_or(&shown.id));
     cx.page(
         &title,
@@ -255,10 +269,12 @@ fn place(queue: &str, id: JobId, body: &[u8]) -> Markup {
     struct Member {
         member_of: Batch,
     }
+
     #[derive(Deserialize)]
     struct Batch {
         id: BatchId,
     }
+
     let batch = serde_json::from_slice(body).map(|job: Member| job.member_of.id.to_string());
     html! {
         dt { "Id" } dd { (id) }
@@ -268,7 +284,7 @@ fn place(queue: &str, id: JobId, body: &[u8]) -> Markup {
     }
 }
 
-/// What both live jobs and dead letters have.
+/// Shows the properties that both live jobs and dead letters have.
 fn facts(cx: &RequestContext<'_>, content: &Content) -> Markup {
     html! {
         @if !content.tags.is_empty() { dt { "Tags" } dd { (tags(&content.tags)) } }

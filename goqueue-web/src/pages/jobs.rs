@@ -27,7 +27,7 @@ pub(super) struct List {
     pub(super) command: String,
     /// The cursor of the next page.
     pub(super) next: Option<String>,
-    /// Set instead of all others if JSON was asked for.
+    /// The reply if JSON was requested. All other fields are empty then.
     pub(super) json: Option<Reply>,
 }
 
@@ -45,6 +45,7 @@ async fn collect(
     if !is_filtered(cx, state) {
         limits.matches = limits.enough;
     }
+
     let mut found = scan(cx, vec![source], limits).await?;
     let source = found.lists.remove(0);
     source.refusal.map_or(Ok((found, source.next)), Err)
@@ -57,6 +58,7 @@ fn is_filtered(cx: &RequestContext<'_>, state: State) -> bool {
 pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<List> {
     let filter = Filter::new(cx)?;
     let is_filtered = Filter::is_in(&cx.params);
+
     let (found, next) = collect(cx, name, State::Dead).await?;
     if cx.wants_json {
         let json = DeadLetters {
@@ -69,11 +71,13 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
             ..List::default()
         });
     }
+
     let causes = if is_filtered {
         Vec::new()
     } else {
         cx.shared.causes(&cx.sample).await.of_queue(name.as_str())
     };
+
     let rows = html! {
         @if causes.len() > 1 {
             h2 { "Causes" } (failures::table(cx, &causes, Some(name.as_str())))
@@ -82,7 +86,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
         (summary("dead letter", is_filtered, &found))
         @if !found.dead_letters.is_empty() {
             form method="post" {
-                // What Enter does in a checkbox.
+                // Pressing Enter in a checkbox triggers the first button of the form.
                 @if cx.can_change { button name="action" value="retry" hidden {} }
                 input type="hidden" name="queue" value=(name);
                 div.scroll { table.stack {
@@ -109,6 +113,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
         }
         @if cx.can_change && (!found.dead_letters.is_empty() || !found.complete) { (all(cx, name, &filter)) }
     };
+
     Ok(List {
         rows,
         command: format!("goqueue dead list {name}{}", filter.exact.arguments()),
@@ -129,6 +134,7 @@ fn all(cx: &RequestContext<'_>, name: &QueueName, filter: &Filter<'_>) -> Markup
         (Some(_), true) => "all with this cause",
         (None, true) => "all",
     };
+
     html! {
         div.actions {
             (button(&format!("Run {which} again"), "retry-all", &fields))
@@ -151,6 +157,7 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
             ..List::default()
         });
     }
+
     let listed = match state {
         State::Retrying => State::Scheduled,
         other => other,
@@ -160,6 +167,7 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
         @if !found.jobs.is_empty() { (rows::table(cx, &found.jobs, Some(state))) }
         @if !found.jobs.is_empty() || !found.complete { (rows::all(cx, Some(state), false)) }
     };
+
     Ok(List {
         rows,
         command: format!(
@@ -172,7 +180,7 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
     })
 }
 
-/// Says how many jobs were checked, or that there is none. `what` is one of them.
+/// Says how many jobs were checked, or that there is none. `what` is the singular noun, such as "dead letter".
 fn summary(what: &str, is_filtered: bool, found: &Found) -> Markup {
     let checked = counted(found.checked as u64, what);
     let end = if found.complete {
@@ -180,6 +188,7 @@ fn summary(what: &str, is_filtered: bool, found: &Found) -> Markup {
     } else {
         " so far. The search continues on the next page."
     };
+
     html! {
         @match (found.matches(), is_filtered) {
             (0, false) => { p.empty { "No " (what) "s" (end) } }

@@ -22,6 +22,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&all));
     }
+
     Ok(cx.page("Limits", "goqueue limit list", &html! {
         @if all.limits.is_empty() {
             p.empty { "No limit is set. " code { "goqueue limit set" } " limits the running jobs or the rate of queues over all workers." }

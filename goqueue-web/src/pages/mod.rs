@@ -84,7 +84,7 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
 }
 
-/// Puts a page around its content. `command` is the one that shows the same.
+/// Wraps content in the layout of a page. `command` is the CLI command that shows the same data.
 pub(crate) fn layout(
     cx: &RequestContext<'_>,
     title: &str,
@@ -98,6 +98,7 @@ pub(crate) fn layout(
         matches!(view, "search" | "retries") || (cx.params.has("queue") && !cx.params.has("job"));
     let sample = &cx.sample;
     let problem = sample.stats.error.as_ref();
+
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -163,5 +164,6 @@ pub(crate) fn error(cx: &RequestContext<'_>, error: &Error) -> Markup {
         Error::UnknownBatch { .. } => "Not found",
         _ => "Request failed",
     };
+
     layout(cx, title, "goqueue doctor", &content)
 }

@@ -21,7 +21,7 @@ pub(crate) fn time(millis: u64, now: u64) -> Markup {
     }
 }
 
-/// Shows how long ago a time was, and the time itself under the pointer.
+/// Shows how long ago a time was, and the time itself as a tooltip.
 pub(crate) fn ago(millis: u64, now: u64) -> Markup {
     let distance = human::age(Duration::from_millis(now.saturating_sub(millis)));
     html! { span title=(human::time(millis)) { (distance) " ago" } }
@@ -57,7 +57,7 @@ pub(crate) fn state(state: &str) -> Markup {
     html! { span.state.(state) { (mark(state)) " " (state) } }
 }
 
-/// Shows tags, each as a link to all that has it.
+/// Shows tags, each as a link to a search for that tag.
 pub(crate) fn tags(tags: &[String]) -> Markup {
     html! { @for tag in tags {
         a.tag href=(crate::link::link(&[("view", "search"), ("tag", tag)])) { (plain(tag)) } " "
@@ -69,7 +69,7 @@ pub(crate) fn meter(used: u64, capacity: u64, of: &str) -> Markup {
     html! { div.progress { progress max=(capacity) value=(used) {} span { (count(used)) " of " (of) } } }
 }
 
-/// Draws the last numbers, oldest first.
+/// Draws a sparkline of recent counts, oldest first.
 pub(crate) fn line(points: &VecDeque<u64>) -> Markup {
     let most = points.iter().max().copied().unwrap_or_default().max(1);
     let place = |(at, value): (usize, &u64)| {
@@ -78,6 +78,7 @@ pub(crate) fn line(points: &VecDeque<u64>) -> Markup {
     };
     let places: Vec<String> = points.iter().enumerate().map(place).collect();
     let width = points.len().saturating_sub(1).max(1);
+
     html! {
         @if points.len() > 1 {
             svg.line viewBox=(format!("0 0 {width} 20")) preserveAspectRatio="none" role="img"

@@ -28,7 +28,7 @@ pub(super) fn list(cx: &RequestContext<'_>, found: &Problems) -> Markup {
     }
 }
 
-/// Shows what is no problem. The box is only green if everything was checked.
+/// Shows the results other than problems: the all-clear, blind spots and leftovers. The box is only green if everything was checked.
 pub(super) fn summary(cx: &RequestContext<'_>, found: &Problems, is_quiet: bool) -> Markup {
     html! {
         @if is_quiet && found.blind_spots.is_empty() {
@@ -47,6 +47,7 @@ pub(super) fn summary(cx: &RequestContext<'_>, found: &Problems, is_quiet: bool)
 
 fn one(cx: &RequestContext<'_>, problem: &Problem) -> Markup {
     let queue = problem.queues.first().map_or("", String::as_str);
+
     html! {
         p { a href=(address(problem, queue)) { b { (sentence(&problem.title).replace('`', "")) } } }
         @if problem.runs.is_empty() { p { (sentence(&problem.cause)) "." } } @else { (runs(&problem.runs)) }

@@ -20,6 +20,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     let has_dead = cx.queues_with_dead_letters().contains_key(queue);
     let first = if has_dead { "dead" } else { "ready" };
     let state = cx.params.get("state").unwrap_or(first);
+
     let list = match state {
         "dead" => jobs::dead(cx, &name).await,
         state => jobs::live(cx, &name, state.parse()?).await,
@@ -36,6 +37,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     if let Some(json) = list.json {
         return Ok(json);
     }
+
     let last_hour = history::last_hour(history::read_last_hour(cx, Some(queue)).await, Some(queue));
     Ok(cx.page(
         queue,
@@ -58,6 +60,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
 fn pause(cx: &RequestContext<'_>, queue: &str) -> Markup {
     let found = cx.sample.queue(queue);
     let pause = found.and_then(|found| found.line.paused.as_ref());
+
     html! {
         @if let Some(pause) = pause {
             p.notice {
@@ -89,6 +92,7 @@ fn trend(cx: &RequestContext<'_>, queue: &str) -> Markup {
 fn tabs(cx: &RequestContext<'_>, queue: &str, current: &str) -> Markup {
     let found = cx.sample.queue(queue).map(|found| &found.line);
     let counts = found.map(|line| [line.dead, line.running, line.ready, line.scheduled]);
+
     html! {
         div.tabs {
             @for (at, state) in ["dead", "running", "ready", "scheduled"].into_iter().enumerate() {

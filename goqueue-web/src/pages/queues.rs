@@ -25,6 +25,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&cx.sample.stats));
     }
+
     let stats = &cx.sample.stats;
     let causes = if can_page(cx.queue()) {
         cx.shared.causes(&cx.sample).await
@@ -33,6 +34,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     };
     let last_hour = history::read_last_hour(cx, None).await;
     let found = problems(cx, &causes, last_hour.as_ref()).await;
+
     let mut queues: Vec<&WatchedQueue> = stats.queues.iter().collect();
     queues.sort_by_cached_key(|queue| {
         let name = &queue.line.queue;
@@ -40,6 +42,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         let urgency = (has_problem, causes.last_hour_of(name), queue.line.dead);
         (Reverse(urgency), name.clone())
     });
+
     let is_quiet = found.problems.is_empty() && found.unchecked.is_empty() && stats.error.is_none();
     Ok(cx.page("Queues", "goqueue queues", &html! {
         div #problems data-live="slow" {
@@ -65,7 +68,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }))
 }
 
-/// Finds nothing while the counts cannot be read. The page says so already.
+/// Finds the current problems. Skips the checks while the counts cannot be read, since the page already shows that error.
 async fn problems(
     cx: &RequestContext<'_>,
     causes: &Causes,
@@ -75,6 +78,7 @@ async fn problems(
     if sample.stats.error.is_some() {
         return Problems::default();
     }
+
     let log = cx.shared.log_problems(sample).await;
     let seen = Observed {
         lines: sample.queue_lines(),
@@ -108,6 +112,7 @@ fn totals(queues: &[&WatchedQueue], causes: &Causes) -> Markup {
             (state(name))
         } }
     };
+
     html! { div.figures {
         (total("ready", |line| line.ready))
         (total("scheduled", |line| line.scheduled))
@@ -119,6 +124,7 @@ fn totals(queues: &[&WatchedQueue], causes: &Causes) -> Markup {
 
 fn table(cx: &RequestContext<'_>, queues: &[&WatchedQueue], causes: &Causes) -> Markup {
     let none = Default::default();
+
     html! {
         div.scroll { table {
             tr {

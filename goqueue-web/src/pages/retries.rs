@@ -18,6 +18,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&found));
     }
+
     let what = if !Filter::is_in(&cx.params) {
         "job"
     } else {
@@ -37,6 +38,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         @if !found.jobs.is_empty() || (!found.complete && found.checked > 0) { (all(cx, Some(State::Retrying), false)) }
         (coverage(cx, &found, "scheduled job"))
     };
+
     let conditions = Filter::new(cx)?.exact.arguments();
     let command = format!("goqueue peek --all-queues --state retrying{conditions}");
     Ok(cx.page("Retries", &command, &content))

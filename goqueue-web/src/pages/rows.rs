@@ -32,9 +32,10 @@ pub(super) fn can_stop(cx: &RequestContext<'_>, state: State) -> bool {
 /// Lists jobs. `all` is the state that the page lists, if it has only one.
 pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -> Markup {
     let has_queues = !cx.params.has("queue");
+
     html! {
         form method="post" {
-            // Enter in a checkbox does nothing.
+            // The first button is disabled, so that pressing Enter in a checkbox does nothing.
             @if cx.can_change { button disabled hidden {} }
             div.scroll { table.stack {
                 tr {
@@ -91,6 +92,7 @@ pub(super) fn all(cx: &RequestContext<'_>, state: Option<State>, with_dead: bool
     };
     let fields = Vec::from_iter(state.map(|state| ("state", state.as_str())));
     let before = cx.now.to_string();
+
     html! { @if cx.can_change { div.actions {
         @if can_page(cx.queue()) && state != Some(State::Dead) {
             @if state.is_none_or(can_run_now) { (button(&format!("Run {which} now"), "run-now-all", &fields)) }
@@ -114,7 +116,7 @@ pub(super) fn payload(content: &Content) -> Markup {
     html! { td.text { @if is_encoded { span.faint { "(encoded)" } } @else { (cell(payload.unwrap_or_default())) } } }
 }
 
-/// Says how many jobs were checked, with a link to the rest of each list. `what` is one of them.
+/// Says how many jobs were checked, with a link to the rest of each list. `what` is the singular noun, such as "running job".
 pub(super) fn coverage(cx: &RequestContext<'_>, found: &Found, what: &str) -> Markup {
     let errors: BTreeSet<_> = found
         .lists
@@ -127,6 +129,7 @@ pub(super) fn coverage(cx: &RequestContext<'_>, found: &Found, what: &str) -> Ma
         .filter(|list| !list.complete && list.error.is_none());
     let rest: Vec<_> = rest.collect();
     let checked = counted(found.checked as u64, what);
+
     html! {
         @for error in errors { p.notice { "Not checked: " (plain(error)) } }
         @if found.complete { p.faint { "Checked every queue to its end: " (checked) "." } }

@@ -16,7 +16,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let prefix = cx.params.get("prefix");
     let after = cx.params.get("after");
     let is_part = prefix.or(after).is_some();
-    // Scripts get all, unless they ask for pages.
+
+    // JSON clients get all schedules, unless they ask for pages.
     let (infos, next) = if cx.wants_json && !cx.params.has("prefix") && !cx.params.has("after") {
         (cx.queue().schedules().await?, None)
     } else {
@@ -27,10 +28,12 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             .schedules_page(prefix.unwrap_or_default(), PageRequest { limit, after });
         page.await.map(|page| (page.items, page.next))?
     };
+
     if cx.wants_json {
         let schedules = infos.iter().map(ScheduleLine::new).collect();
         return Ok(Reply::json(&Schedules { schedules, next }));
     }
+
     Ok(cx.page("Schedules", "goqueue schedule list", &html! {
         @if is_part || next.is_some() {
             form.actions method="get" {

@@ -56,11 +56,13 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         .get("state")
         .map(str::parse::<State>)
         .transpose()?;
+
     // A lookup would ignore the other conditions.
     let is_narrowed =
         !filter.exact.is_empty() || state.is_some() || cx.params.typed("in").is_some();
     let text = filter.search.filter(|_| !is_narrowed);
     let has_filter = Filter::is_in(&cx.params);
+
     if let Some(Ok(id)) = text.map(str::parse) {
         search = by_id(cx, id).await?;
     }
@@ -70,6 +72,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let is_by_id =
         search.found.matches() > 0 || search.tracked.is_some() || !search.ended.is_empty();
     search.found.complete = is_by_id;
+
     // An id that no job has may be part of a payload.
     if (has_filter || is_narrowed) && !is_by_id {
         let all = [State::Dead, State::Running, State::Scheduled, State::Ready];
@@ -80,6 +83,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             None if state.is_none() => Ended::by_labels(cx, &filter).await,
             None => Ended::default(),
         };
+
         let Found {
             jobs, dead_letters, ..
         } = &search.found;
@@ -87,12 +91,15 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             jobs.iter().any(|row| row.job.id == id) || dead_letters.iter().any(|one| one.id == id)
         });
     }
+
     if let Some(key) = text {
         search.waiters = waiters(cx, key).await;
     }
+
     if cx.wants_json {
         return Ok(Reply::json(&search));
     }
+
     let found = &search.found;
     let ended = &search.ended;
     let has_scanned = (has_filter || is_narrowed) && !is_by_id;
@@ -102,6 +109,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             option selected[cx.params.get("state") == Some(one)] { (one) }
         } } }
     };
+
     let is_listed = |one: &&WaitingJob| {
         found
             .jobs
@@ -110,6 +118,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     };
     let jobs = found.matches() + ended.jobs() + search.waiters.len()
         - search.waiters.iter().filter(is_listed).count();
+
     let content = html! {
         (filter::form(cx, &[("view", "search")], &place))
         @if let Some(job) = &search.tracked && ended.is_empty() {
@@ -136,6 +145,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             (coverage(cx, found, "job"))
         }
     };
+
     let queue = cx.params.typed("in").map_or("--all-queues".into(), quoted);
     let command = match (filter.arguments().filter(|_| is_narrowed), state) {
         (None, _) => "goqueue show QUEUE ID".into(),
@@ -148,7 +158,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     Ok(cx.page("Search", &command, &content))
 }
 
-/// Returns the first jobs that wait for a signal or a message with this key. Most texts are no key.
+/// Returns the first jobs that wait for a signal or a message with this key. Errors are ignored, since most search texts are not keys.
 async fn waiters(cx: &RequestContext<'_>, key: &str) -> Vec<WaitingJob> {
     let mut all = Vec::new();
     for for_message in [false, true] {
@@ -185,6 +195,7 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
     } else {
         Vec::new()
     };
+
     for queue in queues {
         search.looked_up += 1;
         if let Some(job) = cx
@@ -208,11 +219,13 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
                 .extend(job.dead().map(|letter| redacted_dead_letter(cx, letter)));
             return Ok(search);
         }
+
         if started.elapsed() > READ_TIME {
             break;
         }
     }
-    // Details are stored by the id alone.
+
+    // Details are stored by the id alone, so the name of the queue does not matter.
     let details = cx.queue().job("default", id).details().await?;
     search.tracked = details
         .queue
@@ -222,11 +235,13 @@ async fn by_id(cx: &RequestContext<'_>, id: JobId) -> Result<Search> {
             queue: queue.to_string(),
             name,
         });
+
     Ok(search)
 }
 
 fn dead_letters(cx: &RequestContext<'_>, letters: &[DeadLetter]) -> Markup {
     let more = letters.len().saturating_sub(Limits::PAGE.matches);
+
     html! {
         h2 { "Dead letters" }
         div.scroll { table.stack {

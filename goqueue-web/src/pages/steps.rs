@@ -1,4 +1,4 @@
-//! The steps and waits of a job as they may be shown, and the forms that send a signal or retry from a step.
+//! The redacted steps and waits of a job, and the forms that send a signal or retry from a step.
 
 use goqueue_core::{JobId, QueueName, Result, job::reserved};
 use maud::{Markup, html};
@@ -24,20 +24,23 @@ pub(super) async fn read(cx: &RequestContext<'_>, job: JobId) -> Result<Vec<Step
 
 pub(super) fn redacted(cx: &RequestContext<'_>, mut steps: Vec<Step>) -> Vec<Step> {
     for step in &mut steps {
-        // Under its name, since a step called `token` may return nothing but that.
+        // The value is redacted as a field with the step's name, since a step called `token` may return a bare token.
         let hide = |value: Box<RawValue>| {
             if cx.hides_payloads() {
                 return RawValue::from_string(cx.shown_json(value.get())).ok();
             }
+
             let name = serde_json::Value::from(&*step.name);
             let hidden = hide_json(&format!("{{{name}:{value}}}"));
             let fields: std::collections::BTreeMap<String, Box<RawValue>> =
                 serde_json::from_str(&hidden).ok()?;
             fields.into_values().next()
         };
+
         step.value = step.value.take().and_then(hide);
         step.error = step.error.take().map(|error| hide_text(&error).into());
     }
+
     steps
 }
 
@@ -67,6 +70,7 @@ pub(super) fn signal_forms(cx: &RequestContext<'_>, steps: &[Step]) -> Markup {
         .iter()
         .filter(|step| step.is_waiting() && cx.can_change);
     let keys = waiting.filter_map(|step| step.signal.as_ref());
+
     html! { @for key in keys.filter(|key| reserved::check_signal(key).is_ok()) {
         form.actions method="post" {
             input type="hidden" name="signal" value=(key);
@@ -86,10 +90,12 @@ pub(crate) async fn send_signal(
     reserved::check_signal(key)?;
     let value = serde_json::from_str::<&RawValue>(json.unwrap_or_default());
     let value = value.map_err(|_| invalid("value", json, "JSON, such as `true` or `\"text\"`"))?;
+
     if !cx.queue().signal(key, value).await? {
         let why = html! { p { "The key has a value already, and the first one wins." } };
         return Ok(page(cx, "Signal unchanged", "", &why));
     }
+
     tracing::info!(by, key, "signal sent in the dashboard");
     Ok(Reply::Goto(cx.params.with(&[])))
 }
@@ -100,6 +106,7 @@ pub(crate) async fn ask_retry_from(cx: &RequestContext<'_>, form: &Params) -> Re
     let [(_, queue), (_, id), (_, step)] = fields;
     let queue = QueueName::new(queue)?;
     let job = id.parse::<JobId>()?;
+
     let names = Vec::from_iter(
         cx.queue()
             .steps_from(job, step)
@@ -109,6 +116,7 @@ pub(crate) async fn ask_retry_from(cx: &RequestContext<'_>, form: &Params) -> Re
     );
     let mut steps = read(cx, job).await?;
     steps.retain(|step| names.contains(&step.name));
+
     let content = html! {
         p.lead { "These steps run again, with their effects, and each call gets a new child. A plain retry repeats only what has failed." }
         (table(&steps))
@@ -132,10 +140,12 @@ pub(crate) async fn retry_from(
     let queue = QueueName::new(field("queue"))?;
     let id = field("id").parse()?;
     let step = field("step");
+
     if !cx.queue().retry_from(queue.as_str(), id, step).await? {
         let why = html! { p { "A dead letter stays while another job has its unique key. Or it was gone already." } };
         return Ok(page(cx, "1 dead letter unchanged", "", &why));
     }
+
     tracing::info!(by, %queue, job = %id, step, "dead letter retried from a step in the dashboard");
     cx.shared.expire().await;
     Ok(Reply::Goto(cx.params.with(&[])))

@@ -37,7 +37,7 @@ pub(super) fn show(story: &Timeline<'_>, dead: Option<[(&str, &str); 2]>) -> Mar
 fn event(state: &str, title: &Markup, at: Option<u64>, rest: &Markup) -> Markup {
     html! {
         li.(state) data-mark=(mark(state)) {
-            // Without its age, so that a refresh leaves selected text alone.
+            // The time is shown without its changing age, so that a refresh does not replace text that the visitor has selected.
             p { span { (title) } " " @if let Some(at) = at.map(human::time) { time.faint datetime=(at) { (at) } } }
             (rest)
         }
@@ -52,6 +52,7 @@ fn step(step: &Step, is_over: bool, at: Option<u64>, dead: Option<[(&str, &str);
         "timed out" | "abandoned" | "dropped" => "skipped",
         _ => "succeeded",
     };
+
     let title = html! {
         b { (what) } " " code { (plain(name)) } " " span.state { (state) } (step.took())
         @if let Some(child) = &step.child {
@@ -68,6 +69,7 @@ fn step(step: &Step, is_over: bool, at: Option<u64>, dead: Option<[(&str, &str);
             (button("Run again from here", "ask-retry-from", &[queue, id, ("step", &step.name)]))
         }
     };
+
     event(look, &title, at, &rest)
 }
 
@@ -78,6 +80,7 @@ fn attempt(attempt: &Attempt) -> Markup {
         end @ ("succeeded" | "dead" | "discarded") => end,
         _ => "cancelled",
     };
+
     let title = html! {
         b { "Attempt " (attempt.attempt) } " " span.state { (plain(attempt.label())) }
         " after " (age(attempt.took())) " on " (plain(&attempt.worker))
@@ -95,5 +98,6 @@ fn attempt(attempt: &Attempt) -> Markup {
         }
         @if attempt.log_cut > 0 { p.faint { "The log is cut: " (count(attempt.log_cut)) " bytes are not kept." } }
     };
+
     event(state, &title, Some(attempt.ended_at), &rest)
 }

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Adds to a job why it is not running, and shows that.
+/// Reads the reasons why a job is not running, stores them in `all`, and renders them.
 pub(super) async fn job(
     cx: &RequestContext<'_>,
     all: &mut Detailed,
@@ -23,9 +23,11 @@ pub(super) async fn job(
     if let Err(error) = all.explain(cx.queue(), info).await {
         return html! { p.notice { "Why it waits cannot be read: " (plain(&error.to_string())) } };
     }
+
     // The page has the due time already.
     let is_news = |one: &&Reason| !matches!(one, Reason::Scheduled { .. } | Reason::Retry { .. });
     let reasons = Vec::from_iter(all.reasons.iter().filter(is_news));
+
     html! {
         @if !reasons.is_empty() { ul.reasons aria-label="Why it is not running" { @for reason in reasons { li {
             (sentence(reason))
@@ -101,6 +103,7 @@ pub(super) fn queue(cx: &RequestContext<'_>, queue: &str) -> Markup {
     let Some(backlog) = cx.sample.backlogs.get(queue) else {
         return html! {};
     };
+
     let waiting = backlog.waiting;
     let more = if waiting.has_more_waits { "+" } else { "" };
     html! {

@@ -24,12 +24,14 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&json));
     }
+
     let slots: u64 = json.workers.iter().map(|worker| worker.concurrency).sum();
     let running: u64 = json
         .workers
         .iter()
         .map(|worker| worker.jobs_with_and_without_slot().0)
         .sum();
+
     Ok(cx.page("Workers", "goqueue workers", &html! {
         @if json.workers.is_empty() {
             p.notice { "No worker is running, or it started less than five seconds ago." }
@@ -72,6 +74,7 @@ async fn jobs(cx: &RequestContext<'_>, worker: Option<&WorkerInfo>) -> Result<Re
         enough: Limits::PAGE.matches,
         ..Limits::PAGE
     };
+
     let mut found = scan(cx, lists, limits).await?;
     found
         .jobs
@@ -79,10 +82,12 @@ async fn jobs(cx: &RequestContext<'_>, worker: Option<&WorkerInfo>) -> Result<Re
     if cx.wants_json {
         return Ok(Reply::json(&found));
     }
+
     let Some(worker) = worker else {
         let content = html! { p.empty { "This worker has stopped. " a href="?view=workers" { "Show the running workers" } } };
         return Ok(cx.page("Worker", "goqueue workers", &content));
     };
+
     let title = format!(
         "Jobs on {} (process {})",
         cell(&worker.host),

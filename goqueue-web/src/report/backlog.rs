@@ -61,6 +61,7 @@ impl GroupLines {
                 group,
             }));
         }
+
         Ok(Self {
             groups,
             is_complete,
@@ -90,7 +91,7 @@ impl GroupLine {
         count(self.group.blocked) + if self.group.has_more { "+" } else { "" }
     }
 
-    /// `2 of 5`
+    /// Formats the taken places and the concurrency of the group, as in `2 of 5`.
     pub fn places(&self) -> String {
         let most = self.group.concurrency.map(|most| count(most.into()));
         count(self.group.places) + &most.map(|most| format!(" of {most}")).unwrap_or_default()
@@ -119,10 +120,12 @@ impl Detailed {
         if let Some(info) = info {
             self.run = queue.run_of(info).await;
         }
+
         if self.shown.status == "waiting" && can_page(queue) {
             let reasons = queue.why_waiting(&self.shown.queue, self.shown.id.parse()?);
             self.reasons = reasons.await?.unwrap_or_default();
         }
+
         Ok(())
     }
 }

@@ -136,6 +136,7 @@ pub fn workflow_json(status: &BatchStatus, jobs: &[NodeStatus], whys: &[Why]) ->
         batch: job.batch,
         why: whys.get(at),
     });
+
     let status = status.into();
     let jobs = nodes.collect();
     json!(ShownWorkflow { status, jobs })

@@ -92,6 +92,7 @@ impl From<FinishedJob> for Finished {
         } else {
             (job.payload, None)
         };
+
         Self {
             id: job.id,
             name: job.name,
@@ -127,7 +128,7 @@ impl Finished {
         }
     }
 
-    /// Returns the number of attempts that are kept. A snooze is none, unless the job has ended in it.
+    /// Returns the number of attempts that are kept. A snooze counts only if it was the job's last run.
     pub fn attempt_count(&self) -> u64 {
         let earlier = self.attempts.iter().rev().skip(1);
         let earlier = earlier.filter(|one| one.outcome != "snoozed").count();

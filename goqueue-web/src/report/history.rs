@@ -31,11 +31,13 @@ impl History {
     fn add_one(&mut self, now: Instant, queue: &mut WatchedQueue) {
         let line = &queue.line;
         let seen = self.0.entry(line.queue.clone()).or_default();
+
         // One sample is kept, however long the interval.
         while seen.len() > 1 && now.duration_since(seen[0].0) > WINDOW {
             seen.pop_front();
         }
-        // The difference of two estimates is mostly their error.
+
+        // An estimate gives no rate, since the difference between two estimates is mostly noise.
         let ready = (!queue.is_estimated("ready")).then_some(line.ready);
         if let Some((at, was_ready, was_dead)) = seen.front().filter(|(at, ..)| *at < now) {
             let seconds = now.duration_since(*at).as_secs_f64();
@@ -43,6 +45,7 @@ impl History {
             queue.ready_per_second = ready.zip(*was_ready).map(per_second);
             queue.dead_per_minute = Some(60.0 * per_second((line.dead, *was_dead)));
         }
+
         seen.push_back((now, ready, line.dead));
     }
 }
@@ -73,6 +76,7 @@ mod tests {
             let queue = history.add(now, line(ready, dead)).remove(0);
             (queue.ready_per_second, queue.dead_per_minute)
         };
+
         assert_eq!(at(0, 100, 0), (None, None));
         assert_eq!(at(10, 50, 1), (Some(-5.0), Some(6.0)));
         assert_eq!(at(20, 50, 1), (Some(-2.5), Some(3.0)));

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// `1,234,567`.
+/// Groups the digits of a number, as in `1,234,567`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -26,7 +26,7 @@ pub fn at_least(number: u64) -> String {
     }
 }
 
-/// `1 job`, `2 jobs`.
+/// Formats a number with its noun, as in `1 job` or `2 jobs`.
 pub fn counted(number: u64, one: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{} {one}{plural}", count(number))
@@ -38,12 +38,14 @@ pub fn age(duration: Duration) -> String {
     if seconds == 0 {
         return format!("{}ms", duration.as_millis());
     }
+
     let parts = [
         (seconds / 86_400, "d"),
         (seconds / 3_600 % 24, "h"),
         (seconds / 60 % 60, "m"),
         (seconds % 60, "s"),
     ];
+
     let first = parts.iter().position(|(n, _)| *n > 0).unwrap_or_default();
     let shown = parts[first..].iter().take(2).filter(|(n, _)| *n > 0);
     let shown: Vec<String> = shown.map(|(n, unit)| format!("{n}{unit}")).collect();
@@ -79,6 +81,7 @@ pub fn plain(text: &str) -> String {
             c => shown.push(c),
         }
     }
+
     shown
 }
 

@@ -57,7 +57,7 @@ pub fn content(body: &[u8]) -> Content {
     content_with(None, body)
 }
 
-/// Like [`content`], with an encoded payload if the queue has its key.
+/// Like [`content`], but also decodes an encoded payload if the queue has its key.
 pub fn content_in(queue: &Queue, body: &[u8]) -> Content {
     content_with(Some(queue), body)
 }
@@ -72,6 +72,7 @@ fn content_with(queue: Option<&Queue>, body: &[u8]) -> Content {
                     .map_err(|error| format!("failed to decode payload: {error}")),
                 None => Err("the payload is encoded".to_owned()),
             };
+
             Content {
                 name: Some(envelope.name),
                 enqueued_at: Some(envelope.enqueued_at),
@@ -151,11 +152,13 @@ pub fn pretty(json: &str) -> String {
         text.push('\n');
         text.push_str(&"  ".repeat(depth));
     };
-    // Without recursion, since a payload may be nested as deeply as it is long.
+
+    // This avoids recursion, since a payload may be nested as deeply as it is long.
     let mut depth = 0;
     let mut is_quoted = false;
     let mut is_escaped = false;
     let mut chars = json.chars().peekable();
+
     while let Some(c) = chars.next() {
         if is_quoted {
             text.push(c);
@@ -163,6 +166,7 @@ pub fn pretty(json: &str) -> String {
             is_escaped = !is_escaped && c == '\\';
             continue;
         }
+
         match c {
             ' ' | '\t' | '\n' | '\r' => {}
             '{' | '[' => {
@@ -172,6 +176,7 @@ pub fn pretty(json: &str) -> String {
                     text.push(close);
                     continue;
                 }
+
                 depth += 1;
                 if depth <= DEEPEST {
                     break_line(&mut text, depth);
@@ -198,6 +203,7 @@ pub fn pretty(json: &str) -> String {
             }
         }
     }
+
     text
 }
 
@@ -219,6 +225,7 @@ mod tests {
   "b": [],
   "c": "x\u0007\",\\"
 }"#;
+
         assert_eq!(pretty(raw), expected);
     }
 

@@ -37,6 +37,7 @@ pub async fn counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<QueueLine>
     let inspect = queue.inspect()?;
     let stats = few_at_a_time(Vec::from_iter(names.iter().map(|name| inspect.stats(name)))).await?;
     let all = names.iter().zip(stats).zip(queue.pauses(names).await?);
+
     let line =
         |((name, stats), pause): ((&QueueName, _), _)| QueueLine::new(name.as_str(), &stats, pause);
     Ok(all.map(line).collect())
@@ -50,6 +51,7 @@ pub async fn quick_counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<Watc
     ))
     .await?;
     let all = names.iter().zip(counts).zip(queue.pauses(names).await?);
+
     let line = |((name, counts), pause): ((&QueueName, QuickStats), _)| WatchedQueue {
         estimated: counts.estimated.iter().map(ToString::to_string).collect(),
         ..QueueLine::new(name.as_str(), &counts.stats, pause).into()
@@ -73,6 +75,7 @@ pub fn finished_config(config: &Config) -> Option<Config> {
 /// Checks the backend of the jobs, and those of `state.url` and `finished.url`.
 pub async fn findings(config: &Config) -> Vec<Finding> {
     let mut findings = findings_of(config).await;
+
     for (key, other) in [
         ("state.url", state_config(config)),
         ("finished.url", finished_config(config)),
@@ -86,11 +89,13 @@ pub async fn findings(config: &Config) -> Vec<Finding> {
                 format!("set a server as `{key}`, or remove the setting"),
             ));
         }
+
         for mut finding in found {
             finding.found = format!("`{key}`: {}", finding.found);
             findings.push(finding);
         }
     }
+
     findings
 }
 
@@ -105,6 +110,7 @@ async fn findings_of(config: &Config) -> Vec<Finding> {
             "correct the setting; `goqueue config check` shows where each one is set",
         )),
     }
+
     if findings[0].status == FindingStatus::Good {
         match driver::diagnose(config).await {
             Ok(found) => findings.extend(found),
@@ -115,5 +121,6 @@ async fn findings_of(config: &Config) -> Vec<Finding> {
             )),
         }
     }
+
     findings
 }

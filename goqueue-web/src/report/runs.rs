@@ -28,6 +28,7 @@ pub async fn read(
     if let Some(name) = name {
         query = query.name(name);
     }
+
     query.await
 }
 
@@ -100,6 +101,7 @@ pub fn json(history: &History) -> Value {
         name: job.name.as_deref(),
         runs: counts(&job.runs),
     });
+
     let report = Report {
         period: history.period.as_str(),
         step_ms: millis(history.period.step()),
@@ -117,6 +119,7 @@ fn counts(runs: &Runs) -> RunCounts {
         p95: millis(of.p95),
         max: millis(of.max),
     };
+
     RunCounts {
         succeeded: runs.succeeded,
         retried: runs.retried,
@@ -127,7 +130,7 @@ fn counts(runs: &Runs) -> RunCounts {
     }
 }
 
-/// `<1ms`, `250ms`, `1.4s`, `3m 20s`.
+/// Formats a duration, as in `<1ms`, `250ms`, `1.4s` or `3m 20s`.
 pub fn span(time: Duration) -> String {
     match time.as_millis() {
         0 => "<1ms".into(),

@@ -51,6 +51,7 @@ impl From<StepInfo> for Step {
     fn from(info: StepInfo) -> Self {
         let at =
             |time: SystemTime| Some(millis(time.duration_since(UNIX_EPOCH).unwrap_or_default()));
+
         let mut message = None;
         let (kind, until, signal, child) = match info.kind {
             StepKind::Message { key, until, .. } => {
@@ -68,6 +69,7 @@ impl From<StepInfo> for Step {
             }
             _ => ("step", None, None, None),
         };
+
         let (state, value, error) = match info.state {
             StepState::Done(value) => ("done", Some(value), None),
             StepState::Unreadable(error) => (
@@ -82,6 +84,7 @@ impl From<StepInfo> for Step {
             StepState::Error(error) => ("failed", None, Some(error)),
             _ => ("waiting", None, None),
         };
+
         let name = info.name;
         Self {
             name,

@@ -19,7 +19,7 @@ pub enum Event<'a> {
     Attempt(&'a Attempt),
     /// An attempt of which only the error is stored.
     Failure(&'a FailedAttempt),
-    /// An end that is no attempt's, with its outcome and its cause.
+    /// The outcome of the job and its cause, if the last attempt does not show that outcome.
     End(&'a str, Option<&'a str>),
 }
 
@@ -47,7 +47,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Returns the events with their times. Each stands where it has ended, and a wait that has not where it began.
+    /// Returns the events with their times. Events are sorted by their end, and unfinished waits by their start.
     pub fn events(&self) -> Vec<(Option<u64>, Event<'a>)> {
         // A step without a time stays behind the one before it.
         let mut place = 0;
@@ -57,6 +57,7 @@ impl<'a> Timeline<'a> {
             (place, at, Event::Step(step))
         });
         let mut all = Vec::from_iter(steps);
+
         // An attempt that only waits has nothing to add to its steps.
         let attempts = self
             .attempts
@@ -73,6 +74,7 @@ impl<'a> Timeline<'a> {
                 .is_none_or(|last| last.outcome != outcome)
         };
         let end = self.end.filter(|(outcome, ..)| is_own(*outcome));
+
         let enqueued = self.enqueued_at.map(|at| (Some(at), Event::Enqueued));
         let between = all.into_iter().map(|(_, at, event)| (at, event));
         let end = end.map(|(outcome, at, why)| (Some(at), Event::End(outcome, why)));
@@ -96,6 +98,7 @@ impl Step {
             "call" => "Child",
             _ => "Step",
         };
+
         (what, key.unwrap_or(&self.name))
     }
 
@@ -121,6 +124,7 @@ impl Step {
     /// Returns its error or its value, or until when it waits. The text is not escaped.
     pub fn result<'a>(&'a self, is_job_over: bool) -> Option<String> {
         let value = self.value.as_ref().map(|value| value.get());
+
         // The title names the child already.
         let of_child = |error: &'a str| {
             Some(
@@ -134,6 +138,7 @@ impl Step {
             .as_deref()
             .map(|error| of_child(error).unwrap_or(error))
             .or(value.filter(|value| *value != "null"));
+
         let until = self.until.filter(|_| self.is_waiting() && !is_job_over);
         match text {
             None if self.state == "done" && value.is_none() => {
@@ -155,6 +160,7 @@ pub async fn attempts(queue: &Queue, id: JobId) -> Result<Vec<Attempt>> {
     if !queue.has_finished_store() {
         return Ok(Vec::new());
     }
+
     let stored = queue.attempts_of(id).await?.into_iter();
     Ok(stored
         .map(|one| Attempt::from(one).without_secrets())

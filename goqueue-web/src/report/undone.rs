@@ -16,7 +16,7 @@ use crate::secrets::hide_text;
 /// The most jobs of a workflow that are looked up, and the most dead and pending ones of a batch.
 pub const OF_WORKFLOW: usize = 200;
 pub const OF_BATCH: usize = 20;
-/// How many of the jobs before one are named.
+/// The most dependencies that the explanation of a job names.
 const NAMED: usize = 5;
 
 /// Why one job is not done.
@@ -66,6 +66,7 @@ pub async fn of_batch(queue: &Queue, batch: &Batch) -> Result<Vec<Undone>> {
 pub async fn of_workflow(queue: &Queue, jobs: &[NodeStatus]) -> Result<Vec<Why>> {
     let in_state = |state| jobs.iter().filter(move |job| job.state == state);
     let open = || in_state(NodeState::Dead).chain(in_state(NodeState::Enqueued));
+
     let stored = open().filter(|job| job.batch.is_none() && can_page(queue));
     let stored = Vec::from_iter(
         stored
@@ -74,10 +75,12 @@ pub async fn of_workflow(queue: &Queue, jobs: &[NodeStatus]) -> Result<Vec<Why>>
     );
     let asked = Vec::from_iter(stored.iter().map(|(_, id)| *id));
     let mut found = look_up(queue, stored).await?;
+
     let mut fans = BTreeMap::new();
     for id in Vec::from_iter(open().filter_map(|job| job.batch).take(OF_BATCH)) {
         fans.insert(id, of_fan(queue, id).await?);
     }
+
     let states = BTreeMap::from_iter(jobs.iter().map(|job| (job.name.as_str(), job.state)));
     let why = |job: &NodeStatus| {
         let why = match (job.state, job.batch, found.remove(&job.id)) {
@@ -100,6 +103,7 @@ pub async fn of_workflow(queue: &Queue, jobs: &[NodeStatus]) -> Result<Vec<Why>>
             ..Why::default()
         }
     };
+
     Ok(jobs.iter().map(why).collect())
 }
 
@@ -119,6 +123,7 @@ async fn of_fan(queue: &Queue, id: BatchId) -> Result<String> {
 /// Says why a job has no result of its own.
 fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
     use NodeState::{Cancelled, Dead, Enqueued, Skipped, Waiting};
+
     let those = |names: &mut dyn Iterator<Item = &String>, meant: &[NodeState]| {
         let is_meant = |name: &&String| {
             states
@@ -134,6 +139,7 @@ fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
                 ""
             }
     };
+
     match job.state {
         Skipped => format!(
             "{} did not succeed.",
@@ -152,7 +158,7 @@ fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
     }
 }
 
-/// Leaves out the jobs that are neither in their queue nor dead letters.
+/// Reads why each job is not done. Leaves out the jobs that are neither in their queue nor dead letters.
 async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMap<JobId, Undone>> {
     let all = queue.why_each_waits(&jobs).await?;
     let mut found = BTreeMap::new();
@@ -161,6 +167,7 @@ async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMa
         let Some(job) = one.next().await.transpose()? else {
             continue;
         };
+
         let reasons = reasons.unwrap_or_default();
         let sentences = reasons.iter().map(Reason::to_string);
         let has_failed = matches!(job.state(), State::Retrying | State::Dead);
@@ -168,6 +175,7 @@ async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMa
             .error()
             .filter(|_| has_failed)
             .map(|error| format!("It failed: {error}"));
+
         let state = match job.state() {
             State::Dead => "dead",
             _ if reasons.is_empty() => "running",
@@ -182,6 +190,7 @@ async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMa
             reasons,
             state: Some(job.state()),
         };
+
         let queue = name;
         let name = content(job.body()).name;
         found.insert(
@@ -195,5 +204,6 @@ async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMa
             },
         );
     }
+
     Ok(found)
 }

@@ -23,9 +23,9 @@ const PARTS: &[&str] = &[
     "cookie",
     "session",
 ];
-/// The starts of words that only happen to contain one.
+/// The starts of harmless words that happen to contain one of `PARTS`.
 const UNRELATED: &[&str] = &["secretary", "secretaria", "tokenize", "tokenise"];
-/// Or it ends with one of these words, which also occur in sentences.
+/// A name is also that of a secret if it ends with one of these words, which also occur in sentences.
 const LAST_WORDS: &[&str] = &["pass", "pwd", "auth", "jwt", "otp", "sig", "signature"];
 /// With one of these words in its name, a number is a quantity: `max_tokens`.
 const QUANTITIES: &[&str] = &[
@@ -36,7 +36,7 @@ const QUANTITIES: &[&str] = &[
 static NUMBER: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^(?:Some\(\s*)?(?:-?[\d.]+|null|None)(?:$|[\s,;&)}\]\x22\\])"));
 
-/// Returns whether a name's value, with which `rest` starts, is a secret.
+/// Returns whether the value of `name` is a secret. `rest` is the text from the start of that value.
 pub(super) fn is_secret(name: &str, rest: &str) -> bool {
     let words = words(name);
     let has_last_word = words
@@ -44,6 +44,7 @@ pub(super) fn is_secret(name: &str, rest: &str) -> bool {
         .is_some_and(|word| LAST_WORDS.contains(&word.as_str()));
     let is_quantity =
         || words.iter().any(|word| QUANTITIES.contains(&word.as_str())) && NUMBER.is_match(rest);
+
     (has_last_word || has_part(&words)) && !is_quantity()
 }
 
@@ -77,5 +78,6 @@ fn words(name: &str) -> Vec<String> {
         });
         last = next;
     }
+
     spaced.split_whitespace().map(String::from).collect()
 }

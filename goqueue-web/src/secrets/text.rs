@@ -13,7 +13,7 @@ use super::{
 /// What may stand around a name.
 const QUOTES: [char; 3] = ['"', '\'', '\\'];
 
-/// What separates the two in `{"name": "token", "value": "x"}`.
+/// Matches the text between `"token"` and `"x"` in `{"name": "token", "value": "x"}`.
 static VALUE: LazyLock<Regex> = LazyLock::new(|| pattern(r#"^\s*,\s*[\\"']*value[\\"']*\s*:\s*"#));
 
 /// Returns the text without its secrets.
@@ -21,6 +21,7 @@ pub(super) fn hide(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut copied = 0;
     let mut at = 0;
+
     while let Some(skipped) = text[at..].find(is_in_name) {
         let start = at + skipped;
         at = start + length_until(&text[start..], |c| !is_in_name(c));
@@ -31,6 +32,7 @@ pub(super) fn hide(text: &str) -> String {
             copied = at;
         }
     }
+
     shown + &text[copied..]
 }
 
@@ -48,9 +50,11 @@ fn secret_after(before: &str, word: &str, rest: &str) -> Option<Range<usize>> {
         let start = rest.len() - value.len();
         start..start + length
     };
+
     if let Some(url) = rest.strip_prefix("://") {
         return Some(within(url, login_length(word, url)?));
     }
+
     if word.eq_ignore_ascii_case("bearer") {
         let value = rest.strip_prefix(' ')?;
         let token = &value[..value_length(value)];
@@ -63,16 +67,19 @@ fn secret_after(before: &str, word: &str, rest: &str) -> Option<Range<usize>> {
                 .all(char::is_alphabetic);
         return (!is_prose).then(|| within(value, token.len()));
     }
+
     if let Some(value) = rest.strip_prefix('>').filter(|_| before.ends_with('<')) {
         let length = length_until(value, |c| c == '<');
         return (value[length..].starts_with("</") && is_secret(word, value))
             .then(|| within(value, length));
     }
+
     let value = value_of(before, word, rest)?;
     let is_query = before.ends_with(['?', '&']);
     if !(is_secret(word, value) || is_query && word == "key") {
         return None;
     }
+
     let name = word.to_ascii_lowercase();
     let is_header = !is_query
         && !rest.starts_with(QUOTES)
@@ -82,6 +89,7 @@ fn secret_after(before: &str, word: &str, rest: &str) -> Option<Range<usize>> {
     if is_header && !value.starts_with(QUOTES) && !value[..length].ends_with(')') {
         length += length_until(&value[length..], |c| c == '\n');
     }
+
     Some(within(value, length))
 }
 
@@ -90,9 +98,11 @@ fn value_of<'a>(before: &str, name: &str, rest: &'a str) -> Option<&'a str> {
     let unquoted = rest.trim_start_matches(QUOTES);
     let is_quoted = unquoted.len() < rest.len();
     let next = unquoted.trim_start_matches(']').trim_start();
+
     if let Some(value) = next.strip_prefix('=') {
         return Some(value.strip_prefix('>').unwrap_or(value).trim_start());
     }
+
     if let Some(value) = next
         .strip_prefix(':')
         .filter(|value| !value.starts_with(':'))
@@ -101,9 +111,11 @@ fn value_of<'a>(before: &str, name: &str, rest: &'a str) -> Option<&'a str> {
         let is_field = is_quoted || value.starts_with(QUOTES) || value.starts_with("Some(");
         return (is_field || is_unambiguous(name)).then_some(value);
     }
+
     if is_quoted {
         return Some(&unquoted[pair(before.trim_end_matches(QUOTES), name, unquoted)?..]);
     }
+
     rest.strip_prefix(' ')
         .filter(|value| name.starts_with("--") && !value.starts_with("--"))
 }
@@ -115,6 +127,7 @@ pub(super) fn pair(before: &str, name: &str, rest: &str) -> Option<usize> {
     if !name.chars().all(is_in_name) {
         return None;
     }
+
     match before.trim_end().chars().next_back()? {
         ':' => Some(VALUE.find(rest)?.end()),
         last if matches!(last, '[' | '(') || name.starts_with("--") => {
@@ -126,20 +139,23 @@ pub(super) fn pair(before: &str, name: &str, rest: &str) -> Option<usize> {
 
 /// Returns the length of the credentials that follow `scheme://`.
 fn login_length(scheme: &str, url: &str) -> Option<usize> {
-    // The syntax of a URL in a message.
+    // A message that explains the syntax of URLs has no credentials.
     if url.starts_with("[user[:password]@]") {
         return None;
     }
+
     let url = url.split("://").next()?;
     let url = &url[..length_until(url, |c| c.is_whitespace() || c == '"')];
     let authority = &url[..length_until(url, |c| "/?#".contains(c))];
     let host = authority.rsplit('@').next()?;
+
     let has_port = |(_, port): (_, &str)| port.parse::<u16>().is_ok() || port.ends_with(']');
     let is_web = scheme.to_ascii_lowercase().starts_with("http")
         && host.rsplit_once(':').is_none_or(has_port);
     if is_web || !authority.contains(':') {
         return authority.rfind('@');
     }
+
     // People write passwords with `/` or `@` into URLs without encoding them.
     let at = url.rfind('@')?;
     let is_in_query = url[..at]
@@ -154,6 +170,7 @@ fn value_length(text: &str) -> usize {
     if let Some(length) = string_length(text_of_bytes.as_bytes()) {
         return text.len() - text_of_bytes.len() + length;
     }
+
     let after_type = text.trim_start_matches(|c: char| c.is_ascii_alphanumeric());
     let bytes = text.as_bytes();
     let mut at = 0;
@@ -170,6 +187,7 @@ fn value_length(text: &str) -> usize {
             }
         }
     }
+
     let end = at + length_until(&text[at..], |c| c.is_whitespace() || "\"',;&}".contains(c));
     text[..end].trim_end_matches('\\').len()
 }
@@ -180,6 +198,7 @@ fn string_length(bytes: &[u8]) -> Option<usize> {
     let quote = bytes
         .get(level)
         .filter(|byte| matches!(byte, b'"' | b'\''))?;
+
     let mut at = level + 1;
     while at < bytes.len() {
         let escapes = backslashes(&bytes[at..]);
@@ -189,6 +208,7 @@ fn string_length(bytes: &[u8]) -> Option<usize> {
             return Some(at);
         }
     }
+
     Some(bytes.len())
 }
 
@@ -205,6 +225,7 @@ mod tests {
         let parts = [
             "token:", "--token", "a://", "\\", "\"", "(", "]", "é@", ",", "Bearer ",
         ];
+
         for n in 0..10_000 {
             let text = [1, 10, 100, 1_000]
                 .map(|digit| parts[n / digit % 10])

@@ -8,7 +8,7 @@ use goqueue_core::{
 };
 use serde::Serialize;
 
-/// Returns what one job is called that an action changes.
+/// Returns the singular noun for the jobs that an action changes.
 pub fn noun(action: &Action) -> &'static str {
     match action {
         Action::Retry | Action::Delete => "dead letter",
@@ -47,6 +47,7 @@ impl<'a> Outcome<'a> {
     pub fn new(change: &Details, queue: Option<&'a QueueName>, interrupted: bool) -> Self {
         let mut summary = change.summary.clone();
         summary.keep(100);
+
         Self {
             queue: queue.map_or("*", QueueName::as_str),
             matched: summary.matched,

@@ -20,7 +20,7 @@ pub struct Selector {
     pub tag: Option<String>,
     /// The whole key of its group.
     pub group: Option<String>,
-    /// A text in its last error, which cuts no number, tag or key.
+    /// A text in its last error. The match must not begin or end inside a number, a tag or a key.
     pub error: Option<String>,
     pub payload: Option<PayloadValue>,
     /// The age of a live job counts from when it was enqueued, and that of a dead letter from its death.
@@ -56,6 +56,7 @@ impl Selector {
             ("running-for", self.running_for.map(time)),
             ("reason", self.reason.map(|reason| reason.as_str().into())),
         ];
+
         let argument = |(name, value): (&str, Option<String>)| {
             let value = value?;
             let between = if value.starts_with('-') { '=' } else { ' ' };
@@ -73,6 +74,7 @@ impl Selector {
         ) -> JobSelection {
             value.into_iter().fold(jobs, by)
         }
+
         let mut jobs = narrow(
             backend.jobs(),
             queue.map(QueueName::as_str),

@@ -38,6 +38,7 @@ pub(in crate::commands) async fn retry(backend: &Backend, args: Retry) -> Result
         is_confirmed: true,
         output: args.output,
     };
+
     let on_followed = followed::handling(&run, args.confirm.yes);
     change(&run, &args.which.ids, on_followed).await
 }
@@ -68,10 +69,11 @@ pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result
 async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result {
     let backend = run.backend;
     let queue = run.queues.queue.as_ref();
-    // Only a job that was listed can be set aside, and only one with a state store has steps.
+    // A job has to be listed to be set aside. Without a state store, no job has steps, so none is set aside.
     let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
     let unpaged = Unpaged::of(backend, queue).await?;
     let before = unpaged.count().await?;
+
     let takes_all = queue.is_some() && ids.is_empty() && run.selector.is_empty() && !needs_ids;
     let is_whole = match run.action {
         // A retry of `Selection::All` skips hidden dead letters, so name them if they fit a listing.
@@ -114,6 +116,7 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
             None => apply(run, &mut change).await?,
         };
         followed::list(&change);
+
         let mut declined = 0;
         if !is_interrupted && on_followed == OnFollowed::SetAside {
             match followed::ask(run, &change)? {
@@ -124,21 +127,25 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
                 None => declined = change.details.followed.found.len() as u64,
             }
         }
+
         if run.action == Action::Retry && !is_interrupted {
             let details = &change.details;
             refused = (details.summary.matched).saturating_sub(details.changed.done + declined);
         }
     }
+
     if refused > 0 {
         say!(
             "note: a dead letter is not retried while a live job has its unique key, if its batch is cancelled, if \
              its deadline has passed, or if another process has just retried or deleted it"
         );
     }
+
     if !run.is_dry && !ids.is_empty() {
         change.details.summary.matched = BTreeSet::from_iter(ids).len() as u64;
     }
     run.report(&change, is_interrupted)?;
+
     if refused > 0 && !ids.is_empty() {
         let letters = counted(refused, "dead letter");
         return Err(Failure::new(format!("failed to retry {letters}")));
@@ -160,6 +167,7 @@ async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result
         say!("note: the backend counts {letters}; they are out of reach, or the count is old");
         return Ok(());
     }
+
     Err(lag::failure(unread))
 }
 
@@ -174,8 +182,7 @@ async fn apply(run: &Run<'_>, change: &mut Change) -> Result<bool> {
     }
 }
 
-/// Makes the change with one call, and returns whether it was interrupted. That drops the call between two steps of the driver, and
-/// how many are done is then computed from the counts.
+/// Makes the change with one call, and returns whether it was interrupted. An interruption drops the call between two steps of the driver, and the number of changed dead letters is then computed from the counts.
 async fn in_one_go(
     run: &Run<'_>,
     queue: &QueueName,
@@ -186,16 +193,19 @@ async fn in_one_go(
     let interrupt = Interrupt::listen();
     let before = inspect.stats(queue).await?.dead;
     let matched = change.details.summary.matched;
+
     let still = async || {
         let gone = before.saturating_sub(inspect.stats(queue).await.ok()?.dead);
         Some(matched.saturating_sub(gone))
     };
+
     let is_all = which == Selection::All;
     let [.., doing] = run.words(0);
     let work = match run.action {
         Action::Retry => inspect.requeue_dead(queue, which),
         _ => inspect.delete_dead(queue, which),
     };
+
     tokio::select! {
         done = follow(doing, Some(matched), work, &still) => {
             change.details.changed.done = done.map_err(|error| Failure::from(error).instead(ADVICE))?;
@@ -227,6 +237,7 @@ async fn there(
         .queue(queue.as_str())
         .state(State::Dead);
     let mut letters = letters.ids(ids.iter().copied()).list();
+
     let mut found = BTreeSet::new();
     while let Some(letter) = letters.next().await {
         found.insert(letter?.id());

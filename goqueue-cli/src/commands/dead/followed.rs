@@ -9,7 +9,7 @@ use crate::{
     output::human::{count, counted, plain},
 };
 
-/// How many of them are described.
+/// The most dead letters that the warning describes.
 const LISTED: usize = 20;
 
 pub(super) fn handling(run: &Run<'_>, has_yes: bool) -> OnFollowed {
@@ -25,11 +25,13 @@ pub(super) fn list(change: &Change) {
     if found.is_empty() {
         return;
     }
+
     say!(
         "warning: {} ran further steps after a failure. A retry tries the failed step again, but does not reverse those steps, and \
          does not repeat the earlier ones that they may have undone:",
         counted(found.len() as u64, "dead letter")
     );
+
     for ((queue, id), failure) in found.iter().take(LISTED) {
         let later = Vec::from_iter(
             failure
@@ -42,11 +44,13 @@ pub(super) fn list(change: &Change) {
             "  {queue} {id}: after `{step}` had failed, it ran {}",
             later.join(", ")
         );
+
         if let Some(first) = failure.earlier.first() {
             let first = plain(first).replace('\'', r"'\''");
             say!("    to start over: goqueue dead retry {queue} {id} --from-step '{first}'");
         }
     }
+
     if found.len() > LISTED {
         say!("  and {} more", count((found.len() - LISTED) as u64));
     }
@@ -58,6 +62,7 @@ pub(super) fn ask(run: &Run<'_>, change: &Change) -> Result<Option<Change>> {
     if followed.found.is_empty() {
         return Ok(None);
     }
+
     let letters = counted(followed.found.len() as u64, "dead letter");
     match confirm(&format!("this retries {letters} nevertheless"), false) {
         Ok(()) => Ok(Some(run.change(&[]).of_ids(followed.found.keys().cloned()))),

@@ -1,3 +1,5 @@
+//! `goqueue dead list`
+
 use std::time::Duration;
 
 use goqueue::{
@@ -31,6 +33,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
     )
     .await;
     let (found, next) = found.map_err(|error| Failure::from(error).instead(ADVICE))?;
+
     let deployed = Deployed::read(backend.queue()).await;
     let letters = found.iter().filter_map(SelectedJob::dead);
     let dead_letters = Vec::from_iter(letters.map(|letter| deployed.dead_letter(letter)));
@@ -41,6 +44,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
             next,
         });
     }
+
     table(&dead_letters, queue.is_none()).print()?;
     if let Some(queue) = queue {
         let all = backend.inspect()?.stats(queue).await?.dead;
@@ -51,6 +55,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &List) -> Result {
         let all = count(all);
         say!("note: showing {shown} of {all} dead letters in queue `{queue}`");
     }
+
     more(next.as_deref());
     Ok(())
 }
@@ -67,6 +72,7 @@ fn table(letters: &[json::DeadLetter], has_queues: bool) -> Table {
         ">AGE",
         "ERROR",
     ];
+
     let mut table = Table::new(&names[first..]);
     for letter in letters {
         let cells = [
@@ -80,5 +86,6 @@ fn table(letters: &[json::DeadLetter], has_queues: bool) -> Table {
         ];
         table.plain_row(&cells[first..]);
     }
+
     table
 }

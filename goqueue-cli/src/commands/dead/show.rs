@@ -1,3 +1,5 @@
+//! `goqueue dead show`
+
 use std::{fmt::Write, time::Duration};
 
 use goqueue::{
@@ -41,6 +43,7 @@ pub(in crate::commands) async fn run(backend: &Backend, args: &Show) -> Result {
     if args.output.json {
         return output::json(&deployed.dead_letter(&letter));
     }
+
     let story = timeline(backend, &letter).await.unwrap_or_else(|error| {
         say!("note: earlier attempts cannot be read: {error}");
         String::new()
@@ -56,10 +59,12 @@ async fn timeline(backend: &Backend, letter: &DeadLetterInfo) -> goqueue::Result
     let steps = queue.steps(id).await?;
     let attempts = attempts(queue, id).await?;
     let steps = Vec::from_iter(steps.into_iter().map(Step::from));
+
     let mut story = Timeline::default();
     story.enqueued_at = content_in(queue, &letter.body).enqueued_at;
     (story.steps, story.attempts, story.errors) = (&steps, &attempts, &details.errors);
     story.end = Some(("dead", letter.died_at, None));
+
     let has_news = !(steps.is_empty() && attempts.is_empty() && details.errors.is_empty());
     Ok(if has_news {
         section(&story)
@@ -75,6 +80,7 @@ fn page(deployed: &Deployed, letter: &DeadLetterInfo, now: u64) -> String {
         text: String::new(),
         has_colour: style::has_colour(&std::io::stdout()),
     };
+
     page.line("id", &letter.id.to_string());
     page.line("queue", letter.queue.as_str());
     page.line("name", content.name.as_deref().unwrap_or("(unreadable)"));
@@ -90,6 +96,7 @@ fn page(deployed: &Deployed, letter: &DeadLetterInfo, now: u64) -> String {
     if !content.tags.is_empty() {
         page.line("tags", &content.tags.join(" "));
     }
+
     page.block("error", &plain_lines(&letter.error));
     page.block("history", &history(letter, &deployed.fleet, now));
     if !content.headers.is_empty() {
@@ -99,6 +106,7 @@ fn page(deployed: &Deployed, letter: &DeadLetterInfo, now: u64) -> String {
             .collect();
         page.block("headers", &headers.join("\n"));
     }
+
     match (&content.payload, &content.body) {
         (Some(payload), _) => page.block("payload", &plain_lines(&pretty(payload.get()))),
         (None, Some(body)) => page.block("stored bytes", &plain_lines(body)),
@@ -107,6 +115,7 @@ fn page(deployed: &Deployed, letter: &DeadLetterInfo, now: u64) -> String {
             page.block("payload", &format!("({})", plain(reason)));
         }
     }
+
     page.text
 }
 

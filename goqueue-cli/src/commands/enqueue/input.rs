@@ -13,6 +13,7 @@ pub(crate) fn read_all(can: &Capabilities) -> Result<String> {
     let read = io::stdin()
         .take(can.max_payload as u64 + 1)
         .read_to_end(&mut bytes);
+
     read.and_then(|_| text(&bytes, can)).map_err(|error| {
         let failure = Failure::new(format!("failed to read standard input: {error}"));
         match error.kind() {
@@ -40,11 +41,13 @@ fn text(bytes: &[u8], can: &Capabilities) -> io::Result<String> {
         );
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, problem));
     }
+
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes {
         return Err(io::Error::other(
             "expected UTF-8, got UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`",
         ));
     }
+
     let text = str::from_utf8(bytes)
         .map_err(|error| io::Error::other(format!("expected UTF-8, got an {error}")))?;
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
@@ -56,11 +59,13 @@ pub(super) fn check(payload: &str, is_argument: bool) -> Result {
     let Err(error) = serde_json::from_str::<IgnoredAny>(json) else {
         return Ok(());
     };
+
     let mut values = serde_json::Deserializer::from_str(json).into_iter::<IgnoredAny>();
     if let (Some(Ok(_)), Some(Ok(_))) = (values.next(), values.next()) {
         let failure = Failure::new("expected one JSON value, got several");
         return Err(failure.help("use `--lines` to enqueue one job per line"));
     }
+
     let failure = Failure::new(format!("the payload is not JSON: {error}"));
     if !is_argument {
         return Err(failure);

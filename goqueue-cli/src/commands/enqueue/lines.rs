@@ -49,13 +49,15 @@ pub(super) async fn run(queue: &Queue, file: Option<&str>, args: &Enqueue) -> Re
             Failure::new(format!("failed to open `{}`: {error}", redact(path)))
         })?),
     };
+
     let (sender, chunks) = mpsc::channel(1);
     let handle = queue.clone();
-    // Not a thread of the runtime, which would wait for more input when it shuts down.
+    // With `spawn_blocking`, the runtime would wait for more input when it shuts down.
     thread::spawn(move || read(input, handle.capabilities(), &sender));
 
     let mut done = Done::default();
     let result = store(queue, args, chunks, &mut done).await;
+
     let printed = if args.output.json {
         output::json(&json!(Stored {
             queue: args.queue.as_str(),
@@ -70,6 +72,7 @@ pub(super) async fn run(queue: &Queue, file: Option<&str>, args: &Enqueue) -> Re
             args.queue
         ))
     };
+
     if result.is_err() && done.jobs > 0 {
         let last = done.last_line;
         say!(
@@ -77,6 +80,7 @@ pub(super) async fn run(queue: &Queue, file: Option<&str>, args: &Enqueue) -> Re
             last + 1
         );
     }
+
     result.and(printed)
 }
 
@@ -88,6 +92,7 @@ async fn store(
 ) -> Result {
     let interrupt = Interrupt::listen();
     let mut progress = Progress::new("enqueueing");
+
     loop {
         let chunk = tokio::select! {
             biased;
@@ -95,6 +100,7 @@ async fn store(
             chunk = chunks.recv() => chunk,
         };
         let Some(chunk) = chunk else { return Ok(()) };
+
         let (lines, payloads): (Vec<_>, Vec<_>) = chunk?.into_iter().unzip();
         let outcomes = match with_options!(queue.enqueue_all_raw(&args.name, payloads), args).await
         {
@@ -102,6 +108,7 @@ async fn store(
             Err(Error::PartialBatch(partial)) => partial.into_outcomes(),
             Err(error) => return Err(error.into()),
         };
+
         let mut failed = Vec::new();
         for (line, outcome) in lines.into_iter().zip(outcomes) {
             match outcome {
@@ -109,6 +116,7 @@ async fn store(
                 Err(error) => failed.push((line, error)),
             }
         }
+
         if let [(line, error), others @ ..] = &*failed {
             drop(progress);
             // A backend may store only some jobs of a call.
@@ -117,6 +125,7 @@ async fn store(
             }
             return Err(Failure::new(format!("line {line}: {error}")));
         }
+
         progress.at(done.jobs, None);
     }
 }
@@ -125,13 +134,14 @@ async fn store(
 fn read(input: impl Read, can: &Capabilities, chunks: &mpsc::Sender<Result<Chunk>>) {
     let mut input = BufReader::with_capacity(BUFFER, input);
     let mut chunk = Chunk::new();
+
     for line in 1.. {
         let mut is_large = false;
         let problem = match read_line(&mut input, can) {
             Ok(None) => return,
             Ok(Some(text)) if text.is_empty() => None,
             Ok(Some(text)) => {
-                // With its envelope it may be too large, and then no later line is to be stored.
+                // A large payload ends its chunk: with its envelope it may exceed the limit, and then no later line must be stored.
                 is_large = text.len() > can.max_payload / 2;
                 let parsed = RawValue::from_string(text).map(|json| chunk.push((line, json)));
                 parsed.err().map(|error| {
@@ -140,6 +150,7 @@ fn read(input: impl Read, can: &Capabilities, chunks: &mpsc::Sender<Result<Chunk
             }
             Err(error) => Some(error.to_string()),
         };
+
         // Jobs do not wait for lines that a slow writer has yet to send.
         let is_last = problem.is_some() || !input.buffer().contains(&b'\n');
         if (is_last || is_large || chunk.len() >= can.batch.jobs)
@@ -147,6 +158,7 @@ fn read(input: impl Read, can: &Capabilities, chunks: &mpsc::Sender<Result<Chunk
         {
             return;
         }
+
         if let Some(problem) = problem {
             let _ = chunks.blocking_send(Err(Failure::new(format!("line {line}: {problem}"))));
             return;

@@ -27,15 +27,18 @@ pub(super) async fn list(admin: &LogAdmin, args: &DeadList) -> Result {
             next: page.next,
         });
     }
+
     if page.items.is_empty() && args.page.after.is_none() {
         note_unknown(admin, &args.topic, Guess::Nearest).await?;
         say!("note: topic `{letters}` has no dead letters");
     }
+
     let mut table = Table::new(&["ID", "PARTITION", "GROUP", ">ATTEMPTS", "FAILED", "ERROR"]);
     for message in &page.items {
         table.plain_row(&row(message).each_ref().map(String::as_str));
     }
     table.print()?;
+
     more(page.next.as_deref());
     Ok(())
 }
@@ -63,6 +66,7 @@ fn row(message: &Message) -> [String; 6] {
 pub(super) async fn requeue(admin: &LogAdmin, args: Requeue) -> Result {
     let letters = args.topic.dead_letters(&args.suffix.suffix)?;
     let interrupt = Interrupt::listen();
+
     let mut done = 0;
     let ended = if args.all {
         requeue_all(admin, &letters, &interrupt, &mut done).await
@@ -79,6 +83,7 @@ pub(super) async fn requeue(admin: &LogAdmin, args: Requeue) -> Result {
             )));
         }
     };
+
     if args.output.json {
         output::json(&json::Done {
             topic: letters.to_string(),
@@ -90,14 +95,16 @@ pub(super) async fn requeue(admin: &LogAdmin, args: Requeue) -> Result {
         let topic = &args.topic;
         output::text(&format!("requeued {moved} to topic `{topic}`\n"))?;
     }
+
     if is_interrupted {
         let failure = Failure::new("interrupted");
         return Err(failure.help("the rest is unchanged; run the command again to continue"));
     }
+
     Ok(())
 }
 
-/// Returns whether it was interrupted, which drops the call between two of its steps.
+/// Requeues all dead letters, and returns whether the user interrupted that. An interruption drops the call between two of its steps.
 async fn requeue_all(
     admin: &LogAdmin,
     letters: &TopicName,
@@ -107,6 +114,7 @@ async fn requeue_all(
     let left = async || count(admin, letters).await;
     let before = left().await;
     let work = admin.requeue(letters, &Letters::All);
+
     tokio::select! {
         moved = follow("requeueing", before, work, &left) => {
             *done = moved?;
@@ -137,6 +145,7 @@ async fn requeue_these(
         if interrupt.is_on() {
             return Ok(true);
         }
+
         let moved = admin
             .requeue(letters, &Letters::Ids(vec![id.clone()]))
             .await?;
@@ -145,6 +154,7 @@ async fn requeue_these(
         }
         *done += moved;
     }
+
     Ok(false)
 }
 
@@ -155,9 +165,11 @@ pub(super) async fn purge(admin: &LogAdmin, args: &DeadPurge) -> Result {
     if before == Some(0) {
         note_unknown(admin, &args.topic, Guess::Nothing).await?;
     }
+
     let count = before.map_or_else(|| "all dead letters".into(), |n| counted(n, "dead letter"));
     let what = format!("this permanently deletes {count} of topic `{}`", args.topic);
     confirm(&what, args.confirm.yes)?;
+
     let done = follow("deleting", before, admin.purge_topic(&letters), left).await?;
     if args.output.json {
         let topic = letters.to_string();
@@ -168,6 +180,7 @@ pub(super) async fn purge(admin: &LogAdmin, args: &DeadPurge) -> Result {
             interrupted,
         });
     }
+
     let deleted = counted(done, "dead letter");
     output::text(&format!("deleted {deleted} of topic `{}`\n", args.topic))
 }

@@ -30,10 +30,12 @@ pub(super) async fn list(admin: &LogAdmin, args: &GroupList) -> Result {
             groups: lines.collect(),
         });
     }
+
     if groups.is_empty() {
         note_unknown(admin, &args.topic, Guess::Nearest).await?;
         say!("note: no group reads topic `{}`", args.topic);
     }
+
     let mut table = Table::new(&["GROUP", ">LAG", ">PARTITIONS BEHIND", ">OLDEST"]);
     for (group, sum) in &groups {
         let oldest = if sum.lag > 0 {
@@ -48,6 +50,7 @@ pub(super) async fn list(admin: &LogAdmin, args: &GroupList) -> Result {
             &oldest,
         ]);
     }
+
     table.print()
 }
 
@@ -58,12 +61,14 @@ pub(super) async fn delete(admin: &LogAdmin, args: &GroupDelete) -> Result {
         "this deletes group `{group}` of topic `{topic}`; messages that it has not read are no longer kept for it"
     );
     confirm(&what, args.confirm.yes)?;
+
     if !admin.delete_group(topic, group).await? {
         let failure = Failure::new(format!("group `{group}` does not read topic `{topic}`"));
         return Err(failure.help(format!(
             "`goqueue log groups list {topic}` lists the groups"
         )));
     }
+
     if args.output.json {
         return output::json(&json::Done {
             topic: topic.to_string(),

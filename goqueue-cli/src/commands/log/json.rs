@@ -95,6 +95,7 @@ impl MessageLine {
                 .map(|byte| format!("{byte:02x}"))
                 .collect()
         };
+
         Self {
             id: message.id.to_string(),
             partition: message.partition.to_string(),

@@ -1,3 +1,5 @@
+//! Lists and releases the leases on partitions.
+
 use goqueue::log::{
     LogAdmin,
     store::{GroupPartition, LeaseInfo},
@@ -34,9 +36,11 @@ fn print(leases: &[LeaseInfo], output: Output) -> Result {
         let leases = leases.iter().map(json::Lease::new).collect();
         return output::json(&json::Leases { leases });
     }
+
     if leases.is_empty() {
         say!("note: no leases found");
     }
+
     let mut table = Table::new(&["TOPIC", "GROUP", "PARTITION", "SUBSCRIBER", "LEASE"]);
     for lease in leases {
         let (state, look) = if lease.is_held() {
@@ -52,6 +56,7 @@ fn print(leases: &[LeaseInfo], output: Output) -> Result {
             (&state, look),
         ]);
     }
+
     table.print()
 }
 
@@ -65,6 +70,7 @@ pub(super) async fn release(admin: &LogAdmin, args: &Release) -> Result {
         &format!("this releases the lease on {at}, and its subscriber stops reading"),
         args.confirm.yes,
     )?;
+
     let is_done = admin.release_lease(&at).await?;
     if args.output.json {
         return output::json(&json::Done {
@@ -73,6 +79,7 @@ pub(super) async fn release(admin: &LogAdmin, args: &Release) -> Result {
             interrupted: false,
         });
     }
+
     let text = if is_done {
         format!("released the lease on {at}\n")
     } else {

@@ -1,3 +1,5 @@
+//! Lists, shows and deletes the messages of a topic.
+
 use std::fmt::Write;
 
 use goqueue::log::{LogAdmin, Message, MessageDetails, PartitionKey};
@@ -30,9 +32,11 @@ pub(super) async fn list(admin: &LogAdmin, args: &Messages) -> Result {
             next: page.next,
         });
     }
+
     if page.items.is_empty() && args.page.after.is_none() {
         note_unknown(admin, topic, Guess::Nearest).await?;
     }
+
     let mut table = Table::new(&["PARTITION", ">OFFSET", "ID", "PUBLISHED", "PAYLOAD"]);
     for message in &page.items {
         table.plain_row(&[
@@ -44,6 +48,7 @@ pub(super) async fn list(admin: &LogAdmin, args: &Messages) -> Result {
         ]);
     }
     table.print()?;
+
     more(page.next.as_deref());
     Ok(())
 }
@@ -53,6 +58,7 @@ pub(super) async fn show(admin: &LogAdmin, args: &Show) -> Result {
     if found.is_empty() {
         return Err(none(&args.topic, &args.id));
     }
+
     if args.output.json {
         let shown = |details: &MessageDetails| json::ShownMessage {
             message: json::MessageLine::new(&details.message),
@@ -63,6 +69,7 @@ pub(super) async fn show(admin: &LogAdmin, args: &Show) -> Result {
             messages: found.iter().map(shown).collect(),
         });
     }
+
     let pages: Vec<String> = found.iter().map(page).collect();
     output::text(&pages.join("\n"))
 }
@@ -75,6 +82,7 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
         let is_meant = |partition: &PartitionKey| details.message.partition == *partition;
         args.partition.as_ref().is_none_or(is_meant)
     });
+
     let message = match &found[..] {
         [] => return Err(none(topic, id)),
         [details] => &details.message,
@@ -91,6 +99,7 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
             return Err(Failure::usage(message).help(help));
         }
     };
+
     let partition = &message.partition;
     let offset = message.offset;
     let what = format!(
@@ -98,6 +107,7 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
          all groups, whether they have read it or not"
     );
     confirm(&what, args.confirm.yes)?;
+
     let is_done = admin.delete_message(topic, partition, offset).await?;
     let done = u64::from(is_done);
     if args.output.json {
@@ -109,6 +119,7 @@ pub(super) async fn delete(admin: &LogAdmin, args: &Delete) -> Result {
             interrupted,
         });
     }
+
     let text = if is_done {
         format!("removed message `{id}` from topic `{topic}`\n")
     } else {
@@ -150,10 +161,12 @@ fn page(details: &MessageDetails) -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{name:<12}  {}", plain(value));
     };
+
     line("id", message.id.as_str());
     line("partition", message.partition.as_str());
     line("offset", &message.offset.to_string());
     line("published", &time(message.published_at));
+
     for (group, state) in &details.open {
         let mut delivery = format!("delivered {}", counted(state.attempt.into(), "time"));
         if state.is_holding {
@@ -167,17 +180,20 @@ fn page(details: &MessageDetails) -> String {
         }
         line(&format!("for {group}"), &delivery);
     }
+
     if !message.metadata.is_empty() {
         text += "\nmetadata\n";
         for (name, value) in &message.metadata {
             let _ = writeln!(text, "  {}: {}", plain(name), plain(value));
         }
     }
+
     let json = serde_json::from_slice::<Box<serde_json::value::RawValue>>(&message.payload);
     let body = json.map_or_else(|_| payload(message), |json| pretty(json.get()));
     text += "\npayload\n";
     for line in plain_lines(&body).lines() {
         let _ = writeln!(text, "  {line}");
     }
+
     text
 }

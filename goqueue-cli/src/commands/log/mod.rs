@@ -37,10 +37,12 @@ async fn connect(global: &Global) -> Result<Log> {
              `goqueue queues`",
         )
     })?;
+
     let capabilities = log.capabilities();
     if !capabilities.durable {
         return Err(backend::inside_one_process(capabilities.driver));
     }
+
     Ok(log)
 }
 

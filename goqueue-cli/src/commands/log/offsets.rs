@@ -1,3 +1,5 @@
+//! The offsets of consumer groups: `goqueue log lag`, `offsets`, `replay` and `run-now`.
+
 use goqueue::log::{
     GroupName, LogAdmin, PartitionKey, TopicName,
     store::{GroupOffsets, GroupPartition},
@@ -26,11 +28,13 @@ async fn rows(admin: &LogAdmin, args: &OfGroup) -> Result<Vec<(GroupOffsets, u64
             None => say!("note: no group reads topic `{}`", args.topic),
         }
     }
+
     let mut lags = Vec::new();
     for own in rows.chunk_by(|a, b| a.group == b.group) {
         let offsets = Vec::from_iter(own.iter().map(|row| row.offsets.clone()));
         lags.extend(admin.unacked(&args.topic, &own[0].group, &offsets).await?);
     }
+
     Ok(rows
         .into_iter()
         .zip(lags.iter().map(|lag| lag.lag))
@@ -47,6 +51,7 @@ fn in_json(args: &OfGroup, rows: &[(GroupOffsets, u64)]) -> Result {
         collected: offsets.tail,
         lag: *lag,
     };
+
     output::json(&json::Offsets {
         topic: args.topic.to_string(),
         offsets: rows.iter().map(line).collect(),
@@ -58,6 +63,7 @@ pub(super) async fn lag(admin: &LogAdmin, args: &OfGroup) -> Result {
     if args.output.json {
         return in_json(args, &rows);
     }
+
     let mut table = Table::new(&["GROUP", "PARTITION", ">ACKED", ">LATEST", ">LAG"]);
     for (GroupOffsets { group, offsets }, lag) in rows {
         let look = if lag > 0 { Look::Bad } else { Look::Plain };
@@ -69,6 +75,7 @@ pub(super) async fn lag(admin: &LogAdmin, args: &OfGroup) -> Result {
             (&count(lag), look),
         ]);
     }
+
     table.print()
 }
 
@@ -77,6 +84,7 @@ pub(super) async fn list(admin: &LogAdmin, args: &OfGroup) -> Result {
     if args.output.json {
         return in_json(args, &rows);
     }
+
     let mut table = Table::new(&[
         "GROUP",
         "PARTITION",
@@ -95,12 +103,14 @@ pub(super) async fn list(admin: &LogAdmin, args: &OfGroup) -> Result {
             &offsets.head.to_string(),
         ]);
     }
+
     table.print()
 }
 
 pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
     let topic = &args.topic;
     let group = &args.group;
+
     let mut done = 0;
     let mut gone = 0;
     let partitions: Vec<PartitionKey> = match &args.partition {
@@ -119,6 +129,7 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         note_unknown(admin, topic, Guess::Nothing).await?;
         return Err(not_read(topic, group, None));
     }
+
     let how_many = counted(done + partitions.len() as u64, "partition");
     let what = format!(
         "this resets group `{group}` to offset {} on {how_many} of topic `{topic}`, and delivers later \
@@ -126,6 +137,7 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         args.to
     );
     confirm(&what, args.confirm.yes)?;
+
     // If the output is closed, the other partitions are reset nevertheless.
     let mut printed = Ok(());
     for partition in partitions {
@@ -138,6 +150,7 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         let Some(set) = set else {
             return Err(not_read(topic, group, Some(&at.partition)));
         };
+
         done += 1;
         gone += set.saturating_sub(args.to);
         if !args.output.json {
@@ -146,6 +159,7 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
             printed = printed.and_then(|()| output::text(&line));
         }
     }
+
     if args.output.json {
         let topic = topic.to_string();
         let interrupted = false;
@@ -156,6 +170,7 @@ pub(super) async fn reset(admin: &LogAdmin, args: &Reset) -> Result {
         };
         return output::json(&json::Reset { done, gone });
     }
+
     if gone > 0 {
         say!(
             "warning: the log has removed {} after offset {}, which cannot be delivered again; \
@@ -173,6 +188,7 @@ async fn check_group(admin: &LogAdmin, topic: &TopicName, group: &GroupName) -> 
     if groups.iter().any(|(known, _)| known == group) {
         return Ok(());
     }
+
     note_unknown(admin, topic, Guess::Nothing).await?;
     Err(not_read(topic, group, None))
 }
@@ -181,6 +197,7 @@ pub(super) async fn run_now(admin: &LogAdmin, args: &RunNow) -> Result {
     let topic = &args.topic;
     let group = &args.group;
     check_group(admin, topic, group).await?;
+
     let done = admin.retry_now(topic, group).await?;
     if args.output.json {
         return output::json(&json::Done {
@@ -189,6 +206,7 @@ pub(super) async fn run_now(admin: &LogAdmin, args: &RunNow) -> Result {
             interrupted: false,
         });
     }
+
     let messages = counted(done, "failed message");
     output::text(&format!("made {messages} of group `{group}` due now\n"))
 }
@@ -197,6 +215,7 @@ pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
     let topic = &args.topic;
     let group = &args.group;
     check_group(admin, topic, group).await?;
+
     let since = humantime::format_rfc3339_seconds(args.since);
     let age = args.since.elapsed();
     if !args.confirm.yes {
@@ -207,6 +226,7 @@ pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
         );
         confirm(&what, false)?;
     }
+
     let done = admin.replay_since(topic, group, args.since).await?;
     match age {
         Err(_) => say!("warning: {since} is in the future"),
@@ -216,6 +236,7 @@ pub(super) async fn replay(admin: &LogAdmin, args: &Replay) -> Result {
         ),
         Ok(_) => {}
     }
+
     if args.output.json {
         return output::json(&json::Done {
             topic: topic.to_string(),

@@ -25,11 +25,13 @@ pub(super) async fn run(log: &Log, args: Publish) -> Result {
     for (name, value) in args.metadata {
         message = message.metadata(name, value);
     }
+
     note_unknown(&log.admin(), &args.topic, Guess::Nearest).await?;
     let delay = args.delay.unwrap_or_default();
     let published = log
         .publish_after(args.topic.as_str(), [message], delay)
         .await?[0];
+
     if args.output.json {
         return output::json(&json::Published {
             topic: args.topic.to_string(),
@@ -39,6 +41,7 @@ pub(super) async fn run(log: &Log, args: Publish) -> Result {
             duplicate: published.is_duplicate(),
         });
     }
+
     let id = plain(&id);
     let partition = plain(args.partition.as_str());
     let place = format!("offset {} of partition `{partition}`", published.offset());
@@ -53,6 +56,7 @@ fn read_input(limit: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = io::stdin().take(limit as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::new(format!("failed to read standard input: {error}")))?;
+
     if bytes.len() > limit {
         let problem = format!("expected a payload of at most {limit} bytes, got more");
         return Err(Failure::new(problem));

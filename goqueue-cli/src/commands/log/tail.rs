@@ -18,6 +18,7 @@ pub(super) async fn run(admin: &LogAdmin, args: &Tail) -> Result {
     let messages = admin.tail(&args.topic, args.since).await?;
     let mut messages = std::pin::pin!(messages.take_until(goqueue::shutdown_signal()));
     note_unknown(admin, &args.topic, Guess::Nearest).await?;
+
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0
         && let Some(next) = messages.next().await
@@ -40,6 +41,7 @@ pub(super) async fn run(admin: &LogAdmin, args: &Tail) -> Result {
             Err(error) => return Err(error.into()),
         }
     }
+
     Ok(())
 }
 
@@ -47,6 +49,7 @@ fn print(message: &Message, as_json: bool) -> Result {
     if as_json {
         return output::json_line(&json::MessageLine::new(message));
     }
+
     output::text(&format!(
         "{}  {}  {}  {}  {}\n",
         time(message.published_at),

@@ -1,3 +1,5 @@
+//! `goqueue log topics`, `stats`, `purge` and `keep`.
+
 use goqueue::log::LogAdmin;
 
 use super::{json, note_unknown};
@@ -29,9 +31,11 @@ pub(super) async fn list(admin: &LogAdmin, output: Output) -> Result {
         let topics = topics.collect();
         return output::json(&json::Topics { topics });
     }
+
     if topics.is_empty() {
         say!("note: no topic has been used yet");
     }
+
     let mut table = Table::new(&["TOPIC", ">PARTITIONS", ">GROUPS", ">OFFSETS HELD"]);
     for info in &topics {
         let partitions = info.partitions;
@@ -44,6 +48,7 @@ pub(super) async fn list(admin: &LogAdmin, output: Output) -> Result {
             &count(span),
         ]);
     }
+
     table.print()
 }
 
@@ -66,9 +71,11 @@ pub(super) async fn stats(admin: &LogAdmin, args: &Stats) -> Result {
             dead_letters: stats.dead_letters,
         });
     }
+
     if stats.partitions == 0 {
         note_unknown(admin, &args.topic, Guess::Nearest).await?;
     }
+
     let mut table = Table::new(&["METRIC", ">VALUE"]);
     let size = &stats.size;
     let oldest = size.oldest.map_or_else(|| "-".into(), age);
@@ -81,6 +88,7 @@ pub(super) async fn stats(admin: &LogAdmin, args: &Stats) -> Result {
     ] {
         table.plain_row(&[what, &value]);
     }
+
     let look = if stats.dead_letters > 0 {
         Look::Bad
     } else {
@@ -91,6 +99,7 @@ pub(super) async fn stats(admin: &LogAdmin, args: &Stats) -> Result {
     for (group, lag) in &stats.groups {
         table.plain_row(&[&format!("lag of {group}"), &count(*lag)]);
     }
+
     table.print()
 }
 
@@ -107,9 +116,11 @@ pub(super) async fn purge(admin: &LogAdmin, args: &Purge) -> Result {
     if before == Some(0) {
         note_unknown(admin, topic, Guess::Nothing).await?;
     }
+
     let messages = before.map_or_else(|| "all messages".into(), |n| counted(n, "message"));
     let what = format!("this removes {messages} from topic `{topic}` for all groups, read or not");
     confirm(&what, args.confirm.yes)?;
+
     let done = follow("removing", before, admin.purge_topic(topic), size).await?;
     if args.output.json {
         let topic = topic.to_string();
@@ -120,6 +131,7 @@ pub(super) async fn purge(admin: &LogAdmin, args: &Purge) -> Result {
             interrupted,
         });
     }
+
     let messages = counted(done, "message");
     output::text(&format!("removed {messages} from topic `{topic}`\n"))
 }
@@ -127,9 +139,11 @@ pub(super) async fn purge(admin: &LogAdmin, args: &Purge) -> Result {
 pub(super) async fn keep(admin: &LogAdmin, args: &Keep) -> Result {
     let topic = &args.topic;
     note_unknown(admin, topic, Guess::Nearest).await?;
+
     let before = admin.keep_acked(topic).await?;
     let keep = args.duration.unwrap_or(before);
     let time = humantime::format_duration(keep);
+
     if keep < before {
         let what = format!(
             "this removes messages of topic `{topic}` that were acked more than {time} ago"
@@ -139,6 +153,7 @@ pub(super) async fn keep(admin: &LogAdmin, args: &Keep) -> Result {
     if keep != before {
         admin.set_keep_acked(topic, keep).await?;
     }
+
     if args.output.json {
         return output::json(&json::Keep {
             topic: topic.to_string(),

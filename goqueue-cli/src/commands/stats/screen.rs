@@ -43,6 +43,7 @@ impl Screen {
                 Clear(ClearType::UntilNewLine)
             )?;
         }
+
         let below = u16::try_from(lines.len()).unwrap_or(u16::MAX);
         if below < Self::size().1 {
             queue!(self.0, MoveTo(0, below), Clear(ClearType::FromCursorDown))?;
@@ -70,6 +71,7 @@ pub(super) fn is_end(event: &Event) -> bool {
     else {
         return false;
     };
+
     let is_control = modifiers.contains(KeyModifiers::CONTROL);
     *kind == KeyEventKind::Press
         && match code {

@@ -43,6 +43,7 @@ impl View<'_> {
                 text
             }
         };
+
         let title = format!(
             "{}  every {}  q quits  {}",
             self.at,
@@ -58,6 +59,8 @@ impl View<'_> {
             None => String::new(),
         });
         lines.push(paint(DIM, cut(&head(width), width)));
+
+        // Two lines are kept for the total and the empty line above it.
         let room = height.saturating_sub(lines.len() + 2).max(1);
         let shown = if self.queues.len() > room {
             room - 1
@@ -79,6 +82,7 @@ impl View<'_> {
                 width,
             ));
         }
+
         lines.push(String::new());
         lines.push(paint(BOLD, cut(&row(&total(self.queues), width), width)));
         lines.truncate(height);
@@ -109,6 +113,7 @@ fn row(queue: &WatchedQueue, width: usize) -> String {
         None => cut(&line.queue, width),
     };
     let mut text = format!("{name:<width$}");
+
     let since = line.oldest_ready_ms.map(Duration::from_millis);
     let cells = [
         queue.sign("ready").to_owned() + &short(line.ready),
@@ -122,6 +127,7 @@ fn row(queue: &WatchedQueue, width: usize) -> String {
     for (cell, (_, width)) in cells.iter().zip(NUMBERS) {
         text += &format!(" {cell:>width$}");
     }
+
     text
 }
 
@@ -131,6 +137,7 @@ fn total(queues: &[WatchedQueue]) -> WatchedQueue {
         let rates: Vec<f64> = queues.iter().filter_map(of).collect();
         (!rates.is_empty()).then(|| rates.iter().sum())
     };
+
     WatchedQueue {
         line: QueueLine {
             queue: "all".into(),
@@ -218,6 +225,7 @@ mod tests {
             queue(&"q".repeat(64), 123_456_789, 7),
         ];
         let lines = view(&queues, None).lines(80, 24, false);
+
         let expected = [
             "22:15:04  every 2s  q quits  redis://127.0.0.1:6379/0",
             "",
@@ -248,6 +256,7 @@ mod tests {
         assert_eq!(lines.len(), 10);
         assert_eq!(lines[7], "26 more: pass queue names to choose");
         assert!(lines[9].starts_with("all "));
+
         let lines = view(&queues, None).lines(20, 3, false);
         assert!(lines.len() == 3 && lines.iter().all(|line| line.chars().count() <= 20));
     }

@@ -32,6 +32,7 @@ pub(super) async fn run(backend: &Backend, args: &Stats) -> Result {
         history: History::default(),
         looks: 0,
     };
+
     if args.takes_screen() {
         watch.on_screen().await
     } else {
@@ -55,6 +56,7 @@ impl Watch<'_> {
         } else {
             self.args.queues.clone()
         };
+
         if self.args.exact {
             let lines = counts(self.backend, &names).await?;
             return Ok(self.history.add(Instant::now(), lines));
@@ -78,6 +80,7 @@ impl Watch<'_> {
         let mut ticks = self.ticks();
         let end = goqueue::shutdown_signal();
         tokio::pin!(end);
+
         loop {
             tokio::select! {
                 () = &mut end => return Ok(()),
@@ -87,6 +90,7 @@ impl Watch<'_> {
                 () = &mut end => return Ok(()),
                 looked = self.look() => looked,
             };
+
             let at = now();
             match looked {
                 Ok(queues) if self.args.output.json => {
@@ -108,6 +112,7 @@ impl Watch<'_> {
                 }
                 Err(failure) => say!("{}  {}", time(at), failure.text()),
             }
+
             if self.is_enough() {
                 return Ok(());
             }
@@ -119,14 +124,17 @@ impl Watch<'_> {
         let mut screen = Screen::open()?;
         let has_colour = style::has_colour(&std::io::stdout());
         let backend = self.backend.queue().config().driver.to_string();
+
         let mut events = EventStream::new();
         let mut ticks = self.ticks();
         let end = goqueue::shutdown_signal();
         tokio::pin!(end);
+
         let mut queues: Vec<WatchedQueue> = Vec::new();
         let mut at = String::new();
         let mut seen = Instant::now();
         let mut error: Option<String> = None;
+
         loop {
             let is_time = tokio::select! {
                 () = &mut end => return Ok(()),
@@ -139,6 +147,7 @@ impl Watch<'_> {
                 },
                 _ = ticks.tick() => true,
             };
+
             if is_time {
                 let looked = tokio::select! {
                     () = &mut end => return Ok(()),
@@ -153,6 +162,7 @@ impl Watch<'_> {
                     Err(failure) => error = Some(failure.text().to_owned()),
                 }
             }
+
             let view = View {
                 backend: &backend,
                 at: at.clone(),
@@ -162,6 +172,7 @@ impl Watch<'_> {
             };
             let (columns, rows) = Screen::size();
             screen.draw(&view.lines(columns, rows, has_colour))?;
+
             if is_time && self.is_enough() {
                 return Ok(());
             }
@@ -172,6 +183,7 @@ impl Watch<'_> {
 fn lines(at: u64, queues: &[WatchedQueue]) -> String {
     let mut text = String::new();
     let rate = |rate: Option<f64>| rate.map_or_else(|| "-".into(), signed);
+
     for queue in queues {
         let line = &queue.line;
         text += &format!(
@@ -190,5 +202,6 @@ fn lines(at: u64, queues: &[WatchedQueue]) -> String {
             oldest(line),
         );
     }
+
     text
 }

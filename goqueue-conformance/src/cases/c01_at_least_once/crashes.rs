@@ -20,6 +20,7 @@ pub(crate) async fn a_crashed_worker_loses_nothing(h: &dyn Harness) {
         .await;
     let first = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
+
     faults.cut().await;
     let second = b.worker(|w| w);
     b.records.started("job", 2, b.patience()).await;
@@ -29,6 +30,7 @@ pub(crate) async fn a_crashed_worker_loses_nothing(h: &dyn Harness) {
     faults.restore().await;
     b.elapse(b.lease() * 2).await;
     runs_with_attempts(&b, "job", &[1, 2]);
+
     first.stop(b.patience()).await;
     second.stop(b.patience()).await;
 }
@@ -38,6 +40,7 @@ pub(crate) async fn a_killed_process_loses_nothing(h: &dyn Harness) {
     if !b.can().durable {
         return dies_with_its_process(h).await;
     }
+
     b.enqueue(Probe::new("job", [Act::Announce])).await;
     let arguments = Arguments::default()
         .with("store", &b.store)
@@ -54,6 +57,7 @@ pub(crate) async fn a_killed_process_loses_nothing(h: &dyn Harness) {
         if let Some(job) = client.reserve(1).await.pop() {
             break job;
         }
+
         let limit = b.timing.renewable() + b.timing.late() + Duration::from_secs(1);
         promise!(
             killed.elapsed() < limit,
@@ -62,6 +66,7 @@ pub(crate) async fn a_killed_process_loses_nothing(h: &dyn Harness) {
         );
         b.elapse(b.timing.tolerance / 20).await;
     };
+
     promise!(job.attempt == 2, "the job is redelivered as attempt 2"; "attempt {}", job.attempt);
     client.ack(&job.lease).await;
     client.is_over(0).await;
@@ -72,6 +77,7 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
     if !b.can().durable {
         return dies_with_its_process(h).await;
     }
+
     let client = b.client();
     let dead = client.put("dead").await;
     let letter = client.take_one().await;
@@ -88,12 +94,14 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
         let closed = client.driver.close().await;
         promise!(closed.is_ok(), "the only handle closes without an error"; "{closed:?}");
     }
+
     let client = b.another().await;
     // A backend that has just started may refuse the first calls.
     b.until("the restarted backend replies", async || {
         client.driver.ping().await.is_ok()
     })
     .await;
+
     b.elapse(b.lease() * 2).await;
     let mut ids: Vec<_> = client
         .take(3)
@@ -102,6 +110,7 @@ pub(crate) async fn a_restarted_backend_keeps_its_jobs(h: &dyn Harness) {
         .map(|job| job.lease.id)
         .collect();
     ids.sort_unstable();
+
     promise!(
         ids == [held, ready, scheduled],
         "the running, the ready and the scheduled job ({held}, {ready}, {scheduled}) are still there";
@@ -127,6 +136,7 @@ async fn dies_with_its_process(h: &dyn Harness) {
         "a driver that is not durable has no server to restart";
         "the harness restarted one"
     );
+
     here.client().put("here").await;
     there
         .client()
@@ -138,6 +148,7 @@ async fn dies_with_its_process(h: &dyn Harness) {
 pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
     const JOBS: usize = 60;
     let b = Bench::new(h).await;
+
     for n in 0..JOBS {
         let work = Act::work(b.lease() / 10);
         let acts = if n % 5 == 0 {
@@ -150,6 +161,7 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
         let enqueued = b.queue().enqueue(job).max_attempts(1_000).await;
         promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
     }
+
     let soon = RetryPolicy::constant(b.lease() / 10);
     let mut lines = Vec::new();
     let mut workers = Vec::new();
@@ -165,6 +177,7 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
         workers.push(b.worker_on(line, patient));
         lines.push(faults);
     }
+
     for round in 0..9 {
         let one = round % 3;
         let other = (round + 1) % 3;
@@ -178,10 +191,12 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
             workers.remove(0).drop_future().await;
         }
     }
+
     for line in &lines {
         line.lose_replies(0).await;
         line.fail_next(0).await;
     }
+
     let all_succeeded = |runs: &[Run]| {
         (0..JOBS).all(|n| {
             let tag = format!("job {n}");
@@ -192,9 +207,11 @@ pub(crate) async fn random_faults_lose_nothing(h: &dyn Harness) {
     b.records
         .until("every job has succeeded", b.patience() * 5, all_succeeded)
         .await;
+
     // Some jobs may still be leased by a reservation whose reply was lost.
     b.elapse(b.lease() * 2).await;
     b.client().is_over(0).await;
+
     for worker in workers {
         worker.stop(b.patience()).await;
     }

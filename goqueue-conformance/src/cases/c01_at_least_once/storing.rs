@@ -14,6 +14,7 @@ pub(crate) async fn a_stored_job_is_visible_to_all_clients(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let producer = b.client();
     let worker = b.another().await;
+
     let id = producer.put("hello").await;
     let job = worker.take_one().await;
     promise!(job.lease.id == id, "reserve returns the stored job {id}"; "{job:?}");
@@ -24,6 +25,7 @@ pub(crate) async fn a_stored_job_is_visible_to_all_clients(h: &dyn Harness) {
         "{:?}",
         job.lease
     );
+
     worker.ack(&job.lease).await;
     producer.finds_nothing("the only job is acked").await;
     producer.is_over(0).await;
@@ -35,11 +37,13 @@ pub(crate) async fn bodies_are_delivered_unchanged(h: &dyn Harness) {
     let every_byte: Vec<u8> = (0..=255).collect();
     let large = every_byte.repeat(128);
     let bodies = [b"{}".to_vec(), "ünï\u{0}code ☂".into(), every_byte, large];
+
     for body in bodies {
         client.store(client.job(body.clone())).await;
         let first = client.take_one().await;
         client.retry(&first.lease, Duration::ZERO).await;
         let second = client.take_one().await;
+
         for job in [&first, &second] {
             let size = body.len();
             let attempt = job.attempt;
@@ -69,10 +73,12 @@ pub(crate) async fn a_released_job_is_redelivered(h: &dyn Harness) {
 async fn comes_back(h: &dyn Harness, verdict: impl Fn(Duration) -> Verdict) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     for delay in [Duration::ZERO, b.lease()] {
         let id = client.put("again").await;
         let job = client.take_one().await;
         client.end(&job.lease, verdict(delay)).await;
+
         b.elapse(delay).await;
         let again = client.take_one().await;
         promise!(
@@ -82,6 +88,7 @@ async fn comes_back(h: &dyn Harness, verdict: impl Fn(Duration) -> Verdict) {
         );
         client.ack(&again.lease).await;
     }
+
     client.is_over(0).await;
 }
 
@@ -89,11 +96,13 @@ pub(crate) async fn a_drain_leaves_no_due_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let queue = b.queue();
+
     b.enqueue(Probe::succeeding("lost")).await;
     client.take_briefly().await;
     let delayed = queue.enqueue(Probe::succeeding("delayed")).delay(b.lease());
     delayed.await.expect("the job is stored");
     b.elapse(b.lease() + b.can().delay.granularity * 2).await;
+
     for _ in 0..5 {
         let job = queue.enqueue(Probe::succeeding("in a row"));
         let job = if b.can().ordering {
@@ -103,6 +112,7 @@ pub(crate) async fn a_drain_leaves_no_due_job(h: &dyn Harness) {
         };
         job.await.expect("the job is stored");
     }
+
     let worker = Worker::builder(&queue)
         .only_registered()
         .register::<Probe>()
@@ -112,6 +122,7 @@ pub(crate) async fn a_drain_leaves_no_due_job(h: &dyn Harness) {
         .expect("the settings are valid")
         .drain()
         .await;
+
     promise!(
         matches!(&report, Ok(report) if report.finished == 7),
         "a drain runs all seven jobs that are due";

@@ -28,8 +28,10 @@ pub(crate) async fn a_job_pushed_while_a_wait_ends_is_not_lost(h: &dyn Harness) 
     let b = Bench::new(h).await;
     let client = b.client();
     is_known(&client).await;
+
     for round in 0..ROUNDS {
         let (waiting, cancel) = waits(&b, &client).await;
+
         // Either the push or the cancellation may come first.
         let (ahead, later) = if round % 2 == 0 {
             (0, round * STEPS)
@@ -45,6 +47,7 @@ pub(crate) async fn a_job_pushed_while_a_wait_ends_is_not_lost(h: &dyn Harness) 
             cancel.cancel();
         };
         let (id, ()) = join(push, end).await;
+
         let job = match got(waiting).await.pop() {
             Some(job) => job,
             None => client.take_one().await,
@@ -60,6 +63,7 @@ pub(crate) async fn a_job_pushed_while_a_wait_ends_is_not_lost(h: &dyn Harness) 
         }
         client.ack(&job.lease).await;
     }
+
     client.is_over(0).await;
 }
 
@@ -67,6 +71,7 @@ pub(crate) async fn a_dropped_push_leases_no_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     is_known(&client).await;
+
     for round in 0..ROUNDS {
         let (waiting, cancel) = waits(&b, &client).await;
         tokio::select! {
@@ -74,23 +79,27 @@ pub(crate) async fn a_dropped_push_leases_no_job(h: &dyn Harness) {
             _ = client.push(client.job("job")) => {}
             () = steps(round) => {}
         }
+
         sleep(moment(&b)).await;
         cancel.cancel();
         for job in got(waiting).await {
             client.ack(&job.lease).await;
         }
+
         // Backends that only estimate their counts cannot be checked.
         if b.can().inspect == InspectCapability::Full {
             let free = |stats: &goqueue_core::driver::QueueStats| stats.running == 0;
             client.counts("no running jobs", free).await;
         }
     }
+
     // Some of the dropped pushes were stored, and the last one may still be on its way.
     b.until("every stored job has been delivered", async || {
         client.upkeep().await;
         for job in client.reserve(ROUNDS).await {
             client.ack(&job.lease).await;
         }
+
         let Some(inspect) = client.inspect() else {
             return true;
         };

@@ -16,6 +16,7 @@ pub(crate) async fn a_leased_job_is_not_delivered_again(h: &dyn Harness) {
     let holder = b.client();
     let other = b.another().await;
     let id = holder.put("job").await;
+
     let since = Instant::now();
     holder.take_briefly().await;
     let job = b.take_after(&other, since, b.lease()).await;
@@ -33,12 +34,14 @@ pub(crate) async fn an_extended_lease_holds(h: &dyn Harness) {
     holder.put("job").await;
     holder.lease = b.timing.renewable();
     let job = holder.take_one().await;
+
     for _ in 0..3 {
         let outcome = holder.extend(&job.lease, FAR).await;
         promise!(outcome == LeaseOutcome::Done, "extending a valid lease returns Done"; "{outcome:?}");
         b.elapse(holder.lease * 2 / 5).await;
         other.finds_nothing("the lease was extended").await;
     }
+
     let since = Instant::now();
     holder.extend(&job.lease, b.lease()).await;
     let again = b.take_after(&other, since, b.lease()).await;
@@ -51,9 +54,11 @@ pub(crate) async fn an_extension_counts_from_now(h: &dyn Harness) {
     let other = b.another().await;
     holder.put("job").await;
     let job = holder.take_one().await;
+
     holder.extend(&job.lease, FAR).await;
     holder.extend(&job.lease, b.lease()).await;
     b.elapse(b.lease()).await;
+
     let again = other.take_one().await;
     promise!(
         again.attempt == 2,
@@ -68,6 +73,7 @@ pub(crate) async fn an_expired_lease_returns_what_happened_to_the_job(h: &dyn Ha
     client.put("job").await;
     let job = client.take_briefly().await;
     b.elapse(b.lease() + b.timing.tolerance).await;
+
     match client.settle(&job.lease, Verdict::Ack).await {
         LeaseOutcome::Done => client.is_over(0).await,
         LeaseOutcome::Lost => {
@@ -84,11 +90,13 @@ pub(crate) async fn a_batch_returns_one_outcome_per_lease(h: &dyn Harness) {
     for name in ["stale", "acked", "retried", "released", "dead"] {
         client.put(name).await;
     }
+
     let mut leases = HashMap::new();
     for job in client.take(5).await {
         leases.insert(String::from_utf8_lossy(&job.body).into_owned(), job.lease);
     }
     client.ack(&leases["stale"]).await;
+
     let settlement = |name: &str, verdict: Verdict| Settlement {
         lease: leases[name].clone(),
         verdict,
@@ -104,6 +112,7 @@ pub(crate) async fn a_batch_returns_one_outcome_per_lease(h: &dyn Harness) {
             settlement("dead", dead()),
         ])
         .await;
+
     use LeaseOutcome::{Done, Lost};
     let is_right = match &outcomes {
         Ok(outcomes) if b.can().stale_settle => *outcomes == [Done, Lost, Done, Done, Done],

@@ -16,13 +16,16 @@ pub(crate) async fn an_ack_delayed_by_a_lost_connection_is_refused(h: &dyn Harne
     b.enqueue(Probe::gated("job")).await;
     let worker = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
+
     faults.cut().await;
     b.records.open_gate();
     b.records.ended(1, b.patience()).await;
+
     b.elapse(b.timing.renewable()).await;
     let client = b.client();
     let other = b.another().await;
     let job = client.take_one().await;
+
     faults.restore().await;
     let metrics = worker.reported(1, b.patience()).await;
     promise!(
@@ -30,6 +33,7 @@ pub(crate) async fn an_ack_delayed_by_a_lost_connection_is_refused(h: &dyn Harne
         "the worker reports `lease_lost` for an ack that arrived after its lease";
         "{metrics:?}"
     );
+
     other
         .finds_nothing("the job is still leased by the second worker")
         .await;
@@ -45,6 +49,7 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
     if !b.can().durable {
         return an_ack_of_a_disconnected_worker_is_refused(&b).await;
     }
+
     b.enqueue(Probe::new("job", [Act::AnnounceAndWork { millis: 8_000 }]))
         .await;
     let arguments = Arguments::default()
@@ -52,11 +57,13 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
         .with("lease", &b.timing.renewable().as_millis());
     let mut child = Child::start(h.name(), Program::Worker, &arguments);
     child.hear("running job 1", b.patience()).await;
+
     child.freeze();
     b.elapse(b.timing.renewable()).await;
     let client = b.client();
     let other = b.another().await;
     let job = client.take_one().await;
+
     child.thaw();
     let outcome = child.hear("outcome ", b.patience()).await;
     promise!(
@@ -65,6 +72,7 @@ pub(crate) async fn an_ack_of_a_frozen_worker_is_refused(h: &dyn Harness) {
         "it reported `{outcome}`"
     );
     child.kill();
+
     other
         .finds_nothing("the job is still leased by the second worker")
         .await;
@@ -79,10 +87,12 @@ async fn an_ack_of_a_disconnected_worker_is_refused(b: &Bench<'_>) {
         .await;
     let worker = b.worker_on(line, |w| w.lease(b.timing.renewable()));
     b.records.started("job", 1, b.patience()).await;
+
     faults.cut().await;
     b.elapse(b.timing.renewable()).await;
     let client = b.client();
     let job = client.take_one().await;
+
     faults.restore().await;
     let metrics = worker.reported(1, b.patience()).await;
     promise!(
@@ -90,6 +100,7 @@ async fn an_ack_of_a_disconnected_worker_is_refused(b: &Bench<'_>) {
         "the worker reports `lease_lost`";
         "{metrics:?}"
     );
+
     let other = b.another().await;
     other
         .finds_nothing("the job is still leased by the second worker")

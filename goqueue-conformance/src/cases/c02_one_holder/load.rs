@@ -27,6 +27,7 @@ async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
     let b = Bench::new(h).await;
     let first = b.client();
     let second = b.another().await;
+
     let count = b.many(count);
     let mut stored = BTreeSet::new();
     let limit = b.can().batch.jobs.min(100);
@@ -46,6 +47,7 @@ async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
         };
         tasks.spawn(claim_all(client, n % 7 + 1));
     }
+
     let mut claims: HashMap<JobId, usize> = HashMap::new();
     while let Some(claimed) = tasks.join_next().await {
         let claimed = claimed.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
@@ -53,6 +55,7 @@ async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
             *claims.entry(id).or_default() += 1;
         }
     }
+
     let doubles: Vec<_> = claims.iter().filter(|(_, times)| **times > 1).collect();
     promise!(
         doubles.is_empty(),
@@ -73,6 +76,7 @@ async fn exclusive(h: &dyn Harness, count: usize, claimers: usize) {
 async fn claim_all(client: Client, max: usize) -> Vec<JobId> {
     let mut claimed = Vec::new();
     client.upkeep().await;
+
     loop {
         let request = client.request(max, client.timing.tolerance / 2);
         let jobs = client.driver.reserve(request).await;
@@ -80,6 +84,7 @@ async fn claim_all(client: Client, max: usize) -> Vec<JobId> {
         if jobs.is_empty() {
             return claimed;
         }
+
         claimed.extend(jobs.iter().map(|job| job.lease.id));
         let settlements: Vec<_> = jobs
             .into_iter()
@@ -104,11 +109,13 @@ pub(crate) async fn two_workers_run_each_job_once(h: &dyn Harness) {
     let probes = (0..JOBS).map(|n| Probe::succeeding(format!("job {n}")));
     let stored = b.queue().enqueue_all(probes).await;
     promise!(stored.is_ok(), "all jobs are stored"; "{stored:?}");
+
     let first = b.worker(|w| w.concurrency(8));
     let second = b.worker_on(h.connect(&b.store).await, |w| w.concurrency(8));
     b.records.ended(JOBS, b.patience() * 4).await;
     let one = first.stop(b.patience()).await;
     let two = second.stop(b.patience()).await;
+
     let runs = b.records.runs().len();
     promise!(
         runs == JOBS && one.finished + two.finished == JOBS as u64,

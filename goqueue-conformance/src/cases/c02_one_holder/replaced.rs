@@ -48,6 +48,7 @@ pub(crate) async fn a_replaced_token_is_stale(h: &dyn Harness) {
     if !is_supported(&client).await {
         return not_applicable("the driver does not replace tokens");
     }
+
     client.put("plain").await;
     let mut keyed = match b.can().unique {
         UniqueCapability::Exact => client.unique("key", Duration::ZERO),
@@ -55,17 +56,20 @@ pub(crate) async fn a_replaced_token_is_stale(h: &dyn Harness) {
     };
     keyed.ordering_key = b.can().ordering.then(|| "key".into());
     client.store(keyed.clone()).await;
+
     let first = Vec::from_iter(client.take(2).await.into_iter().map(|job| job.lease));
     replace(&client, &first).await;
-    // As if the reply had been lost.
+    // The call is repeated, as if its reply had been lost.
     let second = replace(&client, &first).await;
     let third = replace(&client, &second).await;
     replace(&client, &first).await;
+
     for stale in first.iter().chain(&second) {
         cannot_release(&client, stale).await;
     }
     client.finds_nothing("both jobs are still leased").await;
     client.holds("both jobs are running", [0, 0, 2, 0]).await;
+
     for lease in &third {
         client.release(lease, Duration::ZERO).await;
     }
@@ -75,6 +79,7 @@ pub(crate) async fn a_replaced_token_is_stale(h: &dyn Harness) {
         "replacing a token counts no attempt";
         "{jobs:?}"
     );
+
     for lease in replace(
         &client,
         &Vec::from_iter(jobs.into_iter().map(|job| job.lease)),
@@ -83,7 +88,8 @@ pub(crate) async fn a_replaced_token_is_stale(h: &dyn Harness) {
     {
         client.ack(&lease).await;
     }
-    // Both of its keys are free.
+
+    // The ack has freed the job's unique key and its ordering key.
     client.store(keyed).await;
     client.ack(&client.take_one().await.lease).await;
     client.is_over(0).await;
@@ -95,10 +101,12 @@ pub(crate) async fn replacing_a_stale_token_changes_nothing(h: &dyn Harness) {
     if !is_supported(&client).await {
         return not_applicable("the driver does not replace tokens");
     }
+
     client.put("job").await;
     let released = client.take_one().await.lease;
     client.release(&released, Duration::ZERO).await;
     let held = client.take_one().await.lease;
+
     for stale in replace(&client, &[released]).await {
         let outcome = client.extend(&stale, FAR).await;
         promise!(
@@ -108,6 +116,7 @@ pub(crate) async fn replacing_a_stale_token_changes_nothing(h: &dyn Harness) {
         );
         cannot_release(&client, &stale).await;
     }
+
     client.ack(&held).await;
     client.is_over(0).await;
 }
@@ -119,8 +128,10 @@ pub(crate) async fn jobs_with_replaced_tokens_get_their_own_verdicts(h: &dyn Har
     if !is_supported(&client).await {
         return not_applicable("the driver does not replace tokens");
     }
+
     let jobs = (0..JOBS).map(|_| client.job("job"));
     client.push_all(jobs.collect()).await;
+
     let mut settlements = Vec::new();
     let mut released = BTreeSet::new();
     for (number, job) in client.take(JOBS).await.into_iter().enumerate() {
@@ -133,6 +144,7 @@ pub(crate) async fn jobs_with_replaced_tokens_get_their_own_verdicts(h: &dyn Har
         let verdict = Verdict::Release { delay };
         settlements.push(Settlement { lease, verdict });
     }
+
     let settled = client.driver.settle(settlements).await;
     let ready = BTreeSet::from_iter(client.reserve(JOBS).await.iter().map(|job| job.lease.id));
     promise!(

@@ -15,16 +15,19 @@ pub(crate) async fn a_claim_ends_at_its_size_and_leaves_the_other_jobs_ready(h: 
     if !(can.release_without_attempt && can.lost_deliveries) || client.driver.state().is_none() {
         return not_applicable("workers reserve nothing ahead on this driver");
     }
+
     let mut ids = Vec::new();
     for size in [10, 10, 10, 30_000, 30_000, 30_000, 10, 30_000] {
         ids.push(client.put(&"x".repeat(size)).await);
     }
+
     for (max_bytes, expected) in [(40_000, &ids[..5]), (1, &ids[5..6]), (50_000, &ids[6..])] {
         let share = QueueShare::new(queue_name(QUEUE), 100);
         let mut request = ClaimRequest::new(vec![share], FAR);
         request.max_bytes = Some(max_bytes);
         let claims = client.driver.claim(request).await;
         promise!(claims.is_ok(), "a claim succeeds"; "{claims:?}");
+
         let claim = claims.unwrap_or_default().pop().unwrap_or_default();
         let found = Vec::from_iter(claim.jobs.iter().map(|job| job.lease.id));
         promise!(found == expected, "a claim of {max_bytes} bytes has {expected:?}"; "{found:?}");

@@ -40,9 +40,11 @@ pub(crate) async fn a_stale_extension_changes_nothing(h: &dyn Harness) {
     let old = b.client();
     let new = b.another().await;
     let (stale, held) = overtaken(&b, &old, &new).await;
+
     new.extend(&held.lease, b.lease()).await;
     let outcome = old.extend(&stale.lease, FAR).await;
     is_lost(&b, outcome, "an extension");
+
     b.elapse(b.lease()).await;
     let third = old.take_one().await;
     promise!(
@@ -50,6 +52,7 @@ pub(crate) async fn a_stale_extension_changes_nothing(h: &dyn Harness) {
         "a stale extension does not change when the current lease expires (attempt 3)";
         "{third:?}"
     );
+
     is_lost(&b, new.settle(&held.lease, Verdict::Ack).await, "an ack");
     old.ack(&third.lease).await;
     old.is_over(0).await;
@@ -61,6 +64,7 @@ pub(crate) async fn a_stale_lease_next_to_the_current_one_is_lost(h: &dyn Harnes
     let b = Bench::new(h).await;
     let client = b.client();
     let (stale, held) = overtaken(&b, &client, &client).await;
+
     let leases = vec![stale.lease.clone(), held.lease.clone()];
     let extended = client.driver.extend(leases, FAR).await;
     promise!(
@@ -68,6 +72,7 @@ pub(crate) async fn a_stale_lease_next_to_the_current_one_is_lost(h: &dyn Harnes
         "extending the old and the current lease of a job in one call returns [Lost, Done]";
         "{extended:?}"
     );
+
     let ends = [stale.lease, held.lease].map(|lease| Settlement {
         lease,
         verdict: Verdict::Ack,
@@ -86,6 +91,7 @@ async fn stale(h: &dyn Harness, verdict: Verdict) {
     let old = b.client();
     let new = b.another().await;
     let (stale, held) = overtaken(&b, &old, &new).await;
+
     let what = format!("{verdict:?}");
     let outcome = old.settle(&stale.lease, verdict).await;
     is_lost(&b, outcome, &what);
@@ -98,12 +104,14 @@ async fn stale(h: &dyn Harness, verdict: Verdict) {
         (stats.ready, stats.scheduled, stats.running, stats.dead) == (0, 0, 1, 0)
     })
     .await;
+
     let outcome = new.extend(&held.lease, FAR).await;
     promise!(
         outcome == LeaseOutcome::Done,
         "after a stale {what} the current lease can be extended";
         "{outcome:?}"
     );
+
     new.ack(&held.lease).await;
     new.is_over(0).await;
 }
@@ -130,6 +138,7 @@ pub(crate) async fn a_settled_lease_is_lost(h: &dyn Harness) {
     if !b.can().stale_settle {
         return stale_settlements_may_pass(&b).await;
     }
+
     let client = b.client();
     let later = FAR;
     let endings = [
@@ -138,10 +147,12 @@ pub(crate) async fn a_settled_lease_is_lost(h: &dyn Harness) {
         Verdict::Release { delay: later },
         dead(),
     ];
+
     for ending in endings {
         client.put("job").await;
         let job = client.take_one().await;
         client.end(&job.lease, ending.clone()).await;
+
         for again in [Verdict::Ack, retry(Duration::ZERO), dead()] {
             let told = format!("{again:?} after {ending:?}");
             is_lost(&b, client.settle(&job.lease, again).await, &told);
@@ -155,6 +166,7 @@ pub(crate) async fn a_settled_lease_is_lost(h: &dyn Harness) {
             .finds_nothing(&format!("the job was settled with {ending:?}"))
             .await;
     }
+
     client
         .holds("two waiting jobs and one dead letter", [0, 2, 0, 1])
         .await;
@@ -165,6 +177,7 @@ pub(crate) async fn an_unknown_lease_is_lost(h: &dyn Harness) {
     if !b.can().stale_settle {
         return stale_settlements_may_pass(&b).await;
     }
+
     let client = b.client();
     client.put("one").await;
     client.put("two").await;
@@ -177,6 +190,7 @@ pub(crate) async fn an_unknown_lease_is_lost(h: &dyn Harness) {
         id: JobId::new(),
         ..jobs[0].lease.clone()
     };
+
     for lease in [&swapped, &unknown] {
         for verdict in [Verdict::Ack, retry(Duration::ZERO), dead()] {
             let told = format!("{verdict:?} (made-up {lease:?})");
@@ -184,6 +198,7 @@ pub(crate) async fn an_unknown_lease_is_lost(h: &dyn Harness) {
         }
         is_lost(&b, client.extend(lease, b.lease()).await, "an extension");
     }
+
     client.finds_nothing("both jobs are still leased").await;
     client.ack(&jobs[0].lease).await;
     client.ack(&jobs[1].lease).await;

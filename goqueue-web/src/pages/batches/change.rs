@@ -24,6 +24,7 @@ const CHUNK: usize = 500;
 pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> Result<Reply> {
     let id = form.get("batch").unwrap_or_default().parse()?;
     let (status, flow) = find(cx.queue(), id).await?;
+
     match (form.get("action"), flow) {
         (Some("continue"), Some(flow)) => continue_workflow(cx, &flow, by).await,
         (Some("continue"), None) => retry_members(cx, &[id], 0, by).await,
@@ -33,6 +34,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
                 Some(flow) => flow.cancel().await?,
                 None => cx.queue().batch_by_id(id).cancel().await?,
             };
+
             tracing::info!(by, action, batch = %id, changed, "batch changed in the dashboard");
             Ok(back(cx, if changed { "cancelled" } else { "ended" }))
         }
@@ -54,6 +56,7 @@ async fn continue_workflow(
             batches.extend(job.batch);
         }
     }
+
     let inspect = cx.queue().inspect()?;
     let mut done = 0;
     for (queue, ids) in dead {
@@ -62,17 +65,20 @@ async fn continue_workflow(
                 .requeue_dead(&queue, Selection::Ids(chunk.to_vec()))
                 .await
             {
-                // These stay, and other queues may have jobs that can run.
+                // Expired dead letters stay where they are. Other queues may still have jobs that can run.
                 Err(goqueue_core::Error::Expired(_)) => 0,
                 requeued => requeued?,
             };
+
             tracing::info!(by, action = "continue", %queue, changed, "dead letters changed in the dashboard");
             done += changed;
         }
     }
+
     if !batches.is_empty() {
         return retry_members(cx, &batches, done, by).await;
     }
+
     cx.shared.expire().await;
     Ok(back(cx, &done.to_string()))
 }
@@ -92,6 +98,8 @@ async fn retry_members(
         ("before", &cx.now.to_string()),
         ("done", &done.to_string()),
     ]);
+
+    // The slice skips the leading `?` of the link.
     selection::run(cx, &Params::parse(&form.as_bytes()[1..]), "retry-all", by).await
 }
 
@@ -101,10 +109,12 @@ pub(crate) fn is_member(body: &[u8], batches: &str) -> bool {
     struct Job {
         member_of: Membership,
     }
+
     #[derive(Deserialize)]
     struct Membership {
         id: String,
     }
+
     serde_json::from_slice(body)
         .is_ok_and(|job: Job| batches.split(' ').any(|id| id == job.member_of.id))
 }
@@ -119,6 +129,7 @@ fn confirm(cx: &RequestContext<'_>, status: &BatchStatus) -> Reply {
             a href=(cx.params.with(&[])) { "Keep them" }
         }
     };
+
     cx.page(
         &format!("Cancel {}?", counted(status.pending, "job")),
         "",
@@ -130,7 +141,7 @@ fn back(cx: &RequestContext<'_>, done: &str) -> Reply {
     Reply::Goto(cx.params.with(&[("done", Some(done))]))
 }
 
-/// Says what the action did that has led to this page.
+/// Shows the outcome of the action that redirected to this page.
 pub(super) fn outcome(cx: &RequestContext<'_>) -> Markup {
     let done = cx.params.get("done").unwrap_or_default();
     html! { @match (done, done.parse()) {

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::pages::parts::{cell, mark};
 use crate::report::undone::Why;
 
-/// Larger graphs cannot be read.
+/// The most jobs that are drawn. Larger graphs would be illegible.
 pub(super) const MAX_JOBS: usize = 100;
 pub(super) const MAX_EDGES: usize = 400;
 /// The room between two jobs of a layer, and for an edge that passes it, in pixels.
@@ -20,7 +20,7 @@ struct Layers {
     /// The dependencies of each job, and whether they have to succeed.
     needs: Vec<Vec<(usize, bool)>>,
     layer: Vec<usize>,
-    /// The last layer that edges from each job pass, or its own.
+    /// For each job, the last layer that its outgoing edges pass through, or else the job's own layer.
     reach: Vec<usize>,
 }
 
@@ -35,12 +35,15 @@ impl Layers {
                 .map(|(job, _)| layer[*job] + 1)
                 .max()
                 .unwrap_or(0);
+
             for (job, _) in needs {
                 reach[*job] = reach[*job].max(own - 1);
             }
+
             layer.push(own);
             reach.push(own);
         }
+
         Self {
             needs,
             layer,
@@ -56,6 +59,7 @@ impl Layers {
             (0..self.layer.len())
                 .filter(move |job| (self.layer[*job]..=self.reach[*job]).contains(&at))
         };
+
         let room = |job: usize, at| {
             GAP + if self.layer[job] == at {
                 job_breadth
@@ -65,6 +69,7 @@ impl Layers {
         };
         let used = |at| jobs(at).map(|job| room(job, at)).sum::<usize>();
         let breadth = layers.clone().map(used).max().unwrap_or(0);
+
         let mut centres: Vec<BTreeMap<usize, usize>> = Vec::new();
         for at in layers {
             let mut sorted = Vec::from_iter(jobs(at));
@@ -79,6 +84,7 @@ impl Layers {
                         .unwrap_or_else(|| mean(&self.needs[*job]))
                 });
             }
+
             let mut end = (breadth - used(at)) / 2;
             let centre = |job| {
                 end += room(job, at);
@@ -86,6 +92,7 @@ impl Layers {
             };
             centres.push(sorted.into_iter().map(centre).collect());
         }
+
         (breadth, centres)
     }
 }
@@ -103,6 +110,7 @@ pub(super) fn draw(
     if jobs.len() > MAX_JOBS || edges > MAX_EDGES {
         return None;
     }
+
     let mut earlier = HashMap::new();
     let mut needs = Vec::new();
     for (at, job) in jobs.iter().enumerate() {
@@ -112,6 +120,7 @@ pub(super) fn draw(
         })));
         earlier.insert(&job.name, at);
     }
+
     let layers = Layers::new(needs);
     Some(html! {
         div.scroll.wide { (drawing(jobs, whys, &layers, link, true)) }
@@ -136,12 +145,15 @@ fn drawing(
         let (x, y) = turn(along, across);
         format!("{x} {y}")
     };
+
     let (length, job_breadth) = turn(width, HEIGHT);
     let (breadth, centres) = layers.place(job_breadth);
     let start = |layer: usize| 1 + layer * (length + between);
+
     let edge = |from: usize, to: usize| {
         let first = layers.layer[from];
         let last = layers.layer[to];
+
         let mut path = String::new();
         for at in first..last {
             let end = start(at) + length;
@@ -149,6 +161,7 @@ fn drawing(
             let here = centres[at][&from];
             let there = centres[at + 1][&next];
             let [one, two] = [here, there].map(|across| point(end + between / 2, across));
+
             path.push(if at == first { 'M' } else { 'L' });
             path += &format!(
                 "{}C{one} {two} {}",
@@ -156,8 +169,10 @@ fn drawing(
                 point(end + between - 6, there)
             );
         }
+
         path
     };
+
     let size = turn(start(centres.len()) - between + 1, breadth);
     html! {
         svg.graph width=(size.0) height=(size.1) role="group" aria-label="The jobs and their dependencies" {
@@ -171,7 +186,7 @@ fn drawing(
                 @if layers.layer[at] > 0 {
                     path.arrow d={ "M" (point(along, across)) "L" (point(along - 7, across - 4)) " " (point(along - 7, across + 4)) } {}
                 }
-                // HTML, because only the browser knows where a name has to be cut.
+                // The node is HTML, because only the browser knows where a name has to be cut.
                 foreignObject x=(x) y=(y) width=(width) height=(HEIGHT) {
                     a.node.(state) href=[link(job)] title=(cell(&job.name)) {
                         b { (cell(&job.name)) } span { (mark(&state)) " " (state) }

@@ -27,7 +27,7 @@ use crate::{
 
 /// The length of a list. Each row takes a few reads.
 const ROWS: usize = 25;
-/// How many one page of a filtered list reads.
+/// The most batches that are checked for one page of a filtered list.
 const CHECKED: u64 = 5_000;
 /// The parameters of the filter, each with its label and an example.
 const FIELDS: [(&str, &str, &str); 4] = [
@@ -57,6 +57,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
     if let Some(id) = cx.params.get("id") {
         return one(cx, id.parse()?).await;
     }
+
     let params = &cx.params;
     let state = params.get("state").map(str::parse).transpose()?;
     let labels = ["tag", "name"].map(|name| params.get(name).map(String::from));
@@ -65,6 +66,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         filter::age(params, "newer_than")?,
     ];
     let filter = batch::filter(state, labels, ages);
+
     let request = PageRequest {
         limit: ROWS,
         after: params.get("after").map(String::from),
@@ -73,6 +75,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         "batches" => ("Batches", "batch"),
         _ => ("Workflows", "workflow"),
     };
+
     let is_filtered = filter != BatchFilter::default();
     let most = if is_filtered { CHECKED } else { 0 };
     let (page, read) = cx
@@ -84,11 +87,13 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
             .get("checked")
             .and_then(|text| text.parse::<u32>().ok())
             .map_or(0, u64::from);
+
     if cx.wants_json {
         let all = Value::from_iter(page.items.iter().map(status_json));
         let json = json!({ view: all, "more": page.next.is_some(), "next": page.next, "checked": checked });
         return Ok(Reply::json(&json));
     }
+
     let argument = |name: &str| {
         Some(format!(
             " --{} {}",
@@ -101,6 +106,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         .chain(FIELDS.map(|(name, ..)| name))
         .filter_map(argument)
         .collect();
+
     let states = ["running", "failed", "expired", "succeeded", "cancelled"].map(Some);
     let older = page.next.as_deref().map(|next| {
         params.with(&[
@@ -108,6 +114,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
             ("checked", Some(&checked.to_string())),
         ])
     });
+
     Ok(cx.page(title, &format!("goqueue {kind} list{conditions}"), &html! {
         form.conditions method="get" {
             input type="hidden" name="view" value=(view);
@@ -157,6 +164,7 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
         Some(flow) => ("workflow", Some(flow.jobs().await?)),
         None => ("batch", None),
     };
+
     let (whys, members) = match &jobs {
         Some(jobs) => (undone::of_workflow(cx.queue(), jobs).await?, Vec::new()),
         None => (
@@ -164,18 +172,21 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
             undone::of_batch(cx.queue(), &cx.queue().batch_by_id(id)).await?,
         ),
     };
+
     if cx.wants_json {
         return Ok(Reply::json(&match &jobs {
             Some(jobs) => workflow_json(&status, jobs, &whys),
             None => batch_json(&status, &members),
         }));
     }
+
     let id = id.to_string();
     let can_progress = !matches!(status.state, BatchState::Succeeded | BatchState::Cancelled);
     let is_live = can_progress
         && jobs
             .as_ref()
             .is_none_or(|jobs| jobs.len() <= workflow::ROWS);
+
     let errors = workflow::causes(jobs.as_deref().unwrap_or_default(), &whys);
     let table = match &jobs {
         Some(jobs) => workflow::jobs(cx, jobs, &whys).await,
@@ -186,6 +197,7 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
     } else {
         "Run dead jobs again"
     };
+
     Ok(cx.page(&cell(&status.name), &format!("goqueue {kind} show {id}"), &html! {
         (change::outcome(cx))
         div #status data-live[is_live] {
@@ -266,6 +278,7 @@ fn progress(status: &BatchStatus) -> Markup {
             *end += width;
             Some((label, *end - width, width))
         });
+
     html! {
         div.progress {
             svg aria-hidden="true" { @for (label, x, width) in parts { @if width > 0.0 {

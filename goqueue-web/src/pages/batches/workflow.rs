@@ -32,13 +32,14 @@ fn job_link(job: &NodeStatus) -> Option<String> {
     }
 }
 
-/// Says what the first jobs are stuck on that the others wait for.
+/// Shows why the first dead and enqueued jobs are not done. The rest of the workflow waits for these jobs.
 pub(super) fn causes(jobs: &[NodeStatus], whys: &[Why]) -> Markup {
     let in_state = |state| {
         jobs.iter()
             .zip(whys)
             .filter(move |(job, _)| job.state == state)
     };
+
     html! {
         @for (job, why) in in_state(NodeState::Dead).take(CAUSES) {
             p.notice { a href=[job_link(job)] { (cell(&job.name)) } ": " (cell(&why.why)) }
@@ -58,7 +59,7 @@ pub(super) fn reason(queue: &str, why: &Why) -> Markup {
     }
 }
 
-/// Shows the graph, and the jobs as a table, with what is kept of those that have finished.
+/// Shows the graph, and the jobs as a table, with the stored results of finished jobs.
 pub(super) async fn jobs(cx: &RequestContext<'_>, jobs: &[NodeStatus], whys: &[Why]) -> Markup {
     let mut rows = Vec::from_iter(jobs.iter().zip(whys));
     if rows.len() > ROWS {
@@ -70,14 +71,16 @@ pub(super) async fn jobs(cx: &RequestContext<'_>, jobs: &[NodeStatus], whys: &[W
         });
         rows.truncate(ROWS);
     }
+
     let found = finished::find(cx, &Vec::from_iter(rows.iter().map(|(job, _)| job.id))).await;
     let ends = found.as_deref().unwrap_or_default();
-    // A dead letter that is back in its queue still has its former end.
+    // A requeued dead letter still has a record among the finished jobs, which is outdated.
     let end_of = |job: &NodeStatus| -> Option<&Finished> {
         let is_back = job.state == NodeState::Enqueued && job.batch.is_none();
         ends.iter().find(|end| end.id == job.id && !is_back)
     };
     let link_of = |job: &NodeStatus| job_link(job).or_else(|| end_of(job).map(finished::job_link));
+
     html! { @if !jobs.is_empty() {
         h2 { "Jobs" }
         @if let Some(graph) = graph::draw(jobs, whys, &link_of) { (graph) } @else {

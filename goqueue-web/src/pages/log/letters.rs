@@ -47,6 +47,7 @@ pub(super) async fn read(log: &Log, topic: &TopicName, skip: usize) -> Result<(u
             error: hide_text(&facts.last_error).into_owned(),
         })
     };
+
     let messages = log.backend().messages();
     let newest = messages.newest(topic, skip, PAGE).await?;
     let all = messages.size(topic).await?.messages;
@@ -59,6 +60,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, log: &Log, topic: &str) -> Res
     let skip = (skip.parse::<u32>())
         .map_err(|_| invalid("skip", Some(skip), "a number of dead letters"))?
         as usize;
+
     let (dead, letters) = if has_dead_letters(log, &name).await? {
         read(log, &name, skip).await?
     } else {
@@ -69,6 +71,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, log: &Log, topic: &str) -> Res
             &serde_json::json!({ "topic": topic, "dead": dead, "dead_letters": letters }),
         ));
     }
+
     let command = letters
         .first()
         .map(|_| format!("goqueue log messages {topic}"));
@@ -94,6 +97,7 @@ pub(super) fn list(
             ("skip", &skip.to_string()),
         ])
     };
+
     html! {
         @if let Some(first) = letters.first() {
             div.actions {
@@ -124,6 +128,7 @@ fn row(cx: &RequestContext<'_>, topic: &str, letter: &Letter) -> Markup {
         ("partition", &letter.partition),
         ("offset", &offset),
     ];
+
     html! { tr data-row {
         td.wrap.name { (cell(&letter.id)) }
         td.wrap data-label="Partition" { (cell(&letter.partition)) }
@@ -147,13 +152,15 @@ pub(crate) async fn change(
 ) -> Result<Reply> {
     let log = cx.shared.log().await?;
     let topic = TopicName::new(form.get("topic").unwrap_or_default())?;
+
     let changed = if action == "requeue-messages" {
         log.admin().requeue(&topic, &Letters::All).await?
     } else {
-        // An id may be in several partitions.
+        // The partition and the offset identify the dead letter, since its id may occur in several partitions.
         let partition = PartitionKey::new(form.get("partition").unwrap_or_default())?;
         let offset = form.get("offset").and_then(|offset| offset.parse().ok());
         let offset = offset.ok_or_else(|| invalid("offset", form.get("offset"), "a number"))?;
+
         let found = log
             .backend()
             .messages()
@@ -162,6 +169,7 @@ pub(crate) async fn change(
         let letter = found
             .first()
             .filter(|one| one.offset == offset && one.dead_letter().is_some());
+
         match letter {
             None => 0,
             Some(_) if action == "requeue-message" => {
@@ -178,8 +186,10 @@ pub(crate) async fn change(
                 .into(),
         }
     };
+
     tracing::info!(by, action, %topic, changed, "dead letters of the log changed in the dashboard");
     cx.shared.expire().await;
+
     Ok(match (changed, action) {
         (0, _) => page(
             cx,
@@ -205,6 +215,7 @@ fn ask(cx: &RequestContext<'_>, topic: &TopicName, letter: &Message) -> Reply {
         ("offset", &offset),
         ("confirmed", "yes"),
     ];
+
     cx.page("Delete 1 dead letter?", "", &html! {
         p { "This deletes " b { (cell(letter.id.as_str())) } " of partition " b { (cell(letter.partition.as_str())) } ", and cannot be undone." }
         div.actions { (button("Delete", "delete-message", &fields)) a href=(cx.params.with(&[])) { "Cancel" } }

@@ -51,12 +51,14 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if let Some(topic) = cx.params.get("letters") {
         return letters::show(cx, log, topic).await;
     }
+
     let after = cx.params.get("after");
     let mut infos = log.admin().topics().await?;
     infos.retain(|info| Some(info.topic.as_str()) > after);
     let next = infos
         .get(TOPICS)
         .map(|_| infos[TOPICS - 1].topic.to_string());
+
     let mut topics = Vec::new();
     for info in infos.iter().take(TOPICS) {
         topics.push(read(log, info).await?);
@@ -64,6 +66,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     if cx.wants_json {
         return Ok(Reply::json(&Topics { topics, next }));
     }
+
     Ok(cx.page("Log", "goqueue log topics", &html! {
         @if topics.is_empty() {
             p.empty { "There is no topic. The first message or subscriber creates one." }
@@ -88,11 +91,13 @@ async fn read(log: &Log, info: &TopicInfo) -> Result<Topic> {
             subscribers: subscribers(log, topic, &group).await?,
         });
     }
+
     let (dead, dead_letters) = if has_dead_letters(log, topic).await? {
         letters::read(log, topic, 0).await?
     } else {
         Default::default()
     };
+
     Ok(Topic {
         topic: topic.to_string(),
         partitions: info.partitions,

@@ -8,7 +8,7 @@ use crate::{
 
 const RETRY: &str = "goqueue dead retry --all-queues --newer-than 1h";
 
-/// Jobs that have died of a reported problem join that one.
+/// Adds each dead letter to the reported problem that explains it. All other dead letters become one new problem.
 pub(super) fn find(causes: &Causes, found: &mut Problems) {
     let mut explained = vec![0; found.problems.len()];
     let mut others = Vec::new();
@@ -42,6 +42,7 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
     let of_most = others
         .iter()
         .filter(|(cause, ..)| std::ptr::eq(*cause, *most));
+
     let mut problem = Problem::new(
         "dead_letters",
         died(others.iter().map(|(.., jobs)| jobs).sum()),
@@ -58,7 +59,7 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
         problem.add_queue(queue);
     }
 
-    // The fix is for all queues, and released versions have left this empty.
+    // The fix is for all queues, and released versions leave `queue` empty too.
     problem.queue = None;
     found.problems.push(problem);
 }

@@ -1,4 +1,4 @@
-//! What the checks know. Anything that only a suspicious queue needs is read once, on demand.
+//! The data that the checks for problems work with. Data that only a suspicious queue needs is read once, on demand.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,8 +21,9 @@ use crate::{
     report::{can_page, json::QueueLine},
 };
 
-/// How many jobs of a list are read, and with how many calls at most. A worker reports as many runs.
+/// How many jobs of a list are read. A worker reports the same number of runs at most.
 pub(super) const JOBS: usize = 250;
+/// The most calls for reading one list.
 const PAGES: usize = 4;
 /// A worker learns within a second that a queue is resumed.
 const TIME_TO_START: Duration = Duration::from_secs(2);
@@ -109,11 +110,12 @@ impl<'a> Evidence<'a> {
         all.unwrap_or_default()
     }
 
-    /// Returns the same for the last day.
+    /// Returns the runs of a queue in the last day, by job name.
     pub(super) async fn rows_of_day(&self, queue: &str) -> Result<Vec<&JobRuns>> {
         if self.history().is_none() {
             return Ok(Vec::new());
         }
+
         let read = || self.queue.history(Period::Day).into_future();
         Ok(rows_of(self.day.get_or_try_init(read).await?, queue))
     }
@@ -183,6 +185,7 @@ impl<'a> Evidence<'a> {
             if !first.has_more || first.jobs.len() >= JOBS {
                 break;
             }
+
             let page = inspect.quick_peek(&name, state, request.clone()).await?;
             let jobs = page.items.iter();
             first
@@ -191,6 +194,7 @@ impl<'a> Evidence<'a> {
             first.has_more = page.next.is_some();
             request.after = page.next;
         }
+
         Ok(first)
     }
 
@@ -198,6 +202,7 @@ impl<'a> Evidence<'a> {
         if self.queue.state_store().is_none() {
             return Ok(Vec::new());
         }
+
         let all = self.limits.get_or_try_init(|| self.queue.limits()).await?;
         let own = all
             .iter()
@@ -219,6 +224,7 @@ impl<'a> Evidence<'a> {
         if backlog.waiting.limit == 0 && line.running > 0 {
             return Ok(true);
         }
+
         let limits = self.limits_of(line).await?;
         Ok(limits
             .iter()
@@ -252,12 +258,12 @@ fn rows_of<'a>(history: &'a History, queue: &str) -> Vec<&'a JobRuns> {
     history.jobs.iter().filter(is_own).collect()
 }
 
-/// Returns whether a row has the runs of a job name. A handler for a pattern has one row for all.
+/// Returns whether a row has the runs of a job name. A handler for a pattern has one row for all matching names.
 pub(super) fn is_row_of(row: &JobRuns, name: &str) -> bool {
     row.name.as_deref().is_some_and(|own| covers(own, name))
 }
 
-/// Returns whether ready jobs have waited for [`PATIENCE`]. SQS does not tell, so any may have.
+/// Returns whether ready jobs have waited for [`PATIENCE`]. SQS reports no age, so there any ready job counts.
 pub(super) fn has_waited(line: &QueueLine) -> bool {
     line.ready > 0 && line.oldest_ready_ms.is_none_or(|waited| waited >= PATIENCE)
 }

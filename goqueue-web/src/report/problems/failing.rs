@@ -22,7 +22,7 @@ use crate::{
     select::quoted,
 };
 
-/// A single job may have bad luck twice.
+/// The number of failures that make a single job suspicious. Two failures may be bad luck.
 const FAILURES_OF_ONE_JOB: u64 = 3;
 
 /// The jobs of one name in one queue. The name may be the pattern of a handler.
@@ -57,6 +57,7 @@ pub(super) async fn find(evidence: &Evidence<'_>, found: &mut Problems) {
             None => merged.push(outage),
         }
     }
+
     found
         .problems
         .extend(merged.into_iter().map(|one| one.problem));
@@ -84,6 +85,7 @@ async fn check_queue(
             leftovers.extend(name.leftover(&failed));
         }
     }
+
     Ok(())
 }
 
@@ -119,7 +121,7 @@ impl Name<'_> {
         jobs.iter().copied().filter(is_own).collect()
     }
 
-    /// Returns whether its runs mostly fail, or none has succeeded for too long. `is_waiting` says
+    /// Returns whether the runs of this name mostly fail, or none has succeeded for too long. `is_waiting` says
     /// that its whole queue has overdue jobs and no progress.
     fn is_suspicious(&self, failed: &[&SeenJob], is_waiting: bool, now: u64) -> bool {
         let latest = self.latest();
@@ -154,6 +156,7 @@ impl Name<'_> {
         if self.row.is_some_and(has_succeeded) {
             return Ok(true);
         }
+
         let day = evidence.rows_of_day(&self.line.queue).await?;
         Ok(day.into_iter().any(has_succeeded))
     }
@@ -165,7 +168,7 @@ impl Name<'_> {
         let mut jobs = Vec::from_iter(evidence.scheduled(self.line));
         jobs.extend(ready.jobs.iter().chain(&running.jobs));
 
-        // Jobs that were not read may have any name. They only count while runs of this one still
+        // Jobs that were not read may have any name. They only count while runs of this name still
         // end badly, or else a name whose jobs were cancelled would be reported for an hour.
         let last = self.streak.last();
         let has_unread = (ready.has_more
@@ -202,6 +205,7 @@ impl Name<'_> {
         if outages.is_empty() && (is_left || keeps_dying) {
             outages.push(self.without_retries(evidence));
         }
+
         Ok(outages)
     }
 
@@ -210,6 +214,7 @@ impl Name<'_> {
         if let Some(last) = self.streak.last() {
             return last.runs.retried > 0;
         }
+
         let last = self.row.and_then(|row| row.points.last());
         let latest = self.latest();
         latest.retried > latest.succeeded && last.is_some_and(|at| is_recent(at, evidence.now()))
@@ -221,7 +226,7 @@ impl Name<'_> {
             return false;
         };
 
-        // A few deaths and a single burst are reported as dead letters, unless a sink takes those.
+        // A few deaths and a single burst are reported as dead letters, unless a sink takes the dead letters.
         let are_many = self.line.dead == 0 || self.streak.dead() >= FAILURES;
         let goes_on = self.streak.has_repeated() && is_recent(last, evidence.now());
         last.runs.dead > 0 && are_many && goes_on
@@ -247,14 +252,14 @@ impl Name<'_> {
         );
         problem.names.push(self.name.into());
 
-        // Each name has its own circuit, and endpoints differ, so only the name shows one cause.
+        // Each name has its own circuit, and endpoints differ, so equal refusals share a cause only if the name is equal too.
         Outage {
             problem: problem.in_queue(queue),
             reason: reason.map(|reason| format!("{} {reason}", self.name)),
         }
     }
 
-    /// Describes a name of which no job that waits for a retry was found.
+    /// Describes a failing name for which no retrying job was found.
     fn without_retries(&self, evidence: &Evidence<'_>) -> Outage {
         let queue = &self.line.queue;
         let latest = self.latest();
@@ -285,6 +290,7 @@ impl Name<'_> {
             Cure::Failures,
         );
         problem.names.push(self.name.into());
+
         Outage {
             problem: problem.in_queue(queue),
             reason: None,
@@ -369,7 +375,7 @@ fn title(queue: &str, name: &str) -> String {
 fn join(first: &mut Problem, other: Problem) {
     first.join(other);
 
-    // The button runs the jobs of one name, and the page of the failures has one for each.
+    // The button runs the jobs of one name, so link to the page of the failures, which has a button for each name.
     if matches!(first.cure, Cure::RunNow(_)) {
         first.fix = "fix the cause, then run `goqueue run-now --all-queues --retries`".into();
         first.cure = Cure::Failures;

@@ -41,10 +41,12 @@ impl ProblemCounts {
                 counts.add(problem.kind, queue);
             }
         }
+
         for error in &found.unchecked {
             tracing::warn!(error, "failed to check for problems");
             counts.add(UNCHECKED, "");
         }
+
         counts
     }
 
@@ -53,7 +55,7 @@ impl ProblemCounts {
         *queues.entry(queue.into()).or_default() += 1;
     }
 
-    /// Returns the kinds and queues that have a series: those with a problem, and each kind alone.
+    /// Returns the kinds and queues that have a series: each pair with a problem, and each kind with an empty queue.
     pub fn labels(&self) -> Vec<(String, String)> {
         let always = KINDS.into_iter().chain([UNCHECKED]);
         let mut labels = Vec::from_iter(always.map(|kind| (kind.to_owned(), String::new())));
@@ -64,7 +66,7 @@ impl ProblemCounts {
         labels
     }
 
-    /// Returns the value of a series. After an error, no problem is known to be absent.
+    /// Returns the value of a series. After a failed check, NaN replaces zero, since a problem may have been missed.
     pub fn value(&self, kind: &str, queue: &str) -> f64 {
         match self.by_kind.get(kind).and_then(|queues| queues.get(queue)) {
             Some(problems) => *problems as f64,
@@ -82,7 +84,7 @@ pub struct ProblemGauge {
 }
 
 impl ProblemGauge {
-    /// Checks these queues or all, and this log or that of the backend. Gives up after `limit`.
+    /// Counts the problems. `names` defaults to all queues, and `log` to the log of the backend. Gives up after `limit`.
     pub async fn read(
         &self,
         queue: &Queue,
@@ -95,6 +97,7 @@ impl ProblemGauge {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("timed out after {limit:?}"),
         };
+
         ProblemCounts::of(&Problems {
             unchecked: vec![error],
             ..Problems::default()
@@ -122,18 +125,19 @@ impl ProblemGauge {
         let counts = ProblemCounts::of(&overview.found);
         *last = Some((Instant::now() + FRESH, counts.clone()));
 
-        // Another process may have the permission that this one lacks.
+        // An incomplete result is not shared, since another process may have a permission that this process lacks.
         if is_shared
             && overview.found.unchecked.is_empty()
             && let Err(error) = store(queue, "problems", &counts, FRESH).await
         {
             tracing::debug!(%error, "failed to store the problems for other processes");
         }
+
         Ok(counts)
     }
 }
 
-/// Uses the kind of the reports of workers, since `goqueue move` does not copy those.
+/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that kind.
 fn key(id: &str) -> RecordKey {
     RecordKey::new("worker", id)
 }

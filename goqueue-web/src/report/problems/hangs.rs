@@ -47,6 +47,7 @@ impl Hangs {
         if runs.is_empty() {
             return;
         }
+
         let names = BTreeSet::from_iter(runs.iter().map(|job| job.name.clone()));
         let is_related = |hang: &mut Hang| hang.runs.iter().any(|job| names.contains(&job.name));
 
@@ -58,6 +59,7 @@ impl Hangs {
             joined.work.extend(earlier.work);
             joined.runs.extend(earlier.runs);
         }
+
         joined.work.push((kind, queue.into(), title));
         joined.runs.sort_by_key(|job| job.id);
         joined.runs.dedup_by_key(|job| job.id);
@@ -152,8 +154,7 @@ pub(super) async fn overdue(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
     unusual(evidence, runs.collect()).await
 }
 
-/// Returns the runs that last far longer than earlier ones of their name. A timeout only counts if
-/// there are none.
+/// Returns the runs that last far longer than earlier runs of their name. Without earlier runs, the job's timeout is the limit.
 pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Result<Vec<SeenJob>> {
     let mut unusual = Vec::new();
     for job in runs.into_iter().filter(|job| is_long(job)) {
@@ -162,6 +163,7 @@ pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
             Some(time) => time.saturating_mul(2),
             None => job.timeout.unwrap_or_default(),
         };
+
         if job
             .run
             .as_ref()
@@ -170,10 +172,11 @@ pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
             unusual.push(job.clone());
         }
     }
+
     Ok(unusual)
 }
 
-/// Returns the overdue runs of the groups that have more jobs, and whose places long runs take.
+/// Returns the overdue runs that block a group: long runs take all places of the group, and further jobs wait.
 pub(super) async fn blocking_groups(
     evidence: &Evidence<'_>,
     line: &QueueLine,
@@ -184,6 +187,7 @@ pub(super) async fn blocking_groups(
             groups.entry(GroupId::of(group)).or_default().push(job);
         }
     }
+
     let blocking = evidence.queue.inspect()?.blocking();
     let Some(driver) = blocking.filter(|_| !groups.is_empty()) else {
         return Ok(Vec::new());
@@ -192,17 +196,18 @@ pub(super) async fn blocking_groups(
     let name = QueueName::new(&line.queue)?;
     let ids = Vec::from_iter(groups.keys().copied());
     let counts = driver.group_counts(&name, &ids, JOBS as u64).await?;
+
     let mut runs = Vec::new();
     for (long, counts) in groups.into_values().zip(counts) {
         if counts.blocked > 0 && counts.places <= long.len() as u64 {
             runs.extend(long);
         }
     }
+
     overdue(evidence, runs).await
 }
 
-/// Adds the runs that keep no job waiting, but after whose start no run of their name has
-/// succeeded.
+/// Adds overdue runs that keep no job waiting, if no run of the same name has succeeded since they started.
 pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut Problems) {
     for line in evidence.active() {
         let checked = check_names(evidence, line, hangs, found).await;
@@ -231,6 +236,7 @@ async fn check_names(
         // A success just before the start may have been reported in the next minute.
         !progress.any(|at| at.at > started_at + REPORT_DELAY || is_recent(at, evidence.now()))
     };
+
     let running = evidence.running_if_any_is_long(line).await?.iter();
     let runs = running
         .filter(|job| !hangs.has(job))
@@ -240,6 +246,7 @@ async fn check_names(
     for job in overdue(evidence, runs.collect()).await? {
         by_name.entry(job.name.clone()).or_default().push(job);
     }
+
     for (name, runs) in by_name {
         if evidence.usual_time(queue, Some(&name)).await?.is_some() {
             let title = format!("the runs of `{name}` in queue `{queue}` do not end");
@@ -250,5 +257,6 @@ async fn check_names(
             ));
         }
     }
+
     Ok(())
 }

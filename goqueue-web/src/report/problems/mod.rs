@@ -1,4 +1,4 @@
-//! The one test of health. The first page, `goqueue queues`, `goqueue doctor` and the gauge
+//! Finds the problems that need an operator. The first page of the dashboard, `goqueue queues`, `goqueue doctor` and the gauge
 //! `goqueue_problems` all show the result of `find`.
 //!
 //! There is one symptom: work is due, and does not succeed. `failing` looks for it in each job
@@ -46,7 +46,7 @@ const MINUTE: u64 = 60_000;
 const REPORT_DELAY: u64 = 15_000;
 /// Fewer failures at once may be chance.
 const FAILURES: u64 = 5;
-/// The problems that were found by then are reported if the search takes longer.
+/// The time limit of the search. After it, the problems found so far are reported.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
 /// How many lines a problem has about other work with the same cause.
 const MAX_ALSO: usize = 5;
@@ -185,12 +185,12 @@ impl Problem {
         self.queues.iter().any(|own| own == queue)
     }
 
-    /// Returns whether it says why the jobs with this name fail.
+    /// Returns whether this problem explains why the jobs with this name fail.
     fn explains(&self, queue: &str, name: &str) -> bool {
         self.concerns(queue) && self.names.iter().any(|own| progress::covers(own, name))
     }
 
-    /// Returns the title, the cause and what else that affects on one line.
+    /// Returns the title, the cause and the other affected work on one line.
     pub fn text(&self) -> String {
         let also = String::from_iter(self.also.iter().map(|text| format!("; {text}")));
         plain(&format!("{}: {}{also}", self.title, self.cause))
@@ -208,7 +208,7 @@ impl Problems {
 /// The state of the queues. The caller reads it, since it needs most of it for its own table too.
 pub(crate) struct Observed<'a> {
     pub(crate) lines: Vec<&'a QueueLine>,
-    /// Of the queues that have ready jobs.
+    /// The backlogs of the queues that have ready jobs.
     pub(crate) backlogs: &'a BTreeMap<String, Backlog>,
     pub(crate) causes: &'a Causes,
     /// `None` without a state store.
@@ -233,6 +233,7 @@ pub(crate) async fn find(queue: &Queue, seen: &Observed<'_>) -> Problems {
         let error = format!("timed out checking the jobs after {SEARCH_TIME:?}");
         found.unchecked.push(error);
     }
+
     if can_page(queue) {
         deaths::find(seen.causes, &mut found);
     } else {
@@ -257,7 +258,7 @@ async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) {
         return;
     }
 
-    // Later checks join the problems of earlier ones.
+    // The order matters: a later check adds its findings to an earlier problem with the same cause.
     let mut hangs = Hangs::default();
     failing::find(&evidence, found).await;
     waiting::find(&evidence, &mut hangs, found).await;
@@ -283,5 +284,6 @@ fn blind_spots(queue: &Queue, causes: &Causes) -> Vec<String> {
             causes.partly_checked.join("`, `")
         ));
     }
+
     spots
 }

@@ -1,4 +1,4 @@
-//! Reads for a command what the dashboard has in its caches, and finds the problems.
+//! Finds the problems for a command, which first has to read the data that the dashboard keeps in its caches.
 
 use std::collections::BTreeMap;
 
@@ -77,6 +77,7 @@ impl Overview {
         let causes: Causes = errors
             .unless_failed("read the failures", causes)
             .unwrap_or_default();
+
         let last_hour = match queue.state_store() {
             Some(_) => Some(queue.history(Period::Hour).await),
             None => None,
@@ -111,6 +112,7 @@ async fn of_log(queue: &Queue, given: Option<&Log>) -> Problems {
         None if has_log(queue) => Log::of_queue(queue).await,
         None => return Problems::default(),
     };
+
     match opened {
         Ok(opened) => log::check(queue, Ok(&opened)).await,
         Err(error) => log::check(queue, Err(error)).await,

@@ -10,7 +10,7 @@ use goqueue_core::history::{JobRuns, Point, Runs};
 use super::{MINUTE, PATIENCE, REPORT_DELAY};
 use crate::report::json::millis;
 
-/// Returns whether a job name is this one, or matches this pattern of a handler.
+/// Returns whether `name` matches a handler's `pattern`, which is a job name or a prefix followed by `*`.
 pub(super) fn covers(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => name.starts_with(start),
@@ -24,7 +24,7 @@ pub(super) fn as_planned(runs: &Runs) -> u64 {
     runs.succeeded + by_handler
 }
 
-/// Returns whether these runs show that their jobs get on.
+/// Returns whether these runs show that their jobs make progress.
 pub(super) fn is_progress(runs: &Runs) -> bool {
     runs.succeeded > 0 || as_planned(runs) > runs.failed() + runs.refused
 }
@@ -79,7 +79,7 @@ impl Streak {
         self.steps.last()
     }
 
-    /// Returns whether the trouble has come in more than one minute.
+    /// Returns whether at least two different minutes have failures or refusals.
     pub(super) fn has_repeated(&self) -> bool {
         self.steps.len() > 1
     }
@@ -100,8 +100,7 @@ impl Streak {
     }
 }
 
-/// Returns how long the successful runs of a row take. Its times include those of failed runs,
-/// such as earlier ones that hung.
+/// Returns how long the successful runs of a row take. The row's durations include failed runs, which may have hung. So the more runs have failed, the lower the percentile that is used.
 pub(super) fn usual_time(row: &JobRuns) -> Option<Duration> {
     let times = row.runs.duration?;
     match row.runs.failed() {

@@ -73,6 +73,7 @@ fn add_overdue(evidence: &Evidence<'_>, all: &[(ScheduleInfo, u64)], found: &mut
         "start a worker for it; if it is no longer wanted, run `goqueue schedule delete {}`",
         quoted(&first.0.name)
     );
+
     let mut problem = Problem::new(
         "schedules",
         title(first),
@@ -94,6 +95,7 @@ async fn check(
     if !evidence.active().iter().any(|line| line.queue == queue) {
         return Ok(());
     }
+
     let job = SeenJob::new(&held.queue, &held.job, &evidence.fleet);
     let title = format!("schedule `{}` skips its times", held.schedule);
 
@@ -121,10 +123,11 @@ async fn check(
         problem.names.push(job.name);
         found.problems.push(problem.in_queue(queue));
     }
+
     Ok(())
 }
 
-/// Returns nothing if the job waits on purpose, or not for long.
+/// Says why the last job of a schedule has not ended. Returns `None` if the job waits on purpose, or has not waited long.
 async fn why_unfinished(
     evidence: &Evidence<'_>,
     held: &HeldUp,

@@ -1,7 +1,7 @@
 //! Finds the consumer groups whose messages are due, and are not acked.
 //!
 //! The log stores no time of an ack. So for a group that is behind, each check leaves what it has
-//! seen in the state store, and a later one compares.
+//! seen in the state store, and a later check compares that record with the current lag.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -34,7 +34,7 @@ const WATCHED_FROM: u64 = 30_000;
 const KEEP: Duration = Duration::from_secs(3_600);
 /// Two readings of one time differ by up to this many milliseconds.
 const JITTER: u64 = 2_000;
-/// How many partitions show their open messages, and how many each.
+/// The most partitions whose open messages are read, and the most messages of each partition.
 const PARTITIONS: usize = 10;
 const MESSAGES: usize = 20;
 
@@ -74,6 +74,7 @@ impl Watched {
             watched.advanced_at = now;
             watched.oldest_at = oldest_at;
         }
+
         watched.lag = lag.lag;
         watched.checked_at = now;
         watched.lags.entry(now - now % MINUTE).or_insert(lag.lag);
@@ -99,6 +100,7 @@ impl Group<'_> {
         if millis(self.lag.age) < WATCHED_FROM {
             return Ok(());
         }
+
         let is_late = millis(self.lag.age) >= PATIENCE;
         if subscribers(self.log, self.topic, &self.name).await? == 0 {
             found.problems.extend(is_late.then(|| self.no_subscriber()));
@@ -110,7 +112,7 @@ impl Group<'_> {
         let is_new = known.is_none();
         let mut watched = Watched::update(known, &self.lag, now());
 
-        // A handler that polls by postponing its message gets on, although it acks nothing.
+        // A handler that polls by postponing its message makes progress, although it acks nothing.
         let open = if is_late {
             self.open_messages().await?
         } else {
@@ -137,6 +139,7 @@ impl Group<'_> {
             );
             found.blind_spots.push(spot);
         }
+
         found.problems.extend(problem);
         Ok(())
     }
@@ -156,6 +159,7 @@ impl Group<'_> {
             };
             open.extend(backend.deliveries().open(&at, MESSAGES).await?);
         }
+
         Ok(open)
     }
 
@@ -190,6 +194,7 @@ impl Group<'_> {
                 "add consumers or slots",
             )
         };
+
         Some(Problem::new(
             kind,
             format!("{} {title}", self.title()),

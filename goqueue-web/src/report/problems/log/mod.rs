@@ -44,10 +44,11 @@ async fn check_topics(queue: &Queue, log: &Log, found: &mut Problems) -> Result<
             }
         }
     }
+
     Ok(())
 }
 
-/// Returns whether a topic has dead letters. Their suffix is a setting of each subscriber, so only the messages show that.
+/// Returns whether a topic has dead letters. Each subscriber sets its own suffix for dead-letter topics, so this checks a message instead of the topic's name.
 pub(crate) async fn has_dead_letters(log: &Log, topic: &TopicName) -> Result<bool> {
     let first = log
         .admin()
@@ -81,9 +82,11 @@ async fn dead_messages(log: &Log, topic: &TopicName) -> Result<Option<Problem>> 
     if !has_dead_letters(log, topic).await? {
         return Ok(None);
     }
+
     let messages = log.backend().messages();
     let newest = messages.newest(topic, 0, 1).await?;
     let dead = messages.size(topic).await?.messages;
+
     let describe = |last: DeadLetterFacts| {
         let original = last.original_topic.as_str();
         Problem::new(

@@ -28,6 +28,7 @@ pub(super) async fn check_keys(
 ) -> Result<Vec<SeenJob>> {
     let running = evidence.running_if_any_is_long(line).await?.iter();
     let mut runs = Vec::from_iter(running.filter(|job| is_long(job) && job.ordering_key.is_some()));
+
     let is_explained = |job: &SeenJob| {
         let mut problems = found.problems.iter();
         problems.any(|one| one.explains(&line.queue, &job.name))
@@ -36,6 +37,7 @@ pub(super) async fn check_keys(
         job.ordering_key.is_some() && is_slow_retry(evidence, line, job) && !is_explained(job)
     });
     let mut retries = Vec::from_iter(retries);
+
     if runs.is_empty() && retries.is_empty() {
         return Ok(Vec::new());
     }
@@ -51,7 +53,7 @@ pub(super) async fn check_keys(
     overdue(evidence, runs).await
 }
 
-/// Returns whether a job's key is blocked for longer than by the first, short pauses.
+/// Returns whether a job's key is blocked for longer than the short backoffs of the first retries.
 fn is_slow_retry(evidence: &Evidence<'_>, line: &QueueLine, job: &SeenJob) -> bool {
     let is_old = job.enqueued_at.saturating_add(PATIENCE) <= evidence.now();
     let is_slow = millis(job.due_in) >= PATIENCE
@@ -78,9 +80,11 @@ fn behind_retry(job: &SeenJob, blockers: usize) -> Problem {
         ),
         Cure::Job(*id),
     );
+
     if blockers > 1 {
         let others = counted(blockers as u64 - 1, "more key");
         problem.add_also(format!("failed jobs block {others}"));
     }
+
     problem.in_queue(queue.as_str())
 }

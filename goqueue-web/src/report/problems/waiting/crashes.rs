@@ -71,7 +71,7 @@ async fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Option<Probl
         Vec::from_iter(scheduled.filter(|job| evidence.fleet.is_waiting_suspect(job.id)));
     let has_suspects = !jobs.is_empty();
 
-    // A worker is closed for a part of such a job's run, and those of 0.1.6 for all of it. So other
+    // A worker takes no other job for a part of the run of a job that has lost workers, and in version 0.1.6 for the whole run. So other
     // jobs may wait beside free slots while a few succeed.
     let can_start = evidence.backlog(line).is_some_and(|own| own.startable > 0);
     if can_start && has_waited(line) && workers.iter().any(|worker| has_free_slot(worker)) {
@@ -81,7 +81,7 @@ async fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Option<Probl
         }
     }
 
-    // A job that has failed and then snoozed looks the same, but its workers last.
+    // A job that has failed and then snoozed looks the same, but its workers stay alive.
     let is_down =
         !evidence.has_progress(queue) && !workers.iter().any(|one| is_steady(evidence, one));
     if jobs.is_empty() && is_down {

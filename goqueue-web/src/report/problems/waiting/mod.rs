@@ -1,4 +1,4 @@
-//! Finds the queues whose due jobs do not get on, and asks what is in their way.
+//! Finds the queues whose due jobs make no progress, and what blocks these jobs.
 
 mod blockers;
 mod crashes;
@@ -64,6 +64,7 @@ async fn check(
     if line.ready == 0 || has_crashes {
         return Ok(());
     }
+
     let Some(backlog) = evidence.backlog(line) else {
         let error = format!("failed to read the backlog of queue `{}`", line.queue);
         found.unchecked.push(error);
@@ -80,12 +81,12 @@ async fn check(
         } else if is_served {
             runs = check_slots(evidence, line, found).await?;
         } else if !evidence.has_activity(&line.queue) {
-            // Otherwise a deploy may just be replacing all workers.
+            // If the queue had recent activity, a deploy might just be replacing all workers.
             workers::add_absent(evidence, line, found);
         }
     }
 
-    // These jobs wait although the rest of their queue may get on.
+    // These jobs wait although the rest of their queue may make progress.
     if runs.is_empty() && backlog.waiting.group > 0 {
         runs = hangs::blocking_groups(evidence, line).await?;
     }
@@ -126,7 +127,7 @@ async fn check_slots(
         running.extend(evidence.running_if_any_is_long(rival).await?);
     }
     if !running.is_empty() && running.iter().all(|job| is_long(job)) {
-        // Nothing gets on, so this cannot wait for their timeouts.
+        // No job makes progress, so the runs are reported even before their timeouts.
         return hangs::unusual(evidence, running).await;
     }
 
@@ -134,6 +135,7 @@ async fn check_slots(
     if !is_explained && is_passed_over(evidence, line, &rivals).await? {
         found.problems.extend(not_started(evidence, line));
     }
+
     Ok(Vec::new())
 }
 
@@ -143,6 +145,7 @@ async fn rivals<'a>(evidence: &Evidence<'a>, line: &'a QueueLine) -> Result<Vec<
     if line.running > 0 {
         return Ok(vec![line]);
     }
+
     let limits = evidence.limits_of(line).await?;
     let workers = evidence.workers_of(&line.queue);
 
@@ -196,10 +199,11 @@ fn awaits_turn(evidence: &Evidence<'_>, line: &QueueLine, rivals: &[&QueueLine])
     waited.is_some_and(|time| time < patience)
 }
 
-/// Reports the facts, and an endpoint that is away. One that is full waits on purpose.
+/// Reports jobs that no worker starts, and names an endpoint that is not up. Returns `None` if that endpoint is full, since the jobs then wait on purpose.
 fn not_started(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Problem> {
     let queue = &line.queue;
     let mut cause = ready_jobs(line);
+
     let workers = evidence.workers_of(queue);
     let endpoints = workers.iter().flat_map(|worker| &worker.endpoints);
     let mut own = endpoints

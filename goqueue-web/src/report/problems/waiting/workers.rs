@@ -16,6 +16,7 @@ use crate::{
 pub(super) fn add_absent(evidence: &Evidence<'_>, line: &QueueLine, found: &mut Problems) {
     let queue = &line.queue;
     let title = format!("no worker serves queue `{queue}`");
+
     let mut problems = found.problems.iter_mut();
     if evidence.fleet.workers.is_empty()
         && let Some(first) = problems.find(|one| one.kind == "no_worker")
@@ -70,6 +71,7 @@ pub(super) fn has_free_slot(worker: &WorkerInfo) -> bool {
 pub(super) async fn all_busy(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Option<Problem>> {
     let queue = &line.queue;
     let workers = evidence.workers_of(queue);
+
     let runs = evidence.fleet.runs();
     let runs = runs.filter(|run| workers.iter().any(|worker| worker.id == run.worker));
     let youngest = runs.min_by_key(|run| run.running_for_ms);
