@@ -1,3 +1,5 @@
+//! The builder of a worker, and its options.
+
 mod layers;
 mod unused;
 mod validate;
@@ -48,7 +50,7 @@ pub struct WorkerBuilder {
     pub(crate) state: StateMap,
     sink: Option<Arc<dyn DeadLetters>>,
     on_complete: Vec<OnComplete>,
-    /// What the setters of features have set, each under a type of its own.
+    /// The options of features. Each feature stores its options under its own type.
     pub(crate) options: StateMap,
 }
 
@@ -79,6 +81,7 @@ impl WorkerBuilder {
             test_mode: TestMode::Off,
             has_test_clock: queue.driver().test_time().is_some(),
         };
+
         Self {
             queue,
             settings,
@@ -339,6 +342,7 @@ impl WorkerBuilder {
     ) -> Worker {
         let mut settings = self.settings.clone();
         settings.reserve_ahead &= super::fetch::plan::is_harmless(&self.queue, &settings);
+
         let (settle, receivers) = settle::Stage::new(
             &settings,
             &hooks,
@@ -351,6 +355,7 @@ impl WorkerBuilder {
             let run = run::Stage::new(service, registry, state);
             Shared::new(self.queue.clone(), settings, hooks, run, settle)
         });
+
         Worker {
             end: shared.ended.clone().drop_guard(),
             shared,
