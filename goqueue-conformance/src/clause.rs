@@ -1,3 +1,5 @@
+//! The clauses of the contract that drivers have to keep.
+
 use std::fmt;
 
 /// A clause of the contract.

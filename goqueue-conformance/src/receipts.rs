@@ -16,7 +16,7 @@ use tokio::{
 };
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
-/// A wait that only a hang reaches.
+/// A timeout that only expires if the test hangs.
 const HANG: Duration = Duration::from_secs(120);
 /// Has the special characters of SQL, of its placeholders and of arrays.
 const NAME: &str = r#"x'7' "NULL", {\} ?1 $1:: goqueue_ é🚀;"#;
@@ -54,6 +54,7 @@ impl Deliveries {
         let (sender, deliveries) = mpsc::unbounded_channel::<Delivery>();
         let worker = Worker::builder(queue).only_registered().register::<Debit>();
         let worker = worker.state(sender).concurrency(4).lease(lease).build()?;
+
         Ok(Self {
             deliveries,
             handle: worker.handle(),
@@ -85,8 +86,10 @@ pub async fn claim<Kind>(
 ) -> Result<bool, BoxError> {
     let is_first = cx.once_in(tx, NAME).await?;
     assert!(!cx.once_in(tx, NAME).await?, "in the same transaction");
+
     // Another name has its own receipt.
     assert_eq!(cx.once_in(tx, NAME.to_uppercase()).await?, is_first);
+
     for invalid in [String::new(), "x".repeat(129), "a\0".into()] {
         let error = cx.once_in(tx, &invalid).await.err().ok_or("no error")?;
         assert!(
@@ -94,6 +97,7 @@ pub async fn claim<Kind>(
             "{error}"
         );
     }
+
     Ok(is_first)
 }
 
@@ -113,6 +117,7 @@ pub async fn check(
 ) -> Result<(), BoxError> {
     let id = queue.enqueue(Debit).await?.id();
     let mut worker = Deliveries::start(queue, DAY / 24)?;
+
     let retry = || JobError::retry_in(Duration::ZERO, "once more");
     for (commits, is_due, error) in [
         (false, true, retry()),
@@ -124,9 +129,11 @@ pub async fn check(
         let _ = answer.send(Err(error));
     }
     worker.stop().await?;
+
     let name = QueueName::new(Debit::QUEUE)?;
     let all = Selection::Ids(vec![id]);
     assert_eq!(queue.inspect()?.requeue_dead(&name, all).await?, 1);
+
     let mut worker = Deliveries::start(queue, DAY / 24)?;
     let (cx, answer) = worker.next().await?;
     assert!(!transact(&cx, true).await?, "as a retried dead letter");
@@ -135,7 +142,8 @@ pub async fn check(
     let other = queue.enqueue(Debit).await?.id();
     let (cx, answer) = worker.next().await?;
     assert!(transact(&cx, true).await?, "for another job");
-    // Few backends can wait for as long.
+
+    // A backend with a delay limit gets a shorter snooze.
     let wait = queue
         .capabilities()
         .delay
@@ -153,5 +161,6 @@ pub async fn check(
         let kept = receipts.map(|one| one.expires_in.is_some_and(fits));
         assert_eq!(Vec::from_iter(kept), [true; 2], "{keep:?}: {records:?}");
     }
+
     Ok(())
 }

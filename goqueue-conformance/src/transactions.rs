@@ -54,7 +54,8 @@ impl Handler for Parcel {
             .lock()
             .expect("not poisoned")
             .push(self.0);
-        // Keeps the ordering key.
+
+        // Parcel 5 snoozes, so that it keeps the ordering key and blocks parcel 6.
         if self.0 == 5 {
             Err(JobError::snooze(DAY))
         } else {
@@ -63,7 +64,7 @@ impl Handler for Parcel {
     }
 }
 
-/// Passes the value of the signal with this key on.
+/// A job that outputs the value of the signal with this key.
 #[derive(Serialize, Deserialize)]
 struct Listener(String);
 
@@ -75,6 +76,7 @@ impl Job for Listener {
 impl Handler for Listener {
     async fn handle(self, cx: JobContext) -> JobResult {
         let value = cx.wait_for::<String>(&self.0, DAY).await?;
+
         for expected in [Some(1), Some(2), None] {
             let timeout = if expected.is_some() {
                 DAY
@@ -83,6 +85,7 @@ impl Handler for Listener {
             };
             assert_eq!(cx.receive::<u8>(&self.0, timeout).await?, expected);
         }
+
         cx.output(&value)
     }
 }
@@ -97,6 +100,7 @@ impl Handler for Listener {
 pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Result<(), BoxError> {
     queue.enqueue_in(tx, parcel(0)).await?;
     queue.enqueue_in(tx, parcel(1)).delay(DAY).await?;
+
     let first = queue
         .enqueue_in(tx, parcel(2))
         .unique_key(ODD)
@@ -104,6 +108,7 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         .await?;
     let again = queue.enqueue_in(tx, parcel(3)).unique_key(ODD).await?;
     assert_eq!(again, Enqueued::Duplicate(first.id()));
+
     if queue.driver().routing_for(Feature::Pins).is_some() {
         let mut results = Vec::new();
         for _ in 0..2 {
@@ -115,6 +120,7 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
             [Enqueued::Stored, Enqueued::Duplicate].map(|told| told(results[0].id()))
         );
     }
+
     queue
         .enqueue_all([4, 5, 6].map(parcel))
         .ordering_key(ODD)
@@ -132,6 +138,7 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
     if has_routes(queue) {
         let grouped = queue.enqueue_all([0, 1, 2].map(parcel)).queue(ROUTED);
         grouped.group(ODD).group_concurrency(2).store_in(tx).await?;
+
         // The duplicate raises the priority.
         for priority in [Priority::Low, Priority::High] {
             let job = queue.enqueue_in(tx, parcel(3)).queue(ROUTED);
@@ -160,7 +167,7 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         }
     }
 
-    // The second job has no key to hold.
+    // `unique_for` is invalid here, since the second job has no unique key.
     let invalid = queue
         .enqueue_all([BULK.start, 8].map(parcel))
         .queue("invalid");
@@ -169,6 +176,7 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
         matches!(invalid, Err(Error::InvalidSetting { .. })),
         "{invalid:?}"
     );
+
     assert_eq!(live(queue, Parcel::QUEUE).await?, 0, "before the commit");
     Ok(())
 }
@@ -189,6 +197,7 @@ pub async fn check(
 ) -> Result<(), BoxError> {
     queue.signal(REUSED, "former").await?;
     queue.delete_signal(REUSED).await?;
+
     let listen = async |key: &str| {
         let id = queue.enqueue(Listener(key.into())).tracked(DAY).await?.id();
         Ok::<_, Error>(queue.job(Listener::QUEUE, id))
@@ -198,10 +207,12 @@ pub async fn check(
         worker.register::<Listener>().lease(DAY / 24).build()
     };
     let waiting = [listen(ODD).await?, listen(REUSED).await?];
+
     transact(false).await?;
     listeners()?.drain().await?;
     assert_eq!(live(queue, Listener::QUEUE).await?, 2, "after the rollback");
     assert_eq!(live(queue, Parcel::QUEUE).await?, 0, "after the rollback");
+
     transact(true).await?;
     let received = async {
         for job in waiting {
@@ -209,12 +220,14 @@ pub async fn check(
         }
         Ok::<_, Error>(())
     };
+
     let worker = listeners()?;
     let handle = worker.handle();
     let worker = tokio::spawn(worker.run());
     received.await?;
     handle.shutdown();
     worker.await??;
+
     assert!(!queue.signal(REUSED, "later").await?);
     assert_eq!(live(queue, "invalid").await?, 0);
     let has_pins = queue.driver().routing_for(Feature::Pins).is_some();
@@ -245,6 +258,7 @@ pub async fn check(
         .build()?
         .drain()
         .await?;
+
     let mut runs = runs.lock().expect("not poisoned").clone();
     runs.sort_unstable();
     assert_eq!(
@@ -256,6 +270,7 @@ pub async fn check(
         3,
         "delayed, snoozed and blocked"
     );
+
     assert!(
         queue
             .enqueue(parcel(9))

@@ -20,6 +20,7 @@ pub(crate) async fn attempts_count_deliveries(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     client.put("job").await;
+
     for attempt in 1..=5 {
         let job = client.take_one().await;
         promise!(job.attempt == attempt, "the next delivery is attempt {attempt}"; "{job:?}");
@@ -32,6 +33,7 @@ pub(crate) async fn attempts_survive_lost_leases(h: &dyn Harness) {
     let one = b.client();
     let other = b.another().await;
     one.put("job").await;
+
     for attempt in 1..=4 {
         let client = if attempt % 2 == 0 { &other } else { &one };
         let job = client.take_briefly().await;
@@ -41,6 +43,7 @@ pub(crate) async fn attempts_survive_lost_leases(h: &dyn Harness) {
             attempt - 1;
             "{job:?}"
         );
+
         b.elapse(b.lease()).await;
     }
 }
@@ -49,6 +52,7 @@ pub(crate) async fn lost_deliveries_are_distinguished_from_failures(h: &dyn Harn
     let b = Bench::new(h).await;
     let client = b.client();
     client.put("job").await;
+
     let mut lost = 0;
     for ending in ["lost", "failed", "released", "lost", "failed", "failed"] {
         let job = client.take_one().await;
@@ -58,6 +62,7 @@ pub(crate) async fn lost_deliveries_are_distinguished_from_failures(h: &dyn Harn
             b.can().lost_deliveries;
             "{job:?}"
         );
+
         match ending {
             "failed" => client.retry(&job.lease, Duration::ZERO).await,
             "released" => client.release(&job.lease, Duration::ZERO).await,
@@ -72,10 +77,12 @@ pub(crate) async fn lost_deliveries_are_distinguished_from_failures(h: &dyn Harn
 pub(crate) async fn attempts_are_counted_per_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let failing = client.put("failing").await;
     let job = client.take_one().await;
     client.retry(&job.lease, Duration::ZERO).await;
     client.put("new").await;
+
     for job in client.take(2).await {
         let attempt = if job.lease.id == failing { 2 } else { 1 };
         promise!(
@@ -89,9 +96,11 @@ pub(crate) async fn attempts_are_counted_per_job(h: &dyn Harness) {
 pub(crate) async fn a_release_does_not_count_an_attempt(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     client.put("job").await;
     let first = client.take_one().await;
     client.retry(&first.lease, Duration::ZERO).await;
+
     let gives_back = b.can().release_without_attempt;
     for n in 0..3 {
         let job = client.take_one().await;
@@ -102,6 +111,7 @@ pub(crate) async fn a_release_does_not_count_an_attempt(h: &dyn Harness) {
             (capability `release_without_attempt`: {gives_back})";
             "{job:?}"
         );
+
         client.release(&job.lease, Duration::ZERO).await;
     }
 }
@@ -109,9 +119,11 @@ pub(crate) async fn a_release_does_not_count_an_attempt(h: &dyn Harness) {
 pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let id = enqueue_with_attempts(&b, 2).await;
     loses(&b, &client, 2).await;
     let mut deliveries = 2;
+
     // Where a release uses up an attempt, this many releases are allowed on top of the job's attempts.
     let spare = if b.can().release_without_attempt {
         0
@@ -123,6 +135,7 @@ pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harnes
         client.release(&job.lease, Duration::ZERO).await;
         deliveries += 1;
     }
+
     let worker = b.worker(|w| w.max_lost_workers(1));
     let metrics = worker.reported(1, b.patience()).await;
     promise!(
@@ -136,6 +149,7 @@ pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harnes
         "the worker reports the job as dead because of lost workers";
         "{metrics:?}"
     );
+
     if let Some(letters) = client.expect_dead_letters(1).await {
         let letter = &letters[0];
         let attempts = deliveries + 1;
@@ -151,6 +165,7 @@ pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harnes
             letter.error
         );
     }
+
     client.is_over(1).await;
     worker.stop(b.patience()).await;
 }
@@ -160,10 +175,12 @@ pub(crate) async fn the_last_attempt_runs(h: &dyn Harness) {
     let client = b.client();
     enqueue_with_attempts(&b, 3).await;
     loses(&b, &client, 2).await;
+
     let worker = b.worker(|w| w);
     b.records.ended(1, b.patience()).await;
     let attempts = b.records.attempts("job");
     promise!(attempts == [3], "attempt 3 of 3 runs"; "the runs were attempts {attempts:?}");
+
     client.is_over(0).await;
     worker.stop(b.patience()).await;
 }
@@ -174,13 +191,16 @@ pub(crate) async fn a_lost_worker_is_not_a_failure(h: &dyn Harness) {
     if !b.can().lost_deliveries {
         return not_applicable("the backend counts lost workers as failures");
     }
+
     let client = b.client();
     let enqueued = b.queue().enqueue(Probe::failing("job")).max_attempts(2);
     promise!(enqueued.await.is_ok(), "the job is stored"; "enqueue returned an error");
     loses(&b, &client, 2).await;
+
     let delay = b.lease() / 10;
     let worker = b.worker(|w| w.retry(RetryPolicy::exponential(delay)));
     let metrics = worker.reported(2, b.patience()).await;
+
     let runs: Vec<_> = metrics
         .iter()
         .map(|run| (run.attempt, run.outcome))
@@ -193,6 +213,7 @@ pub(crate) async fn a_lost_worker_is_not_a_failure(h: &dyn Harness) {
         "a job with 2 attempts runs and fails twice after two lost workers";
         "{metrics:?}"
     );
+
     client.is_over(1).await;
     worker.stop(b.patience()).await;
 }
@@ -204,19 +225,22 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
     if !b.can().lost_deliveries {
         return not_applicable("the backend counts lost workers as failures");
     }
+
     let client = b.client();
     let killer = b.enqueue(Probe::new("killer", [Act::Endless])).await;
     let work = Act::work(b.lease() / 10);
     for n in 0..OTHERS {
-        // The first crash takes these jobs with it.
+        // These jobs are still running when the first worker is killed.
         let acts = [Act::Endless, work.clone()];
         b.enqueue(Probe::new(format!("slow {n}"), acts)).await;
     }
+
     let first = b.killable_worker();
     b.records
         .until("all jobs run", b.patience(), |runs| runs.len() > OTHERS)
         .await;
     first.kill().await;
+
     for nth in 2..=3 {
         b.enqueue(Probe::new(format!("new {nth}"), [work.clone()]))
             .await;
@@ -224,6 +248,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
         b.records.started("killer", nth, b.patience() * 2).await;
         worker.kill().await;
     }
+
     let last = b.worker(|w| w);
     let is_done = |run: &&Run| run.end.is_some_and(|end| !end.is_dropped);
     b.records
@@ -234,6 +259,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
         .await;
     b.until("the killer is dead", async || last.handle.stats().dead > 0)
         .await;
+
     if let Some(letters) = client.expect_dead_letters(1).await {
         promise!(
             letters[0].id == killer && letters[0].reason == DeadReason::WorkerLost,
@@ -242,6 +268,7 @@ pub(crate) async fn only_the_job_that_kills_workers_is_dead_lettered(h: &dyn Har
         );
     }
     promise!(b.records.of("killer").len() == 3, "the job ran three times"; "{}", b.records.summary());
+
     client.is_over(1).await;
     last.stop(b.patience()).await;
 }
@@ -250,16 +277,19 @@ pub(crate) async fn one_lost_worker_costs_no_concurrency(h: &dyn Harness) {
     const JOBS: usize = 20;
     let b = Bench::new(h).await;
     let client = b.client();
+
     for n in 0..JOBS {
         b.enqueue(Probe::gated(format!("job {n}"))).await;
     }
     client.expire(&client.take(JOBS).await).await;
+
     let worker = b.worker(|w| w.concurrency(JOBS));
     b.records
         .until("all jobs run at once", b.patience(), |runs| {
             runs.len() == JOBS
         })
         .await;
+
     b.records.open_gate();
     client.is_over(0).await;
     worker.stop(b.patience()).await;
@@ -271,16 +301,20 @@ pub(crate) async fn suspects_run_one_at_a_time(h: &dyn Harness) {
     if !b.can().lost_deliveries {
         return not_applicable("the backend counts lost workers as failures");
     }
+
     let client = b.client();
     for n in 0..JOBS {
         b.enqueue(Probe::working(format!("job {n}"), b.lease() / 100))
             .await;
     }
+
     for _ in 0..2 {
         client.expire(&client.take(JOBS).await).await;
     }
+
     let second = b.worker(|w| w.concurrency(JOBS));
     b.records.ended(JOBS, b.patience()).await;
+
     let mut runs = b.records.runs();
     runs.sort_by_key(|run| run.started);
     let overlaps = runs.windows(2).any(|pair| {
@@ -293,6 +327,7 @@ pub(crate) async fn suspects_run_one_at_a_time(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     b.client().is_over(0).await;
     second.stop(b.patience()).await;
 }
@@ -303,18 +338,23 @@ pub(crate) async fn a_requeued_job_starts_over(h: &dyn Harness) {
     let Some(inspect) = client.inspect() else {
         return crate::cases::c06_dead_letters::inspection_is_refused(&b);
     };
+
     client.put("job").await;
     for _ in 0..2 {
         let job = client.take_one().await;
         client.retry(&job.lease, Duration::ZERO).await;
     }
+
     let job = client.take_one().await;
     client.dead_letter(&job.lease).await;
     client.expect_dead_letters(1).await;
+
     let moved = inspect.requeue_dead(&client.queue, Selection::All).await;
     promise!(matches!(moved, Ok(1)), "requeue_dead returns 1"; "{moved:?}");
+
     let job = client.take_one().await;
     promise!(job.attempt == 1, "a requeued job starts again at attempt 1"; "{job:?}");
+
     client.end(&job.lease, Verdict::Ack).await;
     client.is_over(0).await;
 }

@@ -52,6 +52,7 @@ pub(crate) async fn exponential_retry_delays_are_exact(h: &dyn Harness) {
         retried(3, 3000),
         dead(4),
     ];
+
     trace(h, policy, &expected).await;
 }
 
@@ -72,6 +73,7 @@ pub(crate) async fn constant_retry_delays_are_exact(h: &dyn Harness) {
         retried(3, 1000),
         dead(4),
     ];
+
     trace(h, policy, &expected).await;
 }
 
@@ -80,10 +82,13 @@ async fn trace(h: &dyn Harness, policy: RetryPolicy, expected: &[Step]) {
     let b = Bench::new(h).await;
     let client = b.client();
     client.store(pinned_job(policy)).await;
+
+    // The policy of the job must override the policy of the worker.
     let worker = b.worker(|w| w.retry(RetryPolicy::constant(Duration::from_secs(77))));
     let total: Duration = expected.iter().filter_map(|step| step.planned).sum();
     let patience = total + b.patience() * 4;
     let metrics = worker.reported(expected.len(), patience).await;
+
     let steps: Vec<_> = metrics
         .iter()
         .map(|run| Step {
@@ -95,6 +100,7 @@ async fn trace(h: &dyn Harness, policy: RetryPolicy, expected: &[Step]) {
             outcome: run.outcome.as_str(),
         })
         .collect();
+
     println!("{}", told(h.name(), &steps));
     promise!(
         steps == expected,
@@ -102,12 +108,14 @@ async fn trace(h: &dyn Harness, policy: RetryPolicy, expected: &[Step]) {
         "{}",
         told(h.name(), &steps)
     );
+
     let runs = b.records.of("pinned");
     for (pair, step) in runs.windows(2).zip(expected) {
         let planned = step.planned.unwrap_or_default();
         let ended = pair[0].end.map_or(pair[0].started, |end| end.at);
         keeps_to(&b, planned, pair[1].started - ended, pair[1].attempt);
     }
+
     if let Some(letters) = client.expect_dead_letters(1).await {
         promise!(
             letters[0].reason == DeadReason::Exhausted
@@ -117,10 +125,12 @@ async fn trace(h: &dyn Harness, policy: RetryPolicy, expected: &[Step]) {
             "{letters:?}"
         );
     }
+
     client.is_over(1).await;
     worker.stop(b.patience()).await;
 }
 
+/// Checks that the `actual` delay before `attempt` is the `planned` delay, or slightly longer.
 fn keeps_to(b: &Bench<'_>, planned: Duration, actual: Duration, attempt: u32) {
     let granularity = b.can().delay.granularity;
     let latest = planned + granularity + b.timing.late();
@@ -147,6 +157,7 @@ fn pinned_job(policy: RetryPolicy) -> NewJob {
     }
 }
 
+/// Formats a retry trace as a table.
 fn told(title: &str, steps: &[Step]) -> String {
     let mut text = format!("retry trace of {title}: attempt, planned delay, outcome");
     for Step {
@@ -158,6 +169,7 @@ fn told(title: &str, steps: &[Step]) -> String {
         let planned = planned.map_or_else(|| "-".into(), |delay| format!("{delay:?}"));
         let _ = write!(text, "\n  {attempt}  {planned:>8}  {outcome}");
     }
+
     text
 }
 
@@ -175,8 +187,10 @@ pub(crate) async fn max_attempts_counts_every_run(h: &dyn Harness) {
             .await;
         promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
     }
+
     let worker = b.worker(|w| w);
     worker.reported(4, b.patience()).await;
+
     for attempts in [1_u32, 3] {
         let runs = b.records.attempts(&format!("{attempts} attempts"));
         let expected: Vec<_> = (1..=attempts).collect();
@@ -186,6 +200,7 @@ pub(crate) async fn max_attempts_counts_every_run(h: &dyn Harness) {
             "the runs were attempts {runs:?}"
         );
     }
+
     b.client().is_over(2).await;
     worker.stop(b.patience()).await;
 }
@@ -195,6 +210,7 @@ pub(crate) async fn the_retry_policy_of_a_job_overrides_the_workers(h: &dyn Harn
     let own = Duration::from_secs(1);
     let general = Duration::from_secs(2);
     let fails_once = |tag: &str| Probe::new(tag, [Act::Fail("once".into()), Act::Succeed]);
+
     let with_own = b
         .queue()
         .enqueue(fails_once("own"))
@@ -202,14 +218,17 @@ pub(crate) async fn the_retry_policy_of_a_job_overrides_the_workers(h: &dyn Harn
         .await;
     promise!(with_own.is_ok(), "the job is stored"; "{with_own:?}");
     b.enqueue(fails_once("general")).await;
+
     let worker = b.worker(|w| w.retry(RetryPolicy::constant(general).max_attempts(2)));
     let metrics = worker.reported(4, b.patience() + general).await;
+
     for delay in [own, general] {
         let planned = metrics
             .iter()
             .any(|run| run.outcome == JobOutcome::Retried(delay));
         promise!(planned, "one of the jobs is retried after {delay:?}"; "{metrics:?}");
     }
+
     worker.stop(b.patience()).await;
 }
 
@@ -225,6 +244,7 @@ pub(crate) async fn retry_delays_saturate(h: &dyn Harness) {
         "the delay after attempt 4,000,000,000 is the maximum, `u64::MAX` milliseconds";
         "{longest:?}"
     );
+
     let bounded = RetryPolicy::exponential(Duration::from_secs(2));
     let six_hours = bounded.delay_after(4_000_000_000, id);
     promise!(
@@ -244,6 +264,7 @@ pub(crate) async fn retry_delays_saturate(h: &dyn Harness) {
         };
         client.end(&job.lease, verdict).await;
     }
+
     client
         .finds_nothing("both jobs are due in the distant future")
         .await;

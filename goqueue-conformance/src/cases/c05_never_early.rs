@@ -23,6 +23,7 @@ use crate::{
 pub(crate) async fn a_delayed_job_is_never_early(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let since = Instant::now();
     client
         .store(NewJob {
@@ -30,6 +31,7 @@ pub(crate) async fn a_delayed_job_is_never_early(h: &dyn Harness) {
             ..client.job("later")
         })
         .await;
+
     b.take_after(&client, since, b.lease()).await;
 }
 
@@ -46,6 +48,7 @@ async fn settled_for_later(h: &dyn Harness, verdict: fn(Duration) -> Verdict) {
     let client = b.client();
     client.put("job").await;
     let job = client.take_one().await;
+
     let since = Instant::now();
     client.end(&job.lease, verdict(b.lease())).await;
     b.take_after(&client, since, b.lease()).await;
@@ -54,6 +57,7 @@ async fn settled_for_later(h: &dyn Harness, verdict: fn(Duration) -> Verdict) {
 pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let delay = Duration::from_millis(3);
     let since = Instant::now();
     client
@@ -62,6 +66,7 @@ pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
             ..client.job("soon")
         })
         .await;
+
     loop {
         client.upkeep().await;
         let job = client.reserve(1).await.pop();
@@ -74,12 +79,14 @@ pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
             );
             return;
         }
+
         let latest = delay + b.can().delay.granularity + b.timing.late();
         promise!(
             waited <= latest,
             "the job can be reserved within {latest:?}";
             "reserve returned no job"
         );
+
         b.elapse(Duration::from_millis(1)).await;
     }
 }
@@ -87,6 +94,7 @@ pub(crate) async fn the_shortest_delay_is_rounded_up(h: &dyn Harness) {
 pub(crate) async fn a_delay_beyond_the_limit_is_refused(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let Some(limit) = b.can().delay.max else {
         let years = Duration::from_secs(10 * 365 * 86_400);
         let enqueued = b
@@ -99,16 +107,19 @@ pub(crate) async fn a_delay_beyond_the_limit_is_refused(h: &dyn Harness) {
             "a driver without a delay limit accepts a delay of ten years";
             "{enqueued:?}"
         );
+
         client.finds_nothing("the job is due in ten years").await;
         client.holds("one scheduled job", [0, 1, 0, 0]).await;
         return;
     };
+
     let beyond = limit + Duration::from_secs(1);
     let enqueued = b
         .queue()
         .enqueue(Probe::succeeding("far"))
         .delay(beyond)
         .await;
+
     promise!(
         matches!(enqueued, Err(Error::DelayTooLong { delay, limit: told, .. })
             if delay == beyond && told == limit),
@@ -125,6 +136,7 @@ pub(crate) async fn a_time_in_the_past_is_due_now(h: &dyn Harness) {
         .enqueue(Probe::succeeding("past"))
         .at(SystemTime::UNIX_EPOCH)
         .await;
+
     promise!(enqueued.is_ok(), "enqueue accepts a time in the past"; "{enqueued:?}");
     b.client().take_one().await;
 }
@@ -134,7 +146,8 @@ pub(crate) async fn a_waiting_reservation_gets_a_new_job_at_once(h: &dyn Harness
     let producer = b.client();
     let consumer = b.another().await;
     let _upkeep = KeepUp::of(&consumer);
-    // A single job may be passed to the reservation directly, a batch is not.
+
+    // A single job may be dispatched directly to the reservation, but a batch never is.
     for count in [1, 2] {
         let (jobs, pushed) = tokio::join!(consumer.reserve_for(1, b.patience() * 2), async {
             b.elapse(b.lease() / 2).await;
@@ -148,6 +161,7 @@ pub(crate) async fn a_waiting_reservation_gets_a_new_job_at_once(h: &dyn Harness
             }
             Instant::now()
         });
+
         promise!(jobs.len() == 1, "the waiting reserve returns the new job"; "{jobs:?}");
         let waited = pushed.elapsed();
         promise!(
@@ -163,6 +177,7 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_when_it_is_due(h: &dyn Harn
     let b = Bench::new(h).await;
     let client = b.client();
     let _upkeep = KeepUp::of(&client);
+
     let since = Instant::now();
     client
         .store(NewJob {
@@ -170,8 +185,10 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_when_it_is_due(h: &dyn Harn
             ..client.job("later")
         })
         .await;
+
     let jobs = client.reserve_for(5, b.patience() * 2).await;
     let waited = since.elapsed();
+
     let latest = b.lease() + b.can().delay.granularity + b.timing.late();
     promise!(
         jobs.len() == 1 && waited + RESOLUTION >= b.lease() && waited <= latest,
@@ -188,9 +205,11 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_whose_lease_ends(h: &dyn Ha
     client.put("job").await;
     client.take_briefly().await;
     let _upkeep = KeepUp::of(&client);
+
     let since = Instant::now();
     let jobs = client.reserve_for(5, b.patience() * 2).await;
     let waited = since.elapsed();
+
     let latest = b.lease() + b.timing.late();
     promise!(
         jobs.len() == 1 && waited <= latest,
@@ -203,10 +222,12 @@ pub(crate) async fn a_waiting_reservation_gets_a_job_whose_lease_ends(h: &dyn Ha
 pub(crate) async fn a_wait_ends_on_time(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
+
     let wait = b.lease();
     let since = Instant::now();
     let jobs = client.reserve_for(5, wait).await;
     let waited = since.elapsed();
+
     let latest = wait + b.timing.late();
     promise!(
         jobs.is_empty() && waited + RESOLUTION >= wait && waited <= latest,
@@ -221,18 +242,21 @@ pub(crate) async fn a_wait_can_be_cancelled(h: &dyn Harness) {
     let client = b.client();
     let request = client.request(5, FAR);
     let cancel = request.cancel.clone();
+
     let (jobs, cancelled) = tokio::join!(client.driver.reserve(request), async {
         b.elapse(b.lease() / 4).await;
         cancel.cancel();
         Instant::now()
     });
     let waited = cancelled.elapsed();
+
     promise!(
         matches!(&jobs, Ok(jobs) if jobs.is_empty()) && waited <= b.timing.late(),
         "a cancelled reserve returns no jobs within {:?}",
         b.timing.late();
         "{jobs:?} after {waited:?}"
     );
+
     client.put("job").await;
     let job = client.take_one().await;
     promise!(
@@ -246,12 +270,14 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let limit = b.can().batch.jobs.min(100);
+
     // With 100 jobs per call, storing thousands of jobs would take longer than the delay.
     let count = match b.can().batch.jobs {
         _ if b.timing.is_virtual => 5_000,
         ..=100 => 500,
         _ => 2_000,
     };
+
     let since = Instant::now();
     for _ in 0..count / limit.min(count) {
         let job = || NewJob {
@@ -261,6 +287,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
         client.push_all((0..limit).map(|_| job()).collect()).await;
     }
     let stored = count / limit * limit;
+
     let first = client.put("now").await;
     let job = client.take_one().await;
     promise!(
@@ -268,6 +295,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
         "the ready job {first} can be reserved next to {stored} scheduled jobs";
         "{job:?}"
     );
+
     client.ack(&job.lease).await;
     b.elapse(b.lease() * 2 + b.timing.tolerance).await;
 
@@ -279,6 +307,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
         .await;
     let jobs = client.reserve(10).await;
     let took = since.elapsed();
+
     promise!(
         passed.is_ok() && !jobs.is_empty() && took <= b.timing.late(),
         "with {stored} jobs due at the same time, reserve returns jobs within {:?}",
@@ -286,6 +315,7 @@ pub(crate) async fn many_due_jobs_do_not_delay_a_claim(h: &dyn Harness) {
         "{} jobs after {took:?}; maintain returned {passed:?}",
         jobs.len()
     );
+
     client
         .counts("all jobs ready or running", |stats| {
             stats.ready + stats.running == stored as u64 && stats.scheduled == 0
@@ -300,9 +330,11 @@ pub(crate) async fn an_idle_worker_does_not_spin(h: &dyn Harness) {
         ..b.client().job("far")
     };
     b.client().store(far).await;
+
     let spy = Spy::on(Arc::clone(&b.driver));
     let worker = b.worker_on(spy.clone(), |w| w);
     b.elapse(b.lease() / 2).await;
+
     let since = Instant::now();
     let before = spy.0.calls().len();
     let idle = if b.timing.is_virtual {
@@ -313,12 +345,14 @@ pub(crate) async fn an_idle_worker_does_not_spin(h: &dyn Harness) {
     b.elapse(idle).await;
     let calls = spy.0.calls().len() - before;
     let idle = since.elapsed();
+
     let allowed = b.timing.idle_calls as usize * idle.as_secs_f64().round() as usize + 4;
     promise!(
         calls <= allowed,
         "an idle worker makes at most {allowed} calls in {idle:?}";
         "it made {calls}"
     );
+
     b.enqueue(Probe::succeeding("job")).await;
     b.records.ended(1, b.timing.late()).await;
     worker.stop(b.patience()).await;
@@ -332,6 +366,7 @@ impl KeepUp {
         let token = CancellationToken::new();
         let client = client.clone();
         let stop = token.clone();
+
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             loop {
                 let done = client
@@ -342,6 +377,7 @@ impl KeepUp {
                 sleep(next.max(Duration::from_millis(1))).await;
             }
         }));
+
         Self(token)
     }
 }

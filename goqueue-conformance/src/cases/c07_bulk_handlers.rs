@@ -36,6 +36,7 @@ impl BulkHandler for Row {
         if jobs.iter().any(|row| row.number == BAD) {
             return Err("constraint violated".into());
         }
+
         for at in 0..jobs.len() {
             jobs.state::<Records>()?.note("row", jobs.context(at));
         }
@@ -54,6 +55,7 @@ pub(crate) async fn one_bad_job_of_a_bulk_call_dies_alone(harness: &dyn Harness)
         .queue()
         .enqueue_all((0..of).map(|number| Row { number, of }));
     let rows = rows.max_attempts(2).await.expect("the jobs are stored");
+
     let worker = b.worker(|w| {
         let retry = RetryPolicy::constant(Duration::ZERO);
         w.register::<Row>()
@@ -62,10 +64,12 @@ pub(crate) async fn one_bad_job_of_a_bulk_call_dies_alone(harness: &dyn Harness)
             .retry(retry)
     });
     let runs = worker.reported(of + 1, b.patience()).await;
+
     let failed = runs.iter().filter(|run| run.error.is_some());
     let failed = Vec::from_iter(failed.map(|run| (run.id, run.outcome.as_str())));
     let bad = rows[BAD].id();
     promise!(failed == [(bad, "retried"), (bad, "dead")], "only job {bad} fails, twice"; "{failed:?}");
+
     let attempts = b.records.attempts("row");
     promise!(attempts == vec![1; of - 1], "each other job succeeds once, in its first attempt"; "{attempts:?}");
     b.client().is_over(1).await;

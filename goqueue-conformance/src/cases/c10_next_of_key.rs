@@ -1,4 +1,4 @@
-//! When a job ends, the next one with its ordering key does not wait for the backlog behind it.
+//! When a job ends, the next job with the same ordering key runs before jobs that were pushed later.
 
 use goqueue_core::driver::InspectCapability;
 
@@ -17,8 +17,9 @@ pub(crate) async fn the_next_job_of_a_key_runs_before_later_jobs(h: &dyn Harness
     if b.can().inspect != InspectCapability::Full {
         return not_applicable("the backend has no order among different keys");
     }
+
     let client = b.client();
-    // One job follows in the same call, and one in a later call.
+    // The two jobs of key `a` are pushed in separate calls, and those of key `b` in the same call.
     client.store(client.keyed("first", "a")).await;
     let mut jobs = vec![
         client.keyed("first", "b"),
@@ -29,10 +30,12 @@ pub(crate) async fn the_next_job_of_a_key_runs_before_later_jobs(h: &dyn Harness
     for jobs in jobs.chunks(b.can().batch.jobs) {
         client.push_all(jobs.to_vec()).await;
     }
+
     // This reservation has to pass the blocked jobs.
     for job in client.take(3).await {
         client.ack(&job.lease).await;
     }
+
     let next = client.take(2).await;
     promise!(
         next.iter().all(|job| job.body == "next"),

@@ -1,6 +1,6 @@
 //! A selection by unique key finds the live jobs that were enqueued with the key, whether they hold it or not.
 //!
-//! A job with an ordering key that the program has chosen is found through the holder, so only while there is one.
+//! If the program has chosen a job's ordering key, the job is found through the current holder of its unique key, and so only while some job holds that key.
 
 use goqueue_core::{
     JobId,
@@ -26,12 +26,14 @@ async fn expect(b: &Bench<'_>, what: &str, expected: &[JobId]) {
         loop {
             let page = jobs.page(PageRequest { limit, after }).await.expect("list");
             promise!(page.items.len() <= limit, "a page has at most {limit} jobs"; "{}", page.items.len());
+
             found.extend(page.items.iter().map(SelectedJob::id));
             after = page.next;
             if after.is_none() {
                 break;
             }
         }
+
         promise!(found == expected, "{what}, pages of {limit} have {expected:?}"; "{found:?}");
     }
 }
@@ -52,22 +54,27 @@ pub(crate) async fn a_job_that_has_started_is_found_by_its_key(h: &dyn Harness) 
     let Some(b) = Bench::with(h, Feature::Replace).await else {
         return;
     };
+
     let queue = b.queue();
     let worker = b.worker(|worker| worker);
+
     for ordering_key in [None, Some("account")] {
         let enqueue = |probe, key| {
             let job = queue.enqueue(probe).unique_until_started();
             keyed(job, key, ordering_key)
         };
+
         let snoozes = Probe::new("snoozes", [Act::snooze(FAR), Act::Succeed]);
         let started = enqueue(snoozes, "key").await;
         // The job is only scheduled after its run.
         wait_for(&b, started, State::Scheduled).await;
+
         let other = queue.enqueue(Probe::succeeding("other")).delay(FAR);
         let other = keyed(other.unique_until_started(), "other", ordering_key).await;
         if ordering_key.is_none() {
             expect(&b, "after its start", &[started]).await;
         }
+
         let holder = enqueue(Probe::succeeding("holder"), "key").await;
         expect(&b, "beside the new holder", &[started, holder]).await;
 
@@ -75,10 +82,12 @@ pub(crate) async fn a_job_that_has_started_is_found_by_its_key(h: &dyn Harness) 
         let done = changed.expect("cancel").done;
         promise!(done == 2, "both jobs of the key are cancelled"; "{done}");
         expect(&b, "after the cancellation", &[]).await;
+
         let changed = queue.jobs().ids([other]).cancel().await;
         let done = changed.expect("cancel").done;
         promise!(done == 1, "the job of another key has stayed"; "{done}");
     }
+
     worker.stop(b.patience()).await;
 }
 
@@ -86,21 +95,26 @@ pub(crate) async fn a_running_job_that_was_replaced_is_found_by_its_key(h: &dyn 
     let Some(b) = Bench::with(h, Feature::Replace).await else {
         return;
     };
+
     let queue = b.queue();
     let client = b.client();
+
     for ordering_key in [None, Some("account")] {
         let enqueue = |tag| {
             let job = queue.enqueue(Probe::succeeding(tag)).replace();
             keyed(job, "key", ordering_key)
         };
+
         let running = enqueue("first").await;
         let claimed = client.take_one().await;
         let new = enqueue("second").await;
         expect(&b, "beside the new job", &[running, new]).await;
+
         queue.jobs().ids([new]).cancel().await.expect("cancel");
         if ordering_key.is_none() {
             expect(&b, "without the new job", &[running]).await;
         }
+
         client.ack(&claimed.lease).await;
         expect(&b, "after its end", &[]).await;
     }

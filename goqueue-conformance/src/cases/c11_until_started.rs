@@ -1,4 +1,4 @@
-//! With `unique_until_started`, a run starts after each enqueue, one job waits, and two never run at once.
+//! With `unique_until_started`, each enqueue is followed by a new run. Of the jobs with the same key, at most one waits and at most one runs.
 
 use goqueue_core::{Enqueued, Error, Job, JobContext, JobError, driver::Feature};
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,7 @@ pub(crate) async fn one_job_waits_behind_the_one_that_has_started(h: &dyn Harnes
             .unique_by(7)
             .unique_until_started()
     };
+
     if b.driver.routing_for(Feature::Replace).is_none() {
         let result = request().await;
         let is_refused = matches!(
@@ -41,6 +42,7 @@ pub(crate) async fn one_job_waits_behind_the_one_that_has_started(h: &dyn Harnes
         promise!(is_refused, "`unique_until_started` is refused by name"; "{result:?}");
         return;
     }
+
     let enqueue = async || request().await.expect("enqueue");
     let mut waiting = enqueue().await;
     let again = enqueue().await;
@@ -54,6 +56,7 @@ pub(crate) async fn one_job_waits_behind_the_one_that_has_started(h: &dyn Harnes
     };
     let worker = b.worker(|worker| worker.handle(run));
     let client = b.client();
+
     for answer in [
         Ok(()),
         Err(JobError::permanent("broken")),
@@ -65,13 +68,16 @@ pub(crate) async fn one_job_waits_behind_the_one_that_has_started(h: &dyn Harnes
             .flatten()
             .expect("a run starts");
         promise!(id == waiting.id(), "the job that has waited runs"; "{id}");
+
         waiting = enqueue().await;
         promise!(!waiting.is_duplicate(), "a job that has started has freed the key"; "{waiting:?}");
         client.finds_nothing("a job with the key is running").await;
         let again = enqueue().await;
         promise!(again == Enqueued::Duplicate(waiting.id()), "the next job has the key"; "{again:?}");
+
         let _ = end.send(answer);
     }
+
     worker.reported(3, b.patience()).await;
     client
         .finds_nothing("a job with the key has started, and is snoozed")

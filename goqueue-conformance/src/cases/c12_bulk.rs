@@ -30,10 +30,12 @@ pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let count = b.many(3_000);
     let (spy, queue) = watched(&b);
+
     let stored = queue
         .enqueue_all((0..count).map(|n| Probe::succeeding(format!("{n}"))))
         .await;
     let stored = stored.unwrap_or_else(|error| panic!("enqueue_all failed: {error}"));
+
     let ids: Vec<_> = stored.iter().map(Enqueued::id).collect();
     promise!(
         ids.len() == count && stored.iter().all(|answer| !answer.is_duplicate()),
@@ -43,11 +45,13 @@ pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
         stored.iter().filter(|answer| answer.is_duplicate()).count()
     );
     keeps_to_the_limits(&spy, b.can().batch);
+
     let client = b.client();
     let mut got = Vec::new();
     while got.len() < count {
         let jobs = client.take(100.min(count - got.len())).await;
         got.extend(jobs.iter().map(|job| job.lease.id));
+
         let acks = jobs.into_iter().map(|job| Settlement {
             lease: job.lease,
             verdict: Verdict::Ack,
@@ -56,6 +60,7 @@ pub(crate) async fn thousands_are_stored_in_order(h: &dyn Harness) {
         promise!(acked.is_ok(), "the jobs are acked"; "{acked:?}");
     }
     client.is_over(0).await;
+
     let in_order = got == ids;
     got.sort_unstable();
     promise!(got == ids, "each job is delivered once"; "other jobs were delivered");
@@ -71,6 +76,7 @@ pub(crate) async fn a_full_batch_is_stored(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let count = b.can().batch.jobs.min(1_000);
+
     let outcomes = client
         .push_all((0..count).map(|n| client.job(format!("{n}"))).collect())
         .await;
@@ -79,6 +85,7 @@ pub(crate) async fn a_full_batch_is_stored(h: &dyn Harness) {
         .filter(|o| matches!(o, PushOutcome::Stored))
         .count();
     promise!(stored == count, "a batch of {count} jobs is stored in one call"; "{stored} were stored");
+
     let nothing = client.push_all(Vec::new()).await;
     promise!(nothing.is_empty(), "an empty batch returns no outcomes"; "{nothing:?}");
     client
@@ -95,11 +102,13 @@ pub(crate) async fn a_batch_is_split_by_its_bytes(h: &dyn Harness) {
     // Leaves room for the envelope.
     let size = b.can().max_payload.min(1 << 20) - 1_000;
     let text = "x".repeat(size);
+
     let stored = queue
         .enqueue_all((0..10).map(|_| Probe::succeeding(&text)))
         .await;
     promise!(stored.is_ok(), "ten jobs of {size} bytes are stored"; "{:?}", stored.err());
     keeps_to_the_limits(&spy, b.can().batch);
+
     let client = b.client();
     let mut ids = HashSet::new();
     for _ in 0..10 {
@@ -112,6 +121,7 @@ pub(crate) async fn a_batch_is_split_by_its_bytes(h: &dyn Harness) {
         );
         ids.insert(job.lease.id);
     }
+
     promise!(ids.len() == 10, "each of ten jobs is delivered once"; "{} different jobs", ids.len());
 }
 
@@ -121,6 +131,7 @@ pub(crate) async fn failures_within_a_batch_are_reported(h: &dyn Harness) {
     if limit > 64 << 20 {
         return unlimited_payloads_are_taken(&b).await;
     }
+
     let huge = "x".repeat(limit);
     let jobs = ["one", huge.as_str(), "three"].map(Probe::succeeding);
     let answer = b.queue().enqueue_all(jobs).await;
@@ -129,6 +140,7 @@ pub(crate) async fn failures_within_a_batch_are_reported(h: &dyn Harness) {
             "expected: a batch with one payload that is too large returns `PartialBatch`\nhappened: {answer:?}"
         )
     };
+
     promise!(
         failed.failed().eq([1])
             && matches!(failed.outcomes(), [Ok(_), Err(Error::PayloadTooLarge { .. }), Ok(_)]),
@@ -136,6 +148,7 @@ pub(crate) async fn failures_within_a_batch_are_reported(h: &dyn Harness) {
         "{failed}: {:?}",
         failed.outcomes()
     );
+
     let mut got: Vec<_> = b
         .client()
         .take(2)
@@ -154,6 +167,7 @@ async fn unlimited_payloads_are_taken(b: &Bench<'_>) {
     let large = "x".repeat(8 << 20);
     let stored = b.queue().enqueue(Probe::succeeding(&large)).await;
     promise!(stored.is_ok(), "a driver without a payload limit stores 8 MiB"; "{stored:?}");
+
     let job = b.client().take_one().await;
     promise!(job.body.len() > large.len(), "the body is delivered in full"; "{} bytes", job.body.len());
 }
@@ -167,9 +181,10 @@ pub(crate) async fn a_lost_reply_ends_the_batch(h: &dyn Harness) {
 }
 
 /// Lets the second of three calls fail: the first chunk is stored, the rest is reported as failed, and
-/// nothing is sent again.
+/// nothing is sent again. If `acts` is true, the backend stores the jobs of the failing call.
 async fn partial(h: &dyn Harness, acts: bool) {
     const PART: usize = 7;
+
     let b = Bench::new(h).await;
     let mut can = b.can().clone();
     can.batch.jobs = PART;
@@ -182,17 +197,20 @@ async fn partial(h: &dyn Harness, acts: bool) {
     };
     let driver = Arc::new(Wrapped(broken));
     let queue = b.queue_on(driver.clone());
+
     let jobs = (0..PART * 3).map(|n| Probe::succeeding(format!("{n}")));
     let answer = queue.enqueue_all(jobs).await;
     let Err(Error::PartialBatch(failed)) = answer else {
         panic!("expected: a batch with a failed call returns `PartialBatch`\nhappened: {answer:?}")
     };
+
     promise!(
         failed.failed().eq(PART..PART * 3) && failed.outcomes().len() == PART * 3,
         "the jobs of the first call are reported as stored and all others as failed";
         "{:?}",
         failed.outcomes()
     );
+
     let first = stored_ids(&failed);
     let error = Error::PartialBatch(failed);
     promise!(error.is_transient(), "the error is transient"; "{error}");
@@ -241,6 +259,7 @@ impl Around for BrokenSecond {
         if self.pushes.fetch_add(1, Ordering::Relaxed) != 1 {
             return self.inner.push(jobs).await;
         }
+
         if self.acts {
             self.inner.push(jobs).await?;
         }
@@ -283,10 +302,12 @@ fn stored_ids(failed: &BulkError) -> Vec<goqueue_core::JobId> {
 
 pub(crate) async fn many_long_errors_are_settled_together(h: &dyn Harness) {
     const JOBS: usize = 140;
+
     let b = Bench::new(h).await;
     let client = b.client();
     let stored = b.queue().enqueue_all(vec![Probe::succeeding("job"); JOBS]);
     stored.await.expect("the jobs are stored");
+
     let failed = client.take(JOBS).await.into_iter().map(|job| Settlement {
         lease: job.lease,
         verdict: Verdict::Retry {
@@ -295,6 +316,7 @@ pub(crate) async fn many_long_errors_are_settled_together(h: &dyn Harness) {
         },
     });
     let outcomes = client.driver.settle(failed.collect()).await;
+
     promise!(
         matches!(&outcomes, Ok(all) if *all == [LeaseOutcome::Done; JOBS]),
         "settling {JOBS} failed jobs with an error of 64 KB each returns Done for all";

@@ -25,6 +25,7 @@ async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
     let b = Bench::new(h).await;
     let count = b.many(300).max(15 * concurrency);
     fill(&b, &WEIGHTED.map(|(queue, _)| queue), count).await;
+
     let worker = b.worker(|mut w| {
         for (queue, weight) in WEIGHTED {
             w = w.queue(queue, weight);
@@ -36,6 +37,7 @@ async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
             runs.len() >= count
         })
         .await;
+
     let served = served(&b, count);
     for (queue, weight) in WEIGHTED {
         let fair = count * weight as usize / 10;
@@ -46,12 +48,14 @@ async fn served_by_weight(h: &dyn Harness, concurrency: usize) {
             "{served:?}"
         );
     }
+
     worker.stop(b.patience()).await;
 }
 
 pub(crate) async fn weights_hold_beside_an_empty_queue(h: &dyn Harness) {
     let b = Bench::new(h).await;
     fill(&b, &["default", "low"], 120).await;
+
     let worker = b.worker(|w| {
         w.queue("low", 1)
             .queue("default", 3)
@@ -59,12 +63,14 @@ pub(crate) async fn weights_hold_beside_an_empty_queue(h: &dyn Harness) {
             .concurrency(2)
     });
     b.records.ended(120, b.patience() * 4).await;
+
     let served = served(&b, 120);
     promise!(
         served.get("default").is_some_and(|runs| runs.abs_diff(90) <= 3),
         "the busy queues, with weights of 3 and 1, get 90 and 30 of 120 runs";
         "{served:?}"
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -76,16 +82,20 @@ pub(crate) async fn a_full_queue_leaves_the_slots_to_the_others(h: &dyn Harness)
             .concurrency(8)
             .queue_concurrency("work", 2)
     });
+
     for _ in 0..10 {
         b.enqueue(Probe::gated("video")).await;
     }
     b.records.started("video", 2, b.patience()).await;
+
     fill(&b, &["mail"], 20).await;
     b.records.ended(20, b.patience()).await;
     promise!(b.records.of("video").len() == 2, "two jobs of a queue with a concurrency of 2 run"; "{}", b.records.summary());
+
     b.records.open_gate();
     b.records.ended(30, b.patience() * 4).await;
     promise!(b.records.attempts("video") == [1; 10], "waiting for a slot of the queue spends no attempt"; "{}", b.records.summary());
+
     worker.stop(b.patience()).await;
 }
 
@@ -93,11 +103,13 @@ pub(crate) async fn no_queue_starves(h: &dyn Harness) {
     let b = Bench::new(h).await;
     fill(&b, &["high"], 400).await;
     fill(&b, &["low"], 1).await;
+
     let worker = b.worker(|w| w.queue("high", 100).queue("low", 1).concurrency(2));
     let has_run = |runs: &[crate::tools::Run]| runs.iter().any(|run| run.queue == "low");
     b.records
         .until("the job of queue `low` has run", b.patience() * 4, has_run)
         .await;
+
     let before = b
         .records
         .tags()
@@ -108,6 +120,7 @@ pub(crate) async fn no_queue_starves(h: &dyn Harness) {
         "the job of a queue with a weight of 1 in 101 starts after at most 110 others";
         "it started after {before:?}"
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -116,6 +129,7 @@ pub(crate) async fn the_share_of_an_empty_queue_goes_to_the_others(h: &dyn Harne
     fill(&b, &["low"], 20).await;
     let client = b.client().on("low");
     client.upkeep().await;
+
     let jobs = reserve(&b, &[("critical", 9), ("low", 1)], 10).await;
     promise!(
         jobs.len() == 10,
@@ -131,6 +145,7 @@ pub(crate) async fn queues_get_their_shares(h: &dyn Harness) {
     for queue in ["a", "b", "c"] {
         b.client().on(queue).upkeep().await;
     }
+
     let jobs = reserve(&b, &[("a", 3), ("b", 2), ("c", 1)], 6).await;
     let expected = HashMap::from([
         ("a".to_owned(), 3),
@@ -143,6 +158,7 @@ pub(crate) async fn queues_get_their_shares(h: &dyn Harness) {
         "{:?}",
         by_queue(&jobs)
     );
+
     let jobs = reserve(&b, &[("c", 1), ("a", 0), ("b", 0)], 8).await;
     let expected = HashMap::from([("c".to_owned(), 8)]);
     promise!(
@@ -158,6 +174,7 @@ pub(crate) async fn blocked_jobs_do_not_reduce_a_share(h: &dyn Harness) {
     if !b.can().ordering {
         return super::c10_order::is_refused(&b).await;
     }
+
     let client = b.client().on("a");
     // The second job is due long before the first one, which blocks it.
     let first = NewJob {
@@ -167,9 +184,11 @@ pub(crate) async fn blocked_jobs_do_not_reduce_a_share(h: &dyn Harness) {
     client.push(first).await;
     client.push(client.keyed("second", "key")).await;
     client.put("free").await;
+
     fill(&b, &["b"], 2).await;
     b.elapse(b.lease() + b.timing.tolerance).await;
     client.upkeep().await;
+
     let jobs = reserve(&b, &[("a", 2), ("b", 2)], 2).await;
     promise!(
         by_queue(&jobs) == HashMap::from([("a".to_owned(), 2)]),
@@ -182,8 +201,10 @@ pub(crate) async fn blocked_jobs_do_not_reduce_a_share(h: &dyn Harness) {
 pub(crate) async fn strict_order_serves_the_highest_weight_first(h: &dyn Harness) {
     let b = Bench::new(h).await;
     fill(&b, &["low", "high"], 30).await;
+
     let worker = b.worker(|w| w.queue("low", 1).queue("high", 2).strict().concurrency(1));
     b.records.ended(60, b.patience() * 4).await;
+
     let queues: Vec<_> = b.records.runs().into_iter().map(|run| run.queue).collect();
     let first_low = queues.iter().position(|queue| queue == "low");
     promise!(
@@ -191,6 +212,7 @@ pub(crate) async fn strict_order_serves_the_highest_weight_first(h: &dyn Harness
         "all 30 jobs of queue `high` run before the first job of `low`";
         "the first job of `low` ran after {first_low:?} others"
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -214,6 +236,7 @@ async fn reserve(b: &Bench<'_>, shares: &[(&str, usize)], max: usize) -> Vec<Res
         queues,
         ..b.client().request(max, b.timing.late())
     };
+
     let jobs = b.driver.reserve(request).await;
     jobs.unwrap_or_else(|error| panic!("reserve failed: {error}"))
 }

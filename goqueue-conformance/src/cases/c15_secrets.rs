@@ -18,6 +18,7 @@ fn shows_none(what: &str, text: &str, secrets: &[String]) {
         .iter()
         .filter(|secret| text.contains(secret.as_str()))
         .count();
+
     // Printing the text here would leak the secret.
     promise!(shown == 0, "{what} contains no secret"; "it contains {shown} of {}", secrets.len());
 }
@@ -45,16 +46,19 @@ pub(crate) async fn urls_contain_no_secret(_: &dyn Harness) {
         format!("{PASSWORD} without a scheme"),
         format!("unheard-of://user:{PASSWORD}@host"),
     ];
+
     for url in urls {
         let scheme = url.split(':').next().unwrap_or_default().to_owned();
         let parsed = DriverUrl::new(&url);
         shows_none("a driver URL", &both(&parsed), &planted());
+
         let config = Config::default().with_driver(parsed);
         shows_none(
             "a configuration",
             &format!("{config:?} {config:#?}"),
             &planted(),
         );
+
         // No driver has these schemes.
         if scheme.starts_with("unheard-of") || scheme.contains("without") {
             let error = Queue::connect(&config).await.err();
@@ -77,6 +81,7 @@ pub(crate) async fn debug_output_contains_no_secret(h: &dyn Harness) {
     let secrets = h.secrets();
     let queue = b.queue();
     let worker = b.worker(|w| w);
+
     shows_none(
         "a driver",
         &format!("{:?} {:#?}", b.driver, b.driver),
@@ -84,6 +89,7 @@ pub(crate) async fn debug_output_contains_no_secret(h: &dyn Harness) {
     );
     shows_none("a queue", &format!("{queue:?} {queue:#?}"), &secrets);
     shows_none("a worker", &format!("{:?}", worker.handle), &secrets);
+
     worker.stop(b.patience()).await;
 }
 
@@ -94,12 +100,14 @@ pub(crate) async fn errors_and_logs_contain_no_secret(h: &dyn Harness) {
     let worker = b.worker_on(std::sync::Arc::clone(&line), |w| w);
     b.enqueue(Probe::succeeding("job")).await;
     b.records.ended(1, b.patience()).await;
+
     faults.cut().await;
     let queue = b.impatient(line, b.lease());
     let failed = [
         queue.enqueue(Probe::succeeding("job")).await.err(),
         queue.ping().await.err(),
     ];
+
     for error in failed {
         let Some(error) = error else {
             panic!("expected: a call without a connection returns an error\nhappened: it succeeded")
@@ -110,8 +118,10 @@ pub(crate) async fn errors_and_logs_contain_no_secret(h: &dyn Harness) {
             &secrets,
         );
     }
+
     b.elapse(b.lease()).await;
     worker.stop(b.patience()).await;
+
     for secret in secrets.iter().chain(&planted()) {
         let lines = logged(secret).len();
         promise!(lines == 0, "the log contains no secret"; "{lines} lines contain one");

@@ -1,4 +1,4 @@
-//! One time of a schedule makes one job, whatever the number of workers, and also if workers are lost.
+//! A schedule enqueues one job for each of its due times, whatever the number of workers, and also if workers are lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,31 +103,36 @@ fn ticks(b: &Bench<'_>) -> BTreeMap<u64, usize> {
             ticks.entry(at).or_default().insert(run.id);
         }
     }
+
     ticks
         .into_iter()
         .map(|(at, jobs)| (at, jobs.len()))
         .collect()
 }
 
-/// Three workers have the same schedule. Every few seconds, one is lost after it has enqueued a job, and before it has
-/// stored that.
+/// Three workers have the same schedule. Every few seconds, a worker is lost after it has enqueued a job, and before it has recorded the job in the schedule.
 pub(crate) async fn each_time_has_one_job(h: &dyn Harness) {
     const ROUNDS: u64 = 3;
+
     let b = Bench::new(h).await;
     scheduled!(b);
+
     let schedule = Schedule::every(Duration::from_secs(1)).overlap(Overlap::Allow);
     let others = [start(&b, &schedule), start(&b, &schedule)];
     b.records.ended(1, b.patience()).await;
     let first = ticks(&b).into_keys().next().expect("a job has run");
+
     for _ in 0..ROUNDS {
         let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
         let control = line.faults();
         let worker = b.worker_on(line, ticking(schedule.clone()));
         b.elapse(Duration::from_secs(2)).await;
+
         control.slow(Op::StateWrite, Duration::MAX);
         b.elapse(Duration::from_secs(2)).await;
         worker.drop_future().await;
     }
+
     // Another worker takes over within ten seconds.
     let last = seconds(now(&b).await);
     b.until("no time is left out", async || {
@@ -135,9 +140,11 @@ pub(crate) async fn each_time_has_one_job(h: &dyn Harness) {
         (first..=last).all(|at| ticks.contains_key(&at))
     })
     .await;
+
     for worker in others {
         worker.stop(b.patience()).await;
     }
+
     let ticks = ticks(&b);
     let repeated: Vec<_> = ticks.iter().filter(|(_, runs)| **runs != 1).collect();
     promise!(repeated.is_empty(), "each time has one job"; "{repeated:?}");
@@ -149,6 +156,7 @@ pub(crate) async fn missed_times_follow_the_setting(h: &dyn Harness) {
     if !b.timing.is_virtual {
         return not_applicable("it takes hours without a paused clock");
     }
+
     let hour = Duration::from_secs(3600);
     for (catch_up, expected) in [
         (CatchUp::Latest, 1),
@@ -161,21 +169,25 @@ pub(crate) async fn missed_times_follow_the_setting(h: &dyn Harness) {
         let worker = start(&b, &schedule);
         b.elapse(Duration::from_secs(301)).await;
         worker.stop(b.patience()).await;
+
         let since = ticks(&b).keys().max().copied().unwrap_or_default();
         b.elapse(hour * 3).await;
         // Continues in the middle between two times.
         let into = seconds(now(&b).await) % 300;
         b.elapse(Duration::from_secs(300 + 150 - into)).await;
+
         let before: usize = ticks(&b).values().sum();
         let worker = start(&b, &schedule);
         b.elapse(Duration::from_secs(20)).await;
         worker.stop(b.patience()).await;
+
         let run = ticks(&b).values().sum::<usize>() - before;
         promise!(
             run == expected,
             "after three hours without a worker, {catch_up:?} runs {expected} of the times since {since}"; "{run} ran"
         );
     }
+
     let told = logged("schedule missed times").len();
     promise!(told >= 3, "the workers log how many times were left out"; "{told} lines");
 }
@@ -183,10 +195,12 @@ pub(crate) async fn missed_times_follow_the_setting(h: &dyn Harness) {
 pub(crate) async fn overlapping_runs_are_skipped(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
+
     let slow = |_| Probe::working("slow", Duration::from_millis(3_500));
     let every_second = Schedule::every(Duration::from_secs(1));
     let worker = b.worker(|w| w.schedule("slow", every_second, slow));
     b.records.started("slow", 2, b.patience()).await;
+
     let runs = b.records.of("slow");
     let overlapping = runs
         .windows(2)
@@ -195,20 +209,24 @@ pub(crate) async fn overlapping_runs_are_skipped(h: &dyn Harness) {
         !overlapping,
         "while the last job runs, further times are skipped"; "{}", b.records.summary()
     );
+
     worker.stop(b.patience()).await;
 }
 
-/// The backend loses its records while a worker is running, and a schedule is deleted when there is none.
+/// The backend loses its records while a worker is running, and a schedule is deleted while no worker is running.
 pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
+
     let worker = start(&b, &Schedule::every(Duration::from_secs(1)));
     b.records.ended(1, b.patience()).await;
+
     let queue = b.queue();
     let deleted = queue.delete_schedule("tick").await;
     let before = ticks(&b).len();
+
     if b.timing.is_virtual {
-        // Takes a minute, with the same code for all drivers.
+        // Restoring the schedule takes a minute and is the same code for all drivers, so the real clock skips this check.
         b.elapse(Duration::from_secs(80)).await;
         let after = ticks(&b).len();
         promise!(
@@ -216,20 +234,23 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
             "the worker stores the schedule again and continues"; "{deleted:?}, {before} runs, then {after}"
         );
     }
+
     worker.stop(b.patience()).await;
     let listed = queue.schedules().await;
     if matches!(&listed, Ok(list) if !list.is_empty()) {
         let deleted = queue.delete_schedule("tick").await;
         promise!(deleted.is_ok(), "the schedule is deleted"; "{deleted:?}");
     }
+
     let listed = queue.schedules().await;
     promise!(matches!(&listed, Ok(list) if list.is_empty()), "no schedule is left"; "{listed:?}");
+
     if !b.timing.is_virtual {
         not_applicable("without a paused clock, only the deletion is checked");
     }
 }
 
-/// The schedule changes after a worker has enqueued a job, and before it has stored that. The job is still running when
+/// The schedule changes after a worker has enqueued a job, and before it has recorded the job in the schedule. The job is still running when
 /// the schedule is due again.
 pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     let b = Bench::new(h).await;
@@ -237,28 +258,34 @@ pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     if b.can().inspect != InspectCapability::Full {
         return not_applicable("the backend cannot look up jobs");
     }
+
     let line = Arc::new(FaultyDriver::new(Arc::clone(&b.driver)));
     let control = line.faults();
     let yearly = Schedule::cron("0 0 1 1 *").overlap(Overlap::Allow);
     let slow = |_| Probe::gated("slow");
     let worker = b.worker_on(line, |w| w.schedule("slow", yearly, slow));
     is_stored(&b).await;
-    // Workers look for changes every five seconds. After more than ten, they expect that the job may exist.
+
+    // Workers poll for changes every five seconds. If a run is more than ten seconds late, they assume that its job may already exist.
     b.elapse(Duration::from_secs(4)).await;
     control.slow(Op::StateWrite, Duration::from_secs(1));
+
     let queue = b.queue();
     let requested = queue.run_schedule("slow").await;
     let within = Duration::from_secs(10) + b.patience();
     b.records.started("slow", 1, within).await;
+
     let paused = queue.pause_schedule("slow").await;
     control.slow(Op::StateWrite, Duration::ZERO);
     promise!(
         requested.is_ok() && paused.is_ok(),
         "the schedule is run and paused"; "{requested:?} {paused:?}"
     );
+
     b.elapse(Duration::from_secs(12)).await;
     let runs = b.records.runs().len();
     promise!(runs == 1, "a change does not repeat a run"; "{}", b.records.summary());
+
     b.records.open_gate();
     worker.stop(b.patience()).await;
 }
@@ -266,14 +293,17 @@ pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
 pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
+
     let queue = b.queue();
     let worker = start(&b, &Schedule::cron("0 0 1 1 *").timezone("Europe/Berlin"));
     is_stored(&b).await;
+
     let listed = queue.schedules().await;
     promise!(
         matches!(&listed, Ok(list) if list.len() == 1 && list[0].name == "tick" && list[0].next.is_some()),
         "the schedule is listed with its next time"; "{listed:?}"
     );
+
     let changed = queue.run_schedule("tick").await;
     promise!(changed.is_ok(), "a run is requested"; "{changed:?}");
     b.records
@@ -283,6 +313,7 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
             |runs| runs.len() == 1,
         )
         .await;
+
     // The worker stores the run after it has enqueued the job. Until then, the schedule is still due.
     b.until("the run is stored", async || {
         queue
@@ -291,6 +322,7 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
             .is_ok_and(|list| list[0].last_job.is_some())
     })
     .await;
+
     for is_paused in [true, false] {
         let changed = if is_paused {
             queue.pause_schedule("tick").await
@@ -298,12 +330,14 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
             queue.resume_schedule("tick").await
         };
         promise!(changed.is_ok(), "the schedule is changed"; "{changed:?}");
+
         let listed = queue.schedules().await;
         promise!(
             matches!(&listed, Ok(list) if list[0].is_paused == is_paused && list[0].next.is_none() == is_paused),
             "the schedule is paused: {is_paused}"; "{listed:?}"
         );
     }
+
     let again = queue.run_schedule("tick").await;
     promise!(again.is_ok(), "another run is requested"; "{again:?}");
     b.records
@@ -313,10 +347,12 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
             |runs| runs.len() == 2,
         )
         .await;
+
     let unknown = queue.run_schedule("tock").await;
     promise!(
         matches!(&unknown, Err(Error::Invalid { what: "schedule", .. })),
         "a schedule that no worker has declared is an error"; "{unknown:?}"
     );
+
     worker.stop(b.patience()).await;
 }

@@ -30,6 +30,7 @@ async fn has_store(b: &Bench<'_>) -> bool {
     if b.driver.state().is_some() {
         return true;
     }
+
     let job = Probe::working("tick", Duration::ZERO);
     let refused = b.queue().set_schedule("tick", yearly(), job).await;
     promise!(
@@ -55,10 +56,13 @@ pub(crate) async fn setting_a_schedule_in_a_loop_misses_and_doubles_no_time(h: &
     if !has_store(b).await {
         return;
     }
+
     set(&b.queue(), "tick", every(1), "tick").await;
     let workers = [b.worker(|w| w), b.worker(|w| w)];
+
     let caller = async |number: usize| {
         let queue = b.queue();
+        // The last three callers each set a different job.
         let tag = format!("tick {}", number.saturating_sub(16));
         let enough = async || {
             set(&queue, "tick", every(1), &tag).await;
@@ -68,6 +72,7 @@ pub(crate) async fn setting_a_schedule_in_a_loop_misses_and_doubles_no_time(h: &
         b.until("the schedule goes on", enough).await;
     };
     join_all((0..20).map(caller)).await;
+
     let first = times(b, "tick")[0];
     let last = times(b, "tick")[3];
     b.until("no time is left out", async || {
@@ -75,9 +80,11 @@ pub(crate) async fn setting_a_schedule_in_a_loop_misses_and_doubles_no_time(h: &
         (first..=last).all(|time| times.contains(&time))
     })
     .await;
+
     for worker in workers {
         worker.stop(b.patience()).await;
     }
+
     let times = times(b, "tick");
     promise!(times.is_sorted_by(|a, b| a < b), "each time has one job"; "{times:?}");
 }
@@ -87,20 +94,24 @@ pub(crate) async fn a_new_rule_or_job_applies_from_the_next_time(h: &dyn Harness
     if !has_store(&b).await {
         return;
     }
+
     let queue = b.queue();
     set(&queue, "tick", yearly(), "never").await;
     set(&queue, "tick", every(1), "old").await;
     let worker = b.worker(|w| w);
     b.records.started("old", 1, b.patience()).await;
+
     set(&queue, "tick", every(2), "new").await;
     let listed = queue.schedule("tick").await;
     promise!(
         matches!(&listed, Ok(Some(info)) if info.schedule == every(2)),
         "the schedule has its new rule"; "{listed:?}"
     );
-    // A time of the former rule may have been due.
+
+    // The first run of the new job may still be for a due time of the former rule.
     b.records.started("new", 3, b.patience()).await;
     worker.stop(b.patience()).await;
+
     let old = times(&b, "old");
     let new = times(&b, "new");
     promise!(
@@ -116,9 +127,11 @@ pub(crate) async fn set_schedules_are_listed_in_pages_and_leave_no_record(h: &dy
     if !has_store(&b).await {
         return;
     }
+
     let queue = b.queue();
     let names = ["a", "b:", "b:1", "b:10", "b:2", "b:Z", "b:a", "c"];
     join_all(names.map(|name| set(&queue, name, yearly(), name))).await;
+
     let mut pages = Vec::new();
     let mut after = None;
     while pages.is_empty() || after.is_some() {
@@ -135,13 +148,16 @@ pub(crate) async fn set_schedules_are_listed_in_pages_and_leave_no_record(h: &dy
         queue.run_schedule("c").await,
     ];
     promise!(changed.iter().all(Result::is_ok), "schedules are paused and run"; "{changed:?}");
+
     let worker = b.worker(|w| w);
     b.records.ended(2, b.patience()).await;
     worker.stop(b.patience()).await;
+
     for name in names {
         let deleted = queue.delete_schedule(name).await;
         promise!(deleted.is_ok(), "a schedule is deleted"; "{deleted:?}");
     }
+
     let store = b.driver.state().expect("the driver has a store");
     for kind in ["setschedule", "scheduletimer"] {
         let left = store.list(kind, PageRequest::first(1)).await;

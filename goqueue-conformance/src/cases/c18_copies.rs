@@ -28,6 +28,7 @@ async fn push_copies(client: &Client, key: Option<&str>, delays: &[Duration]) ->
         ordering_key: key.map(String::from),
         ..client.job("copied")
     };
+
     for delay in delays.iter().copied() {
         client
             .push(NewJob {
@@ -36,6 +37,7 @@ async fn push_copies(client: &Client, key: Option<&str>, delays: &[Duration]) ->
             })
             .await;
     }
+
     job.id
 }
 
@@ -44,8 +46,10 @@ pub(crate) async fn each_copy_of_a_job_is_removed(h: &dyn Harness) {
     if b.can().inspect != InspectCapability::Full {
         return not_applicable("the backend cannot remove jobs");
     }
+
     let client = b.client();
     let inspect = client.inspect().expect("the driver can be inspected");
+
     for key in keys(&b) {
         for delays in DELAYS {
             let id = push_copies(&client, key, &delays).await;
@@ -55,6 +59,7 @@ pub(crate) async fn each_copy_of_a_job_is_removed(h: &dyn Harness) {
             promise!(matches!(left, Ok(None)), "no copy is left of {delays:?} with key {key:?}"; "{left:?}");
         }
     }
+
     client.is_over(0).await;
 }
 
@@ -64,15 +69,18 @@ pub(crate) async fn a_removed_job_can_keep_the_hold_of_its_key(h: &dyn Harness) 
     let Some(inspect) = client.inspect() else {
         return not_applicable("the backend cannot remove jobs");
     };
+
     let removed = inspect
         .remove_keeping_hold(&client.queue, JobId::new())
         .await;
     if let Err(Error::Unsupported { .. }) = removed {
         return not_applicable("a removal frees the key");
     }
+
     for ordering_key in keys(&b) {
-        // With an ordering key, the jobs are blocked by this one.
+        // With an ordering key, this job blocks the jobs that follow.
         let first = push_copies(&client, ordering_key, &[FAR]).await;
+
         for (hold, delay) in [(FAR, NOW), (FAR, FAR), (NOW, NOW)] {
             let key = JobId::new().to_string();
             let job = NewJob {
@@ -81,14 +89,17 @@ pub(crate) async fn a_removed_job_can_keep_the_hold_of_its_key(h: &dyn Harness) 
                 ..client.unique(&key, hold)
             };
             let id = client.store(job).await;
+
             let removed = inspect.remove_keeping_hold(&client.queue, id).await;
             promise!(matches!(removed, Ok(Removal::Removed(_))), "the job is removed"; "{removed:?}");
             let left = inspect.job(&client.queue, id).await;
             promise!(matches!(left, Ok(None)), "the job has left its queue"; "{left:?}");
+
             let again = client.push(client.unique(&key, NOW)).await;
             let is_taken = matches!(again, PushOutcome::Duplicate(holder) if holder == id);
             promise!(is_taken == (hold == FAR), "the key is taken for its hold of {hold:?}"; "{again:?}");
         }
+
         let removed = inspect.remove(&client.queue, first).await;
         promise!(matches!(removed, Ok(Removal::Removed(_))), "the first job has stayed"; "{removed:?}");
     }
@@ -99,15 +110,18 @@ pub(crate) async fn a_job_is_running_while_one_of_its_copies_is(h: &dyn Harness)
     if b.can().inspect != InspectCapability::Full {
         return not_applicable("the backend cannot look up jobs");
     }
+
     let client = b.client();
     let inspect = client.inspect().expect("the driver can be inspected");
     let id = push_copies(&client, None, &[FAR, NOW, FAR]).await;
     let Some(running) = client.reserve(1).await.pop() else {
         return not_applicable("the driver stores a job only once");
     };
+
     let state = inspect.job(&client.queue, id).await;
     let state = state.map(|job| job.map(|job| job.state));
     promise!(matches!(state, Ok(Some(JobState::Running))), "the job is running"; "{state:?}");
+
     let removed = inspect.remove(&client.queue, id).await;
     promise!(matches!(removed, Ok(Removal::Running)), "a running job is not removed"; "{removed:?}");
     client.ack(&running.lease).await;
@@ -118,8 +132,10 @@ pub(crate) async fn each_copy_of_a_job_becomes_due(h: &dyn Harness) {
     if !super::c05_run_now::is_supported(&b).await {
         return;
     }
+
     let client = b.client();
     let inspect = client.inspect().expect("the driver can be inspected");
+
     for key in keys(&b) {
         for delays in &DELAYS[1..] {
             let id = push_copies(&client, key, delays).await;
@@ -127,11 +143,13 @@ pub(crate) async fn each_copy_of_a_job_becomes_due(h: &dyn Harness) {
                 .stats(&client.queue)
                 .await
                 .expect("jobs are counted");
+
             let changed = b.queue().run_now(QUEUE, &[id]).await;
             promise!(
                 matches!(changed, Ok(changed) if changed == before.scheduled.min(1)),
                 "the job counts once for {delays:?} with key {key:?}"; "{changed:?}"
             );
+
             let copies = before.ready + before.scheduled;
             client.holds("only ready jobs", [copies, 0, 0, 0]).await;
             for _ in 0..copies {
@@ -139,6 +157,7 @@ pub(crate) async fn each_copy_of_a_job_becomes_due(h: &dyn Harness) {
             }
         }
     }
+
     client.is_over(0).await;
 }
 
@@ -149,18 +168,22 @@ pub(crate) async fn an_export_tells_which_jobs_it_has_removed(h: &dyn Harness) {
     let Some(transfer) = transfer.filter(|_| b.can().inspect == InspectCapability::Full) else {
         return not_applicable("no export that shows jobs without reserving them");
     };
+
     for body in ["taken", "kept", "removed", "removed too"] {
         client.put(body).await;
     }
+
     let export = transfer.export(&client.queue).await;
     let mut export = export.expect("a pass begins").expect("there are jobs");
     let page = export.next().await.expect("the jobs are read");
     let taken = client.take_one().await.lease.id;
+
     let is_meant = |at: &usize| page[*at].job.body != "kept";
     let mut positions = Vec::from_iter((0..page.len()).filter(is_meant));
     let removed = export.remove(&positions).await.expect("the call succeeds");
     positions.retain(|at| page[*at].job.id != taken);
     promise!(removed == positions.len(), "the jobs that wait are removed"; "{removed} were");
+
     let told = Vec::from_iter((0..page.len()).filter(|at| export.has_removed(*at)));
     if told.is_empty() {
         return not_applicable("the export only counts its removals");

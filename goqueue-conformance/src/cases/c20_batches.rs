@@ -32,6 +32,7 @@ async fn batch(p: &Parts<'_>, name: &str, members: Vec<impl IntoEnqueue + Send>)
         .batch(name)
         .on_success(Part::Callback("success".into()))
         .on_end(Part::Callback(name.into()));
+
     batch
         .enqueue_all(members)
         .await
@@ -57,6 +58,7 @@ impl Around for Unsettled {
                 };
             }
         }
+
         self.0.settle(settlements).await
     }
 }
@@ -70,11 +72,13 @@ pub(crate) async fn a_redelivered_member_counts_and_runs_once(h: &dyn Harness) {
         (0..size).map(|_| Part::Note("member".into())).collect(),
     )
     .await;
+
     let driver = Arc::new(Wrapped(Unsettled(
         Arc::clone(&p.b.driver),
         AtomicU64::new(0),
     )));
     let workers = [(); 2].map(|()| p.worker_on(driver.clone(), |w| w));
+
     ends_as(
         &batch.wait(p.b.patience()).await,
         BatchState::Succeeded,
@@ -82,6 +86,7 @@ pub(crate) async fn a_redelivered_member_counts_and_runs_once(h: &dyn Harness) {
     );
     p.until_noted(&format!("success {size}")).await;
     p.until_noted(&format!("end {size}")).await;
+
     p.b.until(
         "the jobs that were not settled are delivered again",
         async || {
@@ -90,6 +95,7 @@ pub(crate) async fn a_redelivered_member_counts_and_runs_once(h: &dyn Harness) {
         },
     )
     .await;
+
     let runs = p.notes.all().len() as u64;
     promise!(runs == size + 2, "{size} members and two callbacks run once each"; "{runs} runs");
 }
@@ -99,18 +105,21 @@ pub(crate) async fn a_batch_waits_for_the_members_that_members_add(h: &dyn Harne
     let roots = p.size(100, 1);
     let depth = p.size(3, 2);
     let total = p.size(4_000, 13);
+
     let batch = batch(
         &p,
         "end",
         (0..roots).map(|_| Part::Tree(depth as u8)).collect(),
     )
     .await;
+
     let _workers = [p.worker(), p.worker()];
     ends_as(
         &batch.wait(p.b.patience()).await,
         BatchState::Succeeded,
         [total, 0, 0, 0],
     );
+
     let end = format!("end {total}");
     p.until_noted(&end).await;
     let runs = (p.notes.count("tree") as u64, p.notes.count(&end));
@@ -121,6 +130,7 @@ pub(crate) async fn every_end_of_the_last_member_ends_its_batch(h: &dyn Harness)
     let p = Parts::new(h).await;
     let job = |part: Part| p.queue.enqueue(part).max_attempts(1);
     let _worker = p.worker();
+
     for (name, last, counts) in [
         ("cancelled", job(Part::Hang), [1, 0, 1, 0]),
         ("dead", job(Part::Broken), [1, 1, 0, 0]),
@@ -132,6 +142,7 @@ pub(crate) async fn every_end_of_the_last_member_ends_its_batch(h: &dyn Harness)
         ),
     ] {
         let batch = batch(&p, name, vec![job(Part::Note("first".into())), last]).await;
+
         if name == "cancelled" {
             let hanging = || {
                 p.notes
@@ -141,9 +152,11 @@ pub(crate) async fn every_end_of_the_last_member_ends_its_batch(h: &dyn Harness)
             };
             p.b.until("the last member starts", async || hanging().is_some())
                 .await;
+
             let job = p.queue.job(QUEUE, hanging().expect("it has started"));
             job.cancel().await.expect("the job can be cancelled");
         }
+
         ends_as(
             &batch.wait(p.b.patience()).await,
             BatchState::Failed,
@@ -151,6 +164,7 @@ pub(crate) async fn every_end_of_the_last_member_ends_its_batch(h: &dyn Harness)
         );
         p.until_noted(&format!("{name} 1")).await;
     }
+
     promise!(p.notes.count("success 1") == 0, "`on_success` does not run"; "{:?}", p.notes.all());
 }
 
@@ -159,10 +173,12 @@ pub(crate) async fn purged_members_end_their_batch(h: &dyn Harness) {
     let Ok(inspect) = p.queue.inspect() else {
         return not_applicable("the backend cannot purge");
     };
+
     let batch = batch(&p, "end", vec![Part::Broken, Part::Broken]).await;
     let purged = inspect.purge(&queue_name(QUEUE)).await;
     promise!(matches!(purged, Ok(2)), "both members are purged"; "{purged:?}");
     ends_as(&batch.status().await, BatchState::Failed, [0, 0, 2, 0]);
+
     let _worker = p.worker();
     p.until_noted("end 0").await;
 }
@@ -176,6 +192,7 @@ pub(crate) async fn a_batch_ends_at_its_deadline_and_is_deleted_later(h: &dyn Ha
         .keep(short)
         .enqueue_all(Vec::<Part>::new());
     let empty = empty.await.expect("the batch is stored");
+
     let stuck = p
         .queue
         .batch("stuck")
@@ -185,12 +202,14 @@ pub(crate) async fn a_batch_ends_at_its_deadline_and_is_deleted_later(h: &dyn Ha
         .enqueue_all([p.queue.enqueue(Part::Broken).queue("unserved")])
         .await
         .expect("the batch is stored");
+
     let _worker = p.worker();
     p.until_noted("end 0").await;
     p.b.until("the empty batch is deleted", async || {
         matches!(empty.status().await, Err(Error::UnknownBatch { .. }))
     })
     .await;
+
     let listed = p
         .queue
         .batches(PageRequest::first(10))

@@ -1,4 +1,4 @@
-//! A job of a workflow starts after those it waits for, a dead one leaves nothing hanging, and a retry skips finished steps.
+//! A job of a workflow starts after its dependencies, a dead job leaves no other job waiting forever, and a retry skips finished steps.
 
 use std::sync::Arc;
 
@@ -26,6 +26,7 @@ pub(crate) async fn a_job_runs_once_with_the_outputs_that_it_waited_for(h: &dyn 
     let p = Parts::new(h).await;
     let [left, right] = OTHER_QUEUES;
     let mut flows = Vec::new();
+
     let mut jobs = 0;
     let mut sum = |own, of: &[&str]| {
         jobs += 1;
@@ -35,6 +36,7 @@ pub(crate) async fn a_job_runs_once_with_the_outputs_that_it_waited_for(h: &dyn 
             fails_once: jobs % 9 == 2,
         }
     };
+
     for _ in 0..p.size(500, 3) {
         let mut flow = p.queue.workflow("diamond");
         let a = flow.add("a", sum(1, &[])).id();
@@ -43,6 +45,7 @@ pub(crate) async fn a_job_runs_once_with_the_outputs_that_it_waited_for(h: &dyn 
         flow.add("d", sum(1_000, &["b", "c"])).after(b).after(c);
         flows.push(flow.enqueue().await.expect("the workflow is stored"));
     }
+
     let _workers =
         OTHER_QUEUES.map(|name| p.worker_on(Arc::clone(&p.b.driver), |w| w.queue(name, 1)));
     for flow in &flows {
@@ -52,6 +55,7 @@ pub(crate) async fn a_job_runs_once_with_the_outputs_that_it_waited_for(h: &dyn 
             [4, 0, 0, 0],
         );
     }
+
     let runs = ["sum 1", "sum 11", "sum 101", "sum 1112"].map(|note| p.notes.count(note));
     promise!(runs == [flows.len(); 4], "each job runs once, with the outputs before it"; "{runs:?} runs");
 }
@@ -64,12 +68,14 @@ pub(crate) async fn a_retried_dead_letter_continues_its_workflow(h: &dyn Harness
     let d = flow.add("d", note("d")).after(b).after(c).id();
     flow.add("notify", note("notify")).after_end(d);
     let flow = flow.enqueue().await.expect("the workflow is stored");
+
     let _worker = p.worker();
     ends_as(
         &flow.wait(p.b.patience()).await,
         BatchState::Failed,
         [2, 1, 0, 1],
     );
+
     let jobs = flow.jobs().await.expect("the jobs can be read");
     promise!(jobs[2].state == NodeState::Skipped, "the job after the dead one is skipped"; "{jobs:?}");
 
@@ -86,6 +92,7 @@ pub(crate) async fn a_retried_dead_letter_continues_its_workflow(h: &dyn Harness
         )
     })
     .await;
+
     p.until_noted("success").await;
     ends_as(&flow.status().await, BatchState::Succeeded, [4, 0, 0, 0]);
     let notes = p.notes.all();
@@ -102,6 +109,7 @@ pub(crate) async fn a_waiting_job_is_in_no_queue(h: &dyn Harness) {
         flow.add("second", note("second")).after(first);
         last = Some(flow.enqueue().await.expect("the workflow is stored"));
     }
+
     let client = p.b.client();
     client
         .finds_nothing("the jobs of this queue wait for others")
@@ -113,9 +121,11 @@ pub(crate) async fn a_waiting_job_is_in_no_queue(h: &dyn Harness) {
         .on(OTHER_QUEUES[0])
         .holds("the first jobs are ready", [count, 0, 0, 0])
         .await;
+
     if let (Some(flow), InspectCapability::Full) = (last, p.b.can().inspect) {
         let jobs = flow.jobs().await.expect("the jobs can be read");
         promise!((jobs[1].state, &jobs[1].queue) == (NodeState::Waiting, &queue_name(QUEUE)), "the second job waits"; "{jobs:?}");
+
         p.queue
             .job(OTHER_QUEUES[0], jobs[0].id)
             .cancel()
@@ -131,12 +141,15 @@ pub(crate) async fn a_killed_handler_continues_after_its_last_step(h: &dyn Harne
         .enqueue(Part::Steps)
         .await
         .expect("the job is stored");
+
     let worker =
         p.b.killable(|driver| p.worker_on(driver, |w| w.concurrency(1)));
     p.until_noted("hangs").await;
     worker.kill().await;
+
     p.notes.add("fixed");
     p.worker().reported(1, p.b.patience()).await;
+
     let notes = p.notes.all();
     promise!(
         notes == ["one", "two", "hangs", "fixed", "three", "[1, 1, 2]"],

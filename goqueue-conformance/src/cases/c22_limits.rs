@@ -23,7 +23,7 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A bench with a limit, and a store for it: that of the backend, or another one as with `state.url`.
+/// A bench with a limit, and a state store: the backend's own store, or a separate store as with `state.url`.
 struct Limited<'h> {
     b: Bench<'h>,
     store: Arc<dyn Driver>,
@@ -35,6 +35,7 @@ impl<'h> Limited<'h> {
         let mut config = b.queue().config().clone();
         config.limits.insert("api".into(), limit);
         let queue = b.queue().with_config(config);
+
         let mut store = Arc::clone(&b.driver);
         if store.state().is_none() {
             let refused = Worker::builder(&queue)
@@ -47,6 +48,7 @@ impl<'h> Limited<'h> {
             );
             store = Arc::new(MemoryDriver::new());
         }
+
         queue.enqueue_all(jobs).await.expect("the jobs are stored");
         let queue = queue.with_state(Arc::clone(&store));
         Self { b, store, queue }
@@ -86,6 +88,7 @@ fn most_at_once(runs: &[Run]) -> i32 {
     let ends = runs.iter().filter_map(|run| Some((run.end?.at, -1)));
     let mut changes = Vec::from_iter(runs.iter().map(|run| (run.started, 1)).chain(ends));
     changes.sort_unstable();
+
     let step = |(now, most): (i32, i32), (_, change)| (now + change, most.max(now + change));
     changes.into_iter().fold((0, 0), step).1
 }
@@ -98,14 +101,16 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
     } else {
         (18, 2, 1)
     };
+
     let gated = Vec::from_iter(["a", "b", "c"].map(Probe::gated));
     let l = Limited::new(b, Limit::new([QUEUE]).concurrency(3), gated).await;
     let b = &l.b;
-    // On the real clock, a worker that stalls beyond its lease may overlap with another. So there only the first one has
-    // a short lease, and the others start after its end.
+
+    // On the real clock, a worker that stalls beyond its lease may overlap with another worker. So only the first worker has a short lease, and the others start after it is killed.
     let short = b.timing.renewable();
     let is_virtual = b.timing.is_virtual;
     let lease = if is_virtual { short } else { FAR };
+
     let start = |lease| {
         let line = l.line();
         (
@@ -113,11 +118,13 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
             b.killable(|driver| l.worker(driver, line, lease)),
         )
     };
+
     // The first worker that is killed has all permits.
     let mut workers = VecDeque::from([start(short)]);
     b.records
         .until("three jobs run", b.patience(), |runs| runs.len() >= 3)
         .await;
+
     let job =
         |n: usize| Probe::working(n.to_string(), Duration::from_millis(5 + n as u64 * 17 % 46));
     l.queue
@@ -127,6 +134,7 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
     if is_virtual {
         workers.extend((0..others).map(|_| start(lease)));
     }
+
     for _ in 0..kills {
         b.elapse(SECOND).await;
         let (line, worker) = workers.pop_front().expect("there are workers");
@@ -135,14 +143,17 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
         b.records.open_gate();
         workers.resize_with(others + 1, || start(lease));
     }
+
     b.records
         .until("all jobs start", b.patience().max(SECOND * 60), |runs| {
             runs.len() >= jobs
         })
         .await;
     b.until("all jobs end", async || l.done() == jobs).await;
+
     let most = most_at_once(&b.records.runs());
     promise!(most == 3, "three jobs run at once, and never more"; "{most} did");
+
     b.until(
         "all permits are free",
         async || matches!(l.queue.limits().await.as_deref(), Ok([limit]) if limit.permits == 0),
@@ -152,12 +163,14 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
 
 pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
+    // The workers run in two phases of `phase` starts each. After a phase, no worker runs for `off`.
     let (count, window, phase, off) = if b.timing.is_virtual {
         (20, SECOND * 2, 100, SECOND * 10)
     } else {
         (4, SECOND, 8, Duration::ZERO)
     };
     let rate = Rate::new(count as u32, window).expect("the rate is valid");
+
     // Each job starts twice.
     let job = |n: usize| Probe::new(n.to_string(), [Act::Fail("busy".into()), Act::Succeed]);
     let l = Limited::new(
@@ -167,26 +180,31 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
     )
     .await;
     let b = &l.b;
+
     // A worker that stops while the server stalls leaves its jobs until their leases expire.
     let lease = if b.timing.is_virtual {
         FAR
     } else {
         b.timing.renewable()
     };
+
     for starts in [phase, phase * 2] {
         let workers = [(); 3].map(|()| l.worker(Arc::clone(&b.driver), l.line(), lease));
         b.records.ended(starts, b.patience()).await;
+
         workers.iter().for_each(TestWorker::signal);
         for worker in workers {
             worker.stop(b.patience()).await;
         }
         b.elapse(off).await;
     }
+
     let starts = Vec::from_iter(b.records.runs().iter().map(|run| run.started));
     for row in starts.windows(count + 1) {
         let took = row[count] - row[0];
         promise!(took >= window, "at most {rate} jobs start"; "{} started within {took:?}", count + 1);
     }
+
     for part in starts.chunks(phase).filter(|_| b.timing.is_virtual) {
         let took = part[phase - 1] - part[0];
         let least = window * (phase / count - 1) as u32;
@@ -196,11 +214,11 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
 
 pub(crate) async fn a_drain_waits_for_a_limit_only_while_there_are_jobs(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
-    // A worker that stalls loses the starts that it holds, so only a paused clock can use up exactly all.
-    // Without counts, a drain needs one more to see that the queue is empty.
+    // A stalled worker loses the starts that it has reserved, so the rate can only be exact on a paused clock. If the backend cannot count jobs, a drain needs one more start to see that the queue is empty.
     let exact = 4 + u32::from(b.driver.inspect().is_none());
     let rate =
         Rate::new(if b.timing.is_virtual { exact } else { 1_000 }, FAR).expect("the rate is valid");
+
     let jobs = Vec::from(["a", "b", "c", "d"].map(Probe::succeeding));
     let limit = Limit::new([QUEUE]).concurrency(1).rate(rate);
     let l = Limited::new(b, limit, jobs).await;
@@ -208,6 +226,7 @@ pub(crate) async fn a_drain_waits_for_a_limit_only_while_there_are_jobs(harness:
         .hold_limit("api", SECOND / 2)
         .await
         .expect("the limit exists");
+
     let worker = Worker::builder(&l.queue)
         .only_registered()
         .register::<Probe>();
@@ -215,6 +234,7 @@ pub(crate) async fn a_drain_waits_for_a_limit_only_while_there_are_jobs(harness:
         .state(l.b.records.clone())
         .build()
         .expect("the settings are valid");
+
     let report = timeout(l.b.patience(), worker.drain()).await;
     promise!(matches!(&report, Ok(Ok(report)) if report.finished == 4), "the drain runs four jobs and ends"; "{report:?}");
 }

@@ -1,4 +1,6 @@
 //! Groups have a limit over all workers, and take turns.
+//!
+//! A group has as many *places* as its concurrency. Only a job that has a place can be reserved.
 
 use std::{iter::zip, time::Duration};
 
@@ -32,10 +34,12 @@ pub(crate) async fn a_group_without_limits_runs(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::Groups).await else {
         return;
     };
+
     b.jobs("a", 3)
         .group("a 'tenant' é\"")
         .await
         .expect("enqueue");
+
     let client = b.client();
     for job in client.take(3).await {
         client.ack(&job.lease).await;
@@ -47,19 +51,23 @@ pub(crate) async fn a_backlog_delays_another_group_by_its_concurrency(h: &dyn Ha
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     for key in ["a", "b", "c"] {
         group(&b, key, 30, 4).await.expect("enqueue");
     }
     group(&b, "d", 1, 4).await.expect("enqueue");
+
     let client = b.client();
     let mut order = String::new();
     client.holds("blocked jobs as ready", [91, 0, 0, 0]).await;
     b.elapse(RESOLUTION).await;
+
     for _ in 0..13 {
         let jobs = client.take(1).await;
         client.ack(&jobs[0].lease).await;
         order += &tags(&jobs);
     }
+
     promise!(order == "aaaabbbbccccd", "the next job of a group joins the end of the queue"; "{order}");
     take_exactly(&client, 12).await;
 }
@@ -68,12 +76,15 @@ pub(crate) async fn jobs_that_get_places_together_keep_their_order(h: &dyn Harne
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     let jobs = group(&b, "a", 160, 16).await.expect("enqueue");
     let client = b.client();
+
     for expected in jobs.chunks(16) {
         let taken = client.take(16).await;
         let is_in_order = zip(&taken, expected).all(|(job, one)| job.lease.id == one.id());
         promise!(is_in_order, "the jobs of a group come in the order of their pushes"; "{}", listed(&taken));
+
         let ack = |job: Reserved| Settlement {
             lease: job.lease,
             verdict: Verdict::Ack,
@@ -87,19 +98,23 @@ pub(crate) async fn a_place_is_only_kept_while_a_job_is_ready_or_running(h: &dyn
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     group(&b, "a", 1, 1).delay(FAR).await.expect("enqueue");
     group(&b, "a", 4, 1).await.expect("enqueue");
     let client = b.client();
     let next = async || take_exactly(&client, 1).await.remove(0);
+
     let first = next().await;
     client.release(&first.lease, Duration::ZERO).await;
     client.expire(&[next().await]).await;
     let again = next().await;
     promise!(again.lease.id == first.lease.id, "a released or recovered job keeps its place"; "{again:?}");
+
     client.retry(&again.lease, FAR).await;
     client.release(&next().await.lease, FAR).await;
     client.dead_letter(&next().await.lease).await;
     let last = next().await;
+
     let Some(admin) = client.inspect() else {
         return;
     };
@@ -108,6 +123,7 @@ pub(crate) async fn a_place_is_only_kept_while_a_job_is_ready_or_running(h: &dyn
         .await
         .expect("requeue");
     client.finds_nothing("a requeued job needs a place").await;
+
     client.ack(&last.lease).await;
     client.ack(&next().await.lease).await;
     client.holds("only scheduled jobs", [0, 3, 0, 0]).await;
@@ -117,6 +133,7 @@ pub(crate) async fn jobs_that_become_due_ask_for_a_place(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     let client = b.client();
     for priority in Priority::ALL {
         group(&b, "a", 2, 2)
@@ -126,12 +143,14 @@ pub(crate) async fn jobs_that_become_due_ask_for_a_place(h: &dyn Harness) {
             .expect("enqueue");
     }
     client.holds("the jobs as due", [6, 0, 0, 0]).await;
+
     for _ in 0..3 {
         for job in take_exactly(&client, 2).await {
             promise!((job.attempt, job.lost) == (1, 0), "waiting for a place is no attempt"; "{job:?}");
             client.ack(&job.lease).await;
         }
     }
+
     client.is_over(0).await;
 }
 
@@ -139,10 +158,12 @@ pub(crate) async fn a_new_concurrency_applies_to_later_jobs(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     let client = b.client();
     for (count, concurrency) in [(3, 3), (2, 1), (2, 2)] {
         group(&b, "a", count, concurrency).await.expect("enqueue");
     }
+
     for job in take_exactly(&client, 3).await {
         client.ack(&job.lease).await;
     }
@@ -152,6 +173,7 @@ pub(crate) async fn a_new_concurrency_applies_to_later_jobs(h: &dyn Harness) {
     for job in client.take(1).await {
         client.ack(&job.lease).await;
     }
+
     take_exactly(&client, 2).await;
 }
 
@@ -163,18 +185,21 @@ pub(crate) async fn cancelled_and_purged_jobs_free_their_places(h: &dyn Harness)
     let Some(admin) = client.inspect() else {
         return not_applicable("the backend cannot remove jobs");
     };
+
     let jobs = group(&b, "a", 6, 2).await.expect("enqueue");
-    // A blocked one, and one with a place.
+    // Removes a blocked job, and then a job that has a place.
     for at in [2, 0] {
         admin
             .remove(&client.queue, jobs[at].id())
             .await
             .expect("remove");
     }
+
     let running = take_exactly(&client, 2).await;
     client.ack(&running[0].lease).await;
     let purged = admin.purge(&client.queue).await.expect("purge");
     promise!(purged == 2, "a purge deletes the ready and the blocked job"; "it deleted {purged}");
+
     group(&b, "a", 3, 2).await.expect("enqueue");
     take_exactly(&client, 1).await;
 }
@@ -186,11 +211,13 @@ pub(crate) async fn moved_jobs_keep_their_group_and_priority(h: &dyn Harness) {
     if b.driver.transfer().is_none() {
         return not_applicable("the backend cannot move jobs");
     }
+
     group(&b, "a", 5, 2).await.expect("enqueue");
     group(&b, "b", 3, 1)
         .priority(Priority::High)
         .await
         .expect("enqueue");
+
     let own = b.queue();
     let other = Queue::new(MemoryDriver::new());
     for (from, to) in [(&own, &other), (&other, &own)] {
@@ -202,6 +229,7 @@ pub(crate) async fn moved_jobs_keep_their_group_and_priority(h: &dyn Harness) {
             .expect("move");
         promise!(report.jobs == 8, "all 8 jobs move once"; "{report:?}");
     }
+
     let order = tags(&take_exactly(&b.client(), 3).await);
     promise!(order == "baa", "the job with high priority is first"; "{order}");
 }
@@ -210,10 +238,12 @@ pub(crate) async fn workers_and_producers_together_keep_the_concurrency(h: &dyn 
     let Some(b) = Bench::with(h, Feature::GroupLimits).await else {
         return;
     };
+
     let mut workers = Vec::new();
     for _ in 0..3 {
         workers.push(b.worker_on(b.another().await.driver, |worker| worker.concurrency(4)));
     }
+
     let produce = async |key: &str| {
         for n in 0..6 {
             let acts = [Act::snooze(RESOLUTION), Act::work(RESOLUTION * 5)];
@@ -228,6 +258,7 @@ pub(crate) async fn workers_and_producers_together_keep_the_concurrency(h: &dyn 
     };
     join_all(["a1", "a2", "b1", "b2"].map(produce)).await;
     b.records.ended(36, b.patience()).await;
+
     let runs = b.records.runs();
     for run in &runs {
         let beside = runs.iter().filter(|other| {
@@ -237,6 +268,7 @@ pub(crate) async fn workers_and_producers_together_keep_the_concurrency(h: &dyn 
         let count = beside.count();
         promise!(count <= 2, "at most 2 jobs of a group run at once"; "{count} at the start of {}", run.tag);
     }
+
     for worker in workers {
         worker.stop(b.patience()).await;
     }
@@ -249,9 +281,11 @@ pub(crate) async fn a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate(h: &
     if b.driver.state().is_none() {
         return not_applicable("the backend has no state store");
     }
+
     let jobs = (0..5).map(|_| Probe::new("a", [Act::snooze(FAR)]));
     let jobs = b.queue().enqueue_all(jobs).group("a").group_concurrency(2);
     jobs.group_rate("100/s").await.expect("enqueue");
+
     let worker = b.worker(|worker| worker);
     b.client()
         .holds("that all jobs have run and snooze", [0, 5, 0, 0])
@@ -266,6 +300,7 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
     if b.driver.state().is_none() {
         return not_applicable("the backend has no state store");
     }
+
     group(&b, "slow", 9, 3)
         .group_rate("2/10m")
         .await
@@ -274,6 +309,7 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
         .group_rate("2/200ms")
         .await
         .expect("enqueue");
+
     let other = b.another().await;
     let began = Instant::now();
     let workers = [
@@ -281,12 +317,14 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
         b.worker_on(other.driver, |worker| worker),
     ];
     b.records.ended(8, b.patience()).await;
+
     b.client()
         .holds(
             "that only jobs with a place wait for the rate",
             [4, 3, 0, 0],
         )
         .await;
+
     for (n, run) in (0..).zip(b.records.of("fast")) {
         let after = run.started - began;
         let earliest = Duration::from_millis(n / 2 * 200);
@@ -296,6 +334,7 @@ pub(crate) async fn a_rate_holds_over_all_workers_and_only_for_its_group(h: &dyn
             "attempt {} after {after:?}", run.attempt
         );
     }
+
     for worker in workers {
         worker.stop(b.patience()).await;
     }

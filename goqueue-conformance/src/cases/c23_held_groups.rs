@@ -1,4 +1,6 @@
-//! Blocked jobs are told from those that could start, and groups can be listed and held.
+//! Blocked jobs are counted separately from jobs that could start, and groups can be listed and held.
+//!
+//! A group has as many *places* as its concurrency. A *parked* job was released with a delay and keeps its place.
 
 use std::time::Duration;
 
@@ -25,6 +27,7 @@ async fn bench(h: &dyn Harness) -> Option<Bench<'_>> {
     if shows && b.driver.routing_for(Feature::GroupLimits).is_some() {
         return Some(b);
     }
+
     let queue = b.queue();
     let results = [
         queue.hold_group(QUEUE, "a", FAR).await,
@@ -33,11 +36,13 @@ async fn bench(h: &dyn Harness) -> Option<Bench<'_>> {
     ];
     let is_refused = |result| matches!(result, &Err(Error::Unsupported { .. }));
     promise!(results.iter().all(is_refused), "groups are neither held nor listed"; "{results:?}");
+
     if !shows && b.driver.inspect().is_some() {
         b.job("a").await.expect("enqueue");
         let backlog = queue.backlog(QUEUE).await.expect("count");
         promise!(backlog.is_estimate, "the counts are marked as estimates"; "{backlog:?}");
     }
+
     None
 }
 
@@ -61,6 +66,7 @@ async fn counts(b: &Bench<'_>, expected: [u64; 5]) {
 pub(crate) async fn ready_jobs_are_counted_by_what_blocks_them(h: &dyn Harness) {
     let Some(b) = bench(h).await else { return };
     counts(&b, [0; 5]).await;
+
     group(&b, ODD, 7, 2).await.expect("enqueue");
     let urgent = group(&b, "b", 4, 3).priority(Priority::High);
     urgent.await.expect("enqueue");
@@ -72,13 +78,16 @@ pub(crate) async fn ready_jobs_are_counted_by_what_blocks_them(h: &dyn Harness) 
         .expect("enqueue");
     b.jobs("plain", 5).await.expect("enqueue");
     counts(&b, [11, 0, 3, 6, 0]).await;
+
     let queue = b.queue();
     for (key, startable) in [(ODD, 9), ("b", 6)] {
         queue.hold_group(QUEUE, key, FAR).await.expect("hold");
         counts(&b, [startable, 0, 3, 17 - startable, 0]).await;
     }
+
     queue.pause(QUEUE).await.expect("pause");
     counts(&b, [0, 0, 3, 11, 6]).await;
+
     b.client().take(11).await;
     counts(&b, [0, 11, 3, 6, 0]).await;
 }
@@ -87,11 +96,13 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
     let Some(b) = bench(h).await else { return };
     let queue = b.queue();
     let client = b.client();
+
     let why = async |id| {
         let mut reasons = queue.why_waiting(QUEUE, id).await.expect("look up")?;
         reasons.retain(|one| *one != Reason::NoWorker);
         Some(reasons)
     };
+
     let rated = group(&b, ODD, 2, 1).group_rate("1/h");
     let grouped = rated.await.expect("enqueue");
     let ordered = b.jobs("k", 2).ordering_key("k").await.expect("enqueue");
@@ -99,6 +110,7 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
         let found = why(id).await;
         promise!(found == Some(Vec::new()), "a first job only lacks a worker"; "{found:?}");
     }
+
     for job in client.take(2).await {
         if job.lease.id == grouped[0].id() {
             client.release(&job.lease.with_place(), FAR).await
@@ -106,6 +118,7 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
             client.retry(&job.lease, FAR).await
         }
     }
+
     let mut found = Vec::new();
     for job in grouped.iter().chain(&ordered) {
         found.extend(why(job.id()).await.into_iter().flatten());
@@ -119,6 +132,7 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
         ] if group == ODD && job.is_none_or(|job| job == ordered[0].id())),
         "the jobs wait for the rate, a place, a retry and the key"; "{found:?}"
     );
+
     let missing = why(JobId::new()).await;
     promise!(missing.is_none(), "a job that does not exist has no reason"; "{missing:?}");
 }
@@ -126,6 +140,7 @@ pub(crate) async fn a_waiting_job_has_its_reason(h: &dyn Harness) {
 pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
     let Some(b) = bench(h).await else { return };
     let queue = b.queue();
+
     group(&b, "running", 3, 3).await.expect("enqueue");
     b.client().take(3).await;
     group(&b, ODD, 9, 2)
@@ -134,7 +149,8 @@ pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
         .expect("enqueue");
     b.jobs("d", 4).group("default").await.expect("enqueue");
     group(&b, "small", 1, 1).await.expect("enqueue");
-    // The name of this queue begins with that of the other.
+
+    // This group must not be listed, although the name of its queue begins with `QUEUE`.
     let other = group(&b, "other", 20, 1).queue(format!("{QUEUE}-2"));
     other.await.expect("enqueue");
     queue.hold_group(QUEUE, "held", None).await.expect("hold");
@@ -152,6 +168,7 @@ pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
             one.hold.is_some(),
         )
     }));
+
     let expected = [
         (ODD, 2, 7, Some(2), Some("5/s"), false),
         ("default", 4, 0, Some(100), None, false),
@@ -159,6 +176,7 @@ pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
         ("held", 0, 0, None, None, true),
     ];
     promise!(lines == expected && found.is_complete, "the three largest groups and the held one"; "{found:?}");
+
     for listed in &found.groups {
         let one = queue.group(QUEUE, &listed.key).await.expect("read");
         promise!(one == *listed, "a group is read as it is listed"; "{one:?}");
@@ -168,9 +186,11 @@ pub(crate) async fn the_largest_groups_are_listed(h: &dyn Harness) {
 pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harness) {
     const LARGE: u64 = QuickStats::LIMIT + 100;
     const SMALL: u64 = 520;
+
     let Some(b) = bench(h).await else { return };
     let queue = b.queue();
     let client = b.client();
+
     group(&b, "large", LARGE as usize, 2)
         .await
         .expect("enqueue");
@@ -179,6 +199,7 @@ pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harnes
     for jobs in small.chunks(b.can().batch.jobs) {
         client.push_all(jobs.to_vec()).await;
     }
+
     let backlog = queue.backlog(QUEUE).await.expect("count");
     let blocked = backlog.waiting.group;
     let exact = LARGE - 2;
@@ -187,6 +208,7 @@ pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harnes
             && (blocked == exact || (backlog.is_estimate && blocked >= QuickStats::LIMIT)),
         "the startable jobs are counted, and the blocked ones at least estimated"; "{backlog:?}"
     );
+
     let found = queue.groups(QUEUE, 2).await.expect("list");
     let first = &found.groups[0];
     promise!(
@@ -197,22 +219,27 @@ pub(crate) async fn a_large_group_is_counted_and_found_among_many(h: &dyn Harnes
 
 pub(crate) async fn a_parked_job_keeps_its_place_until_its_group_is_woken(h: &dyn Harness) {
     const PARKED: Duration = Duration::from_secs(59);
+
     let Some(b) = bench(h).await else { return };
     let client = b.client();
+
     let low = group(&b, "a", 1, 2).priority(Priority::Low);
     low.await.expect("enqueue");
     group(&b, "a", 4, 2).await.expect("enqueue");
     group(&b, "b", 2, 1).await.expect("enqueue");
     group(&b, "a", 1, 2).delay(PARKED).await.expect("enqueue");
-    // More than one call of a driver may read, all due before the parked jobs.
+
+    // These are more jobs than a driver may read in one call, and all are due before the parked jobs.
     let later = b
         .queue()
         .enqueue_all(vec![Probe::succeeding("later"); 1_100]);
     later.delay(PARKED).await.expect("enqueue");
+
     for job in client.take(3).await {
         client.release(&job.lease.with_place(), PARKED).await;
     }
     client.finds_nothing("parked jobs keep their places").await;
+
     b.queue().resume_group(QUEUE, "a").await.expect("resume");
     for job in client.take(2).await {
         promise!(job.attempt == 1, "waiting for a hold does not count as an attempt"; "{job:?}");
@@ -231,11 +258,13 @@ pub(crate) async fn a_held_group_waits_while_the_others_run(h: &dyn Harness) {
     queue.hold_group(QUEUE, "held", None).await.expect("hold");
     group(&b, "held", 30, 3).await.expect("enqueue");
     group(&b, "free", 10, 3).await.expect("enqueue");
+
     let workers = [
         b.worker(|worker| worker),
         b.worker_on(b.another().await.driver, |worker| worker),
     ];
     b.records.ended(10, b.patience()).await;
+
     let parked = "that only the jobs with a place were delivered";
     b.client().holds(parked, [27, 3, 0, 0]).await;
     let early = b.records.of("held").len();
@@ -245,6 +274,7 @@ pub(crate) async fn a_held_group_waits_while_the_others_run(h: &dyn Harness) {
     b.records.ended(40, b.patience()).await;
     let attempts = b.records.attempts("held");
     promise!(was_held && attempts == [1; 30], "after the resume each job runs its first attempt"; "{attempts:?}");
+
     for worker in workers {
         worker.stop(b.patience()).await;
     }

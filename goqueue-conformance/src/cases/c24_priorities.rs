@@ -29,8 +29,10 @@ pub(crate) async fn priorities_are_served_16_to_4_to_1(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::Priorities).await else {
         return;
     };
+
     fill(&b, 42).await;
     let client = b.client();
+
     for most in [1, 21] {
         let mut order = String::new();
         while order.len() < 21 {
@@ -39,6 +41,7 @@ pub(crate) async fn priorities_are_served_16_to_4_to_1(h: &dyn Harness) {
         let counts = ["h", "n", "l"].map(|tag| order.matches(tag).count());
         promise!(counts == [16, 4, 1], "21 jobs are 16 : 4 : 1, taken {most} at a time"; "{order}");
     }
+
     let rest = client.reserve(100).await.len();
     promise!(rest == 84, "the share of an empty priority goes to the others"; "{rest} of 84 jobs");
 }
@@ -47,10 +50,12 @@ pub(crate) async fn strict_priorities_are_served_in_order(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::Priorities).await else {
         return;
     };
+
     fill(&b, 5).await;
     let worker = b.worker(|worker| worker.concurrency(1).strict_priorities());
     b.records.ended(15, b.patience()).await;
     worker.stop(b.patience()).await;
+
     let order = b.records.tags().concat();
     promise!(order == "hhhhhnnnnnlllll", "each priority is emptied before the next"; "{order}");
 }
@@ -59,26 +64,31 @@ pub(crate) async fn a_job_keeps_its_priority(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::Priorities).await else {
         return;
     };
+
     b.jobs("n", 20).await.expect("enqueue");
     b.job("h")
         .priority(High)
         .delay(RESOLUTION)
         .await
         .expect("enqueue");
+
     let client = b.client();
     let overtake = async |what: &str| {
         client
             .counts("no scheduled job", |stats| stats.scheduled == 0)
             .await;
+
         let other = b.another().await;
         // A new connection polls the priorities at once, and a shared one within a second.
         if std::ptr::eq(other.driver.dispatcher(), b.driver.dispatcher()) {
             b.elapse(Duration::from_secs(1)).await;
         }
+
         let jobs = other.take(2).await;
         promise!(tags(&jobs).starts_with('h'), "a {what} job overtakes the backlog"; "{}", tags(&jobs));
         jobs[0].clone()
     };
+
     client
         .retry(&overtake("delayed").await.lease, RESOLUTION)
         .await;
@@ -87,6 +97,7 @@ pub(crate) async fn a_job_keeps_its_priority(h: &dyn Harness) {
         .await;
     client.expire(&[overtake("released").await]).await;
     client.dead_letter(&overtake("recovered").await.lease).await;
+
     if let Some(admin) = client.inspect() {
         admin
             .requeue_dead(&client.queue, Selection::All)
@@ -104,6 +115,7 @@ pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
     let Some(admin) = client.inspect() else {
         return not_applicable("the backend has no counts");
     };
+
     b.job("l")
         .priority(Low)
         .ordering_key("o")
@@ -115,6 +127,7 @@ pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
         .ordering_key("o")
         .await
         .expect("enqueue");
+
     let again = b
         .job("again")
         .priority(High)
@@ -122,12 +135,14 @@ pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
         .await
         .expect("enqueue");
     promise!(again.is_duplicate(), "a unique key holds for all priorities"; "{again:?}");
+
     b.job("later")
         .priority(High)
         .delay(FAR)
         .await
         .expect("enqueue");
     b.elapse(RESOLUTION * 2).await;
+
     let exact = admin.stats(&client.queue).await.expect("stats");
     for stats in [
         exact,
@@ -138,17 +153,20 @@ pub(crate) async fn keys_and_counts_belong_to_the_queue(h: &dyn Harness) {
             .is_some_and(|age| (RESOLUTION..FAR).contains(&age));
         promise!((stats.ready, stats.scheduled) == (2, 1) && is_recent, "2 jobs are ready since their push"; "{stats:?}");
     }
+
     let page = admin
         .peek(&client.queue, JobState::Ready, PageRequest::first(9))
         .await
         .expect("peek");
     promise!(page.items.len() == 2, "both are listed"; "{page:?}");
+
     for tag in ["l", "h"] {
         let jobs = client.take(1).await;
         promise!(tags(&jobs) == tag, "an ordering key holds for all priorities"; "{}", tags(&jobs));
         client.finds_nothing("the other jobs have to wait").await;
         client.ack(&jobs[0].lease).await;
     }
+
     fill(&b, 1).await;
     admin.purge(&client.queue).await.expect("purge");
     client.is_over(0).await;
@@ -158,6 +176,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
     let Some(b) = Bench::with(h, Feature::Priorities).await else {
         return;
     };
+
     b.jobs("l", 25).priority(Low).await.expect("enqueue");
     b.job("n").await.expect("enqueue");
     for first in [
@@ -166,7 +185,8 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
     ] {
         first.priority(High).await.expect("enqueue");
     }
-    // The tag is the priority that the job has in the end.
+
+    // Each row has a job, its priority, the priority of its duplicate, and the expected priority. The tags `h` and `n` name the expected priority.
     let jobs = [
         (b.job("h"), Low, High, High),
         (b.job("h"), Normal, High, High),
@@ -182,6 +202,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
         ),
         (b.job("later").delay(FAR), Low, High, High),
     ];
+
     let client = b.client();
     for (key, (job, first, second, expected)) in jobs.into_iter().enumerate() {
         let id = job
@@ -190,6 +211,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
             .await
             .expect("enqueue")
             .id();
+
         let again = b
             .job("again")
             .unique_by(key)
@@ -197,6 +219,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
             .await
             .expect("enqueue");
         promise!(again == Enqueued::Duplicate(id), "the waiting job keeps its key"; "{again:?}");
+
         if let Some(admin) = b.driver.inspect() {
             let found = admin
                 .job(&client.queue, id)
@@ -207,6 +230,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
             promise!(priority == expected, "job {key} has the higher of {first} and {second}"; "{priority}");
         }
     }
+
     let take = async |priority| {
         let routing = b.driver.routing().expect("priorities");
         routing.ready_priorities(&client.queue).await.expect("sort");
@@ -214,6 +238,7 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
         request.priority = Some(priority);
         b.driver.claim(request).await.expect("claim").remove(0).jobs
     };
+
     for (priority, expected) in [(High, "hhhhh"), (High, "blockedblocked"), (Normal, "nnn")] {
         let jobs = take(priority).await;
         promise!(tags(&jobs) == expected, "the ready jobs with {priority} priority are {expected}"; "{}", tags(&jobs));
@@ -230,23 +255,28 @@ pub(crate) async fn each_priority_is_listed_in_the_order_of_its_runs(h: &dyn Har
     if b.can().inspect != InspectCapability::Full {
         return not_applicable("the backend cannot list jobs");
     }
+
     for priority in [Low, Normal, High].repeat(4) {
         b.job("job").priority(priority).await.expect("enqueue");
     }
+
     let mut listed = Vec::new();
     let mut after = None;
     loop {
         let page = b.queue().jobs().page(PageRequest { limit: 5, after }).await;
         let page = page.expect("list");
         listed.extend(page.items.iter().filter_map(|job| job.envelope().cloned()));
+
         after = page.next;
         if after.is_none() {
             break;
         }
     }
+
     let claimed = b.client().take(12).await;
     let decoded = claimed.iter().map(|job| Envelope::decode(&job.body));
     let claimed = Vec::from_iter(decoded.flatten());
+
     for priority in [High, Normal, Low] {
         let [listed, claimed] = [&listed, &claimed].map(|jobs| {
             let own = jobs.iter().filter(|job| job.priority == priority);

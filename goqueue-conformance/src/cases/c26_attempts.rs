@@ -31,6 +31,7 @@ impl Handler for Pauses {
             notes.add("attempt");
             (notes.count("attempt") > 1).then_some(()).ok_or("down")
         };
+
         let step = cx.step_with("send").retry(RetryPolicy::constant(FAR));
         step.attempts(2).run(attempt).await?;
         notes.add("sent");
@@ -43,16 +44,19 @@ pub(crate) async fn run_now_ends_the_pause_of_a_step(h: &dyn Harness) {
     if !is_supported(&p.b).await {
         return;
     }
+
     let worker = p.worker_on(Arc::clone(&p.b.driver), |w| w.register::<Pauses>());
     let enqueued = p.queue.enqueue(Pauses).max_attempts(1).await;
     let id = enqueued.expect("the job is stored").id();
     until_suspended(&p, &worker, id).await;
+
     // The worker may still be putting the job back.
     p.b.until("the job becomes due", async || {
         let is_due = p.queue.job(QUEUE, id).run_now().await;
         is_due.expect("the job can be run now")
     })
     .await;
+
     p.until_noted("sent").await;
     let attempts = p.notes.count("attempt");
     promise!(attempts == 2, "the step has two attempts"; "it had {attempts}");

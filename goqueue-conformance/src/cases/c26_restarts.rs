@@ -37,9 +37,11 @@ impl Handler for Phoenix {
             Ok::<_, JobError>(())
         };
         cx.step("note", note).await?;
+
         if cx.attempt() == 1 {
             return Err("once".into());
         }
+
         cx.sleep("nap", Duration::from_millis(10)).await?;
         match self.life {
             3 => Ok(()),
@@ -54,6 +56,7 @@ impl Handler for Phoenix {
 pub(crate) async fn a_job_that_starts_afresh_keeps_its_id_and_its_place(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
     let has_keys = p.b.can().ordering && p.b.can().unique == UniqueCapability::Exact;
+
     let text = String::new();
     let mut job = p.queue.enqueue(Phoenix { life: 1, text }).max_attempts(2);
     let mut next = p.queue.enqueue(Part::Note("next".into()));
@@ -62,22 +65,26 @@ pub(crate) async fn a_job_that_starts_afresh_keeps_its_id_and_its_place(h: &dyn 
         job = job.priority(Priority::High);
         next = next.ordering_key("key");
     }
+
     let id = match job.await {
         Ok(enqueued) => enqueued.id(),
         Err(Error::Unsupported { .. }) => return not_applicable("the backend has no priorities"),
         Err(error) => panic!("the job is stored: {error}"),
     };
     next.await.expect("the job is stored");
+
     let worker = p.worker_on(p.b.driver.clone(), |worker| worker.register::<Phoenix>());
     let has_ended = async || {
         let mut runs = worker.metrics().into_iter();
         runs.any(|run| run.id == id && run.outcome.is_final())
     };
     p.b.until("the job ends", has_ended).await;
+
     let is_refusal = |error: String| error.contains("does not support restart_with");
     if (worker.metrics().into_iter()).any(|run| run.error.is_some_and(is_refusal)) {
         return not_applicable("the driver refuses to restart a job");
     }
+
     p.until_noted("next").await;
     let mut notes = p.notes.all();
     if !has_keys {

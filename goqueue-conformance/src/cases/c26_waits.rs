@@ -66,6 +66,7 @@ impl Handler for Waiter {
                 Ok::<_, JobError>(())
             })
         };
+
         if let Self::ListensLater(key) = &self {
             let until_sent = || async {
                 notes.add("in the step");
@@ -76,6 +77,7 @@ impl Handler for Waiter {
             };
             cx.step("work", until_sent).await?;
         }
+
         match self {
             Self::Sleeps(time) => {
                 note("before").await?;
@@ -113,6 +115,7 @@ impl Handler for Waiter {
                         Ok::<_, JobError>(name)
                     })
                 };
+
                 let steps = Vec::from_iter((0..64).map(|at| step(at.to_string())));
                 let mut results = stream::iter(steps).buffer_unordered(32);
                 while let Some(name) = results.next().await {
@@ -133,6 +136,7 @@ impl Handler for Waiter {
                 note("after").await?;
             }
         }
+
         Ok(())
     }
 }
@@ -168,8 +172,10 @@ pub(super) async fn parts(h: &dyn Harness) -> Option<Parts<'_>> {
     if p.b.can().release_without_attempt {
         return Some(p);
     }
+
     enqueue(&p, Waiter::Sleeps(FAR)).await;
     let run = worker(&p).reported(1, p.b.patience()).await.remove(0);
+
     let is_named = run
         .error
         .as_ref()
@@ -198,6 +204,7 @@ async fn child_of(p: &Parts<'_>, parent: JobId) -> JobId {
         child.is_some()
     })
     .await;
+
     child.expect("it was found")
 }
 
@@ -206,7 +213,8 @@ pub(crate) async fn sleeping_jobs_hold_no_slot_and_spend_no_attempt(h: &dyn Harn
     let count = p.size(1_000, 10) as usize;
     let began = Instant::now();
     let time = Duration::from_secs(if p.b.timing.is_virtual { 3600 } else { 2 });
-    // This one outlasts the case.
+
+    // This job sleeps beyond the end of the case.
     enqueue(&p, Waiter::Sleeps(time + FAR)).await;
     let jobs = p
         .queue
@@ -216,13 +224,16 @@ pub(crate) async fn sleeping_jobs_hold_no_slot_and_spend_no_attempt(h: &dyn Harn
         .enqueue(Part::Note("plain".into()))
         .await
         .expect("the job is stored");
+
     let _worker = worker(&p);
     p.until_noted("plain").await;
+
     if p.b.timing.is_virtual {
         p.b.elapse(time - p.b.patience()).await;
     }
     p.until_noted("after").await;
     promise!(began.elapsed() + RESOLUTION >= time, "no job wakes before {time:?}"; "one did after {:?}", began.elapsed());
+
     p.b.until("all jobs wake", async || p.notes.count("after") >= count)
         .await;
     let steps = ["before", "after"].map(|step| p.notes.count(step));
@@ -232,6 +243,7 @@ pub(crate) async fn sleeping_jobs_hold_no_slot_and_spend_no_attempt(h: &dyn Harn
 pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
     let worker = worker(&p);
+
     let send = async |key: &str, value: u32| {
         let is_first = p
             .queue
@@ -241,6 +253,7 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
         p.notes.add(format!("sent {key}"));
         is_first
     };
+
     let received = async |key: &str, jobs| {
         let since = Instant::now();
         let note = format!("{key}: Some(1)");
@@ -248,9 +261,11 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
             p.notes.count(&note) == jobs
         })
         .await;
+
         let time = since.elapsed();
         promise!(!p.b.timing.is_virtual || time <= Duration::from_secs(2), "`{key}` is received within 2 s"; "it took {time:?}");
     };
+
     let are_first = [send("early", 1).await, send("early", 2).await];
     promise!(are_first == [true, false], "the first value wins"; "{are_first:?}");
     enqueue(&p, Waiter::Listens("early".into())).await;
@@ -261,7 +276,7 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
     send("during", 1).await;
     received("during", 1).await;
 
-    // More waiters than a first page has.
+    // More jobs wait than fit on the first page of waiters.
     for _ in 0..6 {
         let id = enqueue(&p, Waiter::Listens("late".into())).await;
         until_suspended(&p, &worker, id).await;
@@ -273,27 +288,32 @@ pub(crate) async fn a_signal_is_received_whenever_it_is_sent(h: &dyn Harness) {
 pub(crate) async fn a_signal_survives_a_crash_of_its_sender(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
     let worker = worker(&p);
+
     let mut owed = Vec::new();
     for calls in 1.. {
         let key = format!("after {calls} calls");
         let id = enqueue(&p, Waiter::Listens(key.clone())).await;
         until_suspended(&p, &worker, id).await;
-        // With `state.url`, only the calls of that backend matter.
+
+        // With `state.url`, only the calls to the state store matter.
         let line = FaultyDriver::new(p.store());
         let faults = line.faults();
         let sender = p.queue.with_state(Arc::new(line));
         faults.cut_after(calls);
         let _ = sender.signal(&key, 1).await;
+
         // A signal is stored even if the reply to that call is lost.
         let stored = p.queue.state_store().expect("there is a store");
         let stored = stored.read(vec![RecordKey::new("signal", &key)]).await;
         if stored.expect("the signal can be read")[0].is_some() {
             owed.push(format!("{key}: Some(1)"));
         }
+
         if !faults.is_cut() {
             break;
         }
     }
+
     promise!(owed.len() > 2, "the signal is stored before the last calls of its sender"; "{owed:?}");
     for note in owed {
         p.until_noted(&note).await;
@@ -304,6 +324,7 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
     // The job is settled with the sixth call, or a little later if the worker polls in between.
     let names = Vec::from_iter((1..=9).map(|calls| (calls, format!("crash-{calls}"))));
+
     let crash = async |(calls, name): &(usize, String)| {
         let line = Arc::new(OnceLock::<FaultControl>::new());
         let faults = Arc::clone(&line);
@@ -311,6 +332,7 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
         let calls = *calls;
         let key = name.clone();
         let notes = p.notes.clone();
+
         // The worst time for a signal: the job has found none, and is not back in its queue yet.
         let layer = from_fn(move |request, next: Next| {
             let faults = Arc::clone(&faults);
@@ -325,9 +347,11 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
                 answer
             }
         });
+
         let worker =
             p.b.killable(|driver| worker_on(&p, driver, |w| w.queue(name, 1).layer(layer)));
         line.get_or_init(|| worker.line.clone());
+
         let job = p.queue.enqueue(Waiter::Listens(name.clone()));
         job.queue(name).await.expect("the job is stored");
         p.b.until("the worker makes its calls", async || worker.line.is_cut())
@@ -335,6 +359,7 @@ pub(crate) async fn a_signal_survives_a_crash_of_the_worker(h: &dyn Harness) {
         p.until_noted(&format!("sent {name}")).await;
         worker.kill().await;
     };
+
     join_all(names.iter().map(crash)).await;
     let _worker = worker_on(&p, Arc::clone(&p.b.driver), |w| {
         names.iter().fold(w, |w, (_, name)| w.queue(name, 1))
@@ -348,6 +373,7 @@ pub(crate) async fn every_end_of_a_child_reaches_its_parent(h: &dyn Harness) {
     let Some(p) = parts(h).await else { return };
     let [cancelled, purged] = OTHER_QUEUES;
     let worker = worker(&p);
+
     for (child, end) in [
         (sum(7), "Ok(7)"),
         (Part::Broken, "dead: broken"),
@@ -356,11 +382,13 @@ pub(crate) async fn every_end_of_a_child_reaches_its_parent(h: &dyn Harness) {
         enqueue(&p, Waiter::Calls(QUEUE.into(), child)).await;
         p.until_noted(end).await;
     }
+
     let ends = async |count| {
         let is_noted = async || p.notes.count("Err(Some(Cancelled))") == count;
         p.b.until("the parent learns that its child is cancelled", is_noted)
             .await;
     };
+
     let can_purge = p.b.can().inspect != InspectCapability::None;
     if can_purge {
         let parent = enqueue(&p, Waiter::Calls(purged.into(), sum(1))).await;
@@ -376,10 +404,12 @@ pub(crate) async fn every_end_of_a_child_reaches_its_parent(h: &dyn Harness) {
     let parent = enqueue(&p, Waiter::Calls(cancelled.into(), sum(2))).await;
     let child = p.queue.job(cancelled, child_of(&p, parent).await);
     child.cancel().await.expect("the child can be cancelled");
-    // Where it cannot be removed, a worker has to come to it.
+
+    // If the backend cannot remove the child, a worker has to reserve the child to end it.
     let _other = (p.b.can().inspect != InspectCapability::Full)
         .then(|| worker_on(&p, Arc::clone(&p.b.driver), |w| w.queue(cancelled, 1)));
     ends(1 + usize::from(can_purge)).await;
+
     let runs = ["sum 7", "sum 1", "sum 2"].map(|note| p.notes.count(note));
     promise!(runs == [1, 0, 0], "a child runs once, unless it is removed"; "{runs:?} runs");
 }
@@ -399,11 +429,13 @@ pub(crate) async fn cancelling_a_parent_cancels_its_children(h: &dyn Harness) {
     let parent = enqueue(&p, Waiter::Calls(QUEUE.into(), Part::Hang)).await;
     let child = child_of(&p, parent).await;
     p.until_noted(&format!("hangs {child}")).await;
+
     p.queue
         .job(QUEUE, parent)
         .cancel()
         .await
         .expect("the parent can be cancelled");
+
     p.b.until("the running child is cancelled", async || {
         let mut runs = worker.metrics().into_iter();
         runs.any(|run| (run.id, run.outcome) == (child, JobOutcome::Cancelled))
@@ -416,14 +448,16 @@ pub(crate) async fn the_key_of_a_child_is_free_when_its_call_returns(h: &dyn Har
     if p.b.can().unique != UniqueCapability::Exact {
         return not_applicable("the backend does not free unique keys");
     }
+
     enqueue(&p, Waiter::Repeats).await;
-    // The parent runs on another worker while this one settles its child.
+    // The parent runs on the other worker while the slow worker settles the child.
     let slow = FaultyDriver::new(Arc::clone(&p.b.driver));
     slow.faults().slow(Op::Settle, Duration::from_millis(50));
     let _workers = [
         worker_on(&p, Arc::new(slow), |w| w.concurrency(2)),
         worker(&p),
     ];
+
     p.until_noted("repeated").await;
 }
 
@@ -441,18 +475,22 @@ pub(crate) async fn each_message_goes_to_one_call_in_the_order_of_sending(h: &dy
         let message = p.queue.send("key", number).id(id.to_string());
         message.await.expect("the message is sent")
     };
+
     let mut are_new = vec![send(1, 1).await, send(1, 1).await];
     let _worker = worker_on(&p, Arc::clone(&p.b.driver), |w| w.concurrency(3));
     for _ in 0..3 {
         enqueue(&p, Waiter::Reads("key".into())).await;
     }
+
     for number in 2..24 {
         send(if number <= 20 { number } else { 0 }, number).await;
     }
     p.b.until("all jobs end", async || p.notes.all().len() == 3)
         .await;
+
     are_new.push(send(1, 1).await);
     promise!(are_new == [true, false, false], "an id is sent once"; "{are_new:?}");
+
     let parse = |note: &String| {
         serde_json::from_str::<Vec<u32>>(&note["read ".len()..]).expect("it is a list")
     };
@@ -467,6 +505,7 @@ pub(crate) async fn retrying_a_parent_takes_up_its_dead_child(h: &dyn Harness) {
     if p.b.can().inspect == InspectCapability::None {
         return not_applicable("the backend cannot retry dead letters");
     }
+
     let parent = enqueue(&p, Waiter::Fails).await;
     let worker = worker(&p);
     p.b.until("the parent and its child are dead", async || {
@@ -476,6 +515,7 @@ pub(crate) async fn retrying_a_parent_takes_up_its_dead_child(h: &dyn Harness) {
             == 2
     })
     .await;
+
     p.notes.add("fixed");
     let inspect = p
         .queue
@@ -485,6 +525,7 @@ pub(crate) async fn retrying_a_parent_takes_up_its_dead_child(h: &dyn Harness) {
         .requeue_dead(&queue_name(QUEUE), Selection::Ids(vec![parent]))
         .await;
     promise!(matches!(retried, Ok(1)), "the parent is retried"; "{retried:?}");
+
     p.until_noted("after").await;
     let notes = p.notes.all();
     promise!(notes == ["before", "fixed", "healed", "after"], "only the child is repeated"; "{notes:?}");

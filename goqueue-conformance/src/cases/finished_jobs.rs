@@ -102,6 +102,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
     let k = Kept::new(harness, None).await;
     let queue = &k.queue;
     let within = k.p.b.patience();
+
     let plain = k.enqueue("plain", [Act::Succeed]).await;
     let retried = k
         .enqueue("retried", [Act::Fail("once\0".into()), Act::Report(1)])
@@ -111,6 +112,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
         .await;
     let dead = k.enqueue("dead", [Act::Permanent("broken".into())]).await;
     let stopped = k.enqueue("stopped", [Act::UntilCancelled]).await;
+
     let mut ends = vec![
         (plain, "plain", Succeeded, &["succeeded"][..]),
         (retried, "retried", Succeeded, &["retried", "succeeded"]),
@@ -118,6 +120,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
         (dead, "dead", Dead, &["dead"]),
         (stopped, "stopped", Cancelled, &["cancelled"]),
     ];
+
     if k.can_look_up() {
         for tag in ["removed", "purged"] {
             let job = queue
@@ -132,6 +135,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
                 &[],
             ));
         }
+
         queue
             .job("idle", ends[5].0)
             .cancel()
@@ -143,6 +147,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
             .await
             .expect("a queue can be purged");
     }
+
     let worker = k.worker();
     k.p.b.records.started("stopped", 1, within).await;
     queue
@@ -159,6 +164,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
                 && job.payload.as_ref().is_some_and(|payload| payload.contains(tag)),
             "`{tag}` is {outcome} after {attempts:?}, with its tags and its payload"; "{job:?}"
         );
+
         let time = |offset| UNIX_EPOCH + Duration::from_millis(job.ended_at + offset);
         for (query, is_found) in [
             (queue.finished().tag(tag), true),
@@ -177,8 +183,10 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
             promise!(found.contains(id) == is_found, "whether `{tag}` is found is {is_found}"; "{found:?}");
         }
     }
+
     let all = ids(queue.finished().tag("all").limit(2)).await;
     promise!(all.len() == ends.len(), "the pages have each job once"; "{all:?}");
+
     let retried = k.job(retried).await;
     let dead = k.job(dead).await;
     promise!(
@@ -189,6 +197,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
         (dead.reason, dead.error.as_deref()) == (Some(DeadReason::Permanent), Some("broken")),
         "a dead job has its reason"; "{dead:?}"
     );
+
     let again = queue
         .enqueue_again(&k.job(plain).await)
         .expect("the payload is whole");
@@ -196,6 +205,7 @@ pub(crate) async fn each_kind_of_end_is_found_by_id_tag_name_and_time(harness: &
     worker.reported(7, within).await;
     let both = ids(queue.finished().tag("plain")).await;
     promise!(both == [again, plain], "a job that is run again is a new one with the same tags"; "{both:?}");
+
     worker.stop(within).await;
 }
 
@@ -204,10 +214,12 @@ pub(crate) async fn a_job_that_has_ended_twice_is_listed_once(harness: &dyn Harn
     if k.queue.inspect().is_err() {
         return not_applicable("the backend cannot list dead letters");
     }
+
     let id = k
         .enqueue("twice", [Act::Permanent("broken".into()), Act::Succeed])
         .await;
     k.work(1).await;
+
     let inspect = k.queue.inspect().expect("the backend has inspection");
     let name = queue_name(QUEUE);
     inspect
@@ -215,6 +227,7 @@ pub(crate) async fn a_job_that_has_ended_twice_is_listed_once(harness: &dyn Harn
         .await
         .expect("a dead letter can be requeued");
     k.work(1).await;
+
     let job = k.job(id).await;
     promise!(job.outcome == Succeeded && outcomes(&job) == ["dead", "succeeded"], "the later end counts"; "{job:?}");
     let all = ids(k.queue.finished().limit(1)).await;
@@ -229,6 +242,7 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
     if k.queue.inspect().is_err() {
         return not_applicable("the backend cannot list dead letters");
     }
+
     let queue = &k.queue;
     let mut made = Vec::new();
     for tag in ["customer:7", "customer:77"] {
@@ -242,17 +256,20 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
             .tag(tag)
             .await
             .expect("a job can be enqueued");
-        // Its member adds three more.
+
+        // The only member of this batch adds three more members.
         let batch = queue
             .batch("batch")
             .tag(tag)
             .on_end(Part::Discard)
             .enqueue_all([Part::Tree(1)])
             .await;
+
         let mut flow = queue.workflow("flow").tag(tag);
         let first = flow.add("first", Part::Broken).id();
         flow.add("second", Part::Discard).after(first);
         let flow = flow.enqueue().await.expect("a workflow can be enqueued");
+
         made.push((
             tracked.expect("a job can be enqueued").id(),
             batch.expect("a batch can be enqueued"),
@@ -260,6 +277,7 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
         ));
     }
     k.work(16).await;
+
     let later = queue.enqueue(Part::Discard).delay(FAR);
     let live = queue
         .batch("live")
@@ -280,6 +298,7 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
             "{expected:?} dead letters, finished jobs, batches and workflows are erased, and one batch is live"; "{e:?}"
         );
     }
+
     for ((tracked, batch, flow), is_kept) in made.iter().zip([false, true]) {
         let status = queue.job(QUEUE, *tracked).status().await;
         let batches = [batch.status().await, flow.status().await];
@@ -289,9 +308,11 @@ pub(crate) async fn erasing_a_tag_deletes_what_has_ended_and_reports_the_rest(
             "whether the result, the batch and the workflow are kept is {is_kept}"; "{status:?}, {batches:?}"
         );
     }
+
     let all = ids(queue.finished()).await;
     let other = ids(queue.finished().tag("customer:77")).await;
     promise!(all.len() == 8 && all == other, "only the jobs with the other tag are left"; "{all:?} and {other:?}");
+
     let other = queue.erase("customer:77").await;
     promise!(matches!(&other, Ok(e) if e.dead_letters == 2 && !e.has_live()), "their dead letters were left as well"; "{other:?}");
 }
@@ -302,9 +323,11 @@ pub(crate) async fn workers_delete_the_finished_jobs_beyond_their_number(harness
         .queue
         .enqueue_all((0..20).map(|n| Probe::succeeding(n.to_string())));
     jobs.tag("many").await.expect("jobs can be enqueued");
+
     let worker = k.worker();
     let within = k.p.b.patience();
     worker.reported(20, within).await;
+
     let are_left = async || ids(k.queue.finished().tag("many")).await.len() == 5;
     k.p.b
         .until("5 of 20 finished jobs are left", are_left)

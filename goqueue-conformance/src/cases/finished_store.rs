@@ -13,11 +13,12 @@ use crate::{check::promise, harness::Harness, tools::Bench};
 const TIME: u64 = 1_800_000_000_001;
 const END: u64 = (1 << 47) - 1;
 
-/// Returns the backend that keeps finished jobs: that under test, or another one as with `finished.url`.
+/// Returns the backend that keeps finished jobs: the backend under test, or a separate backend as with `finished.url`.
 pub(super) async fn keeper(b: &Bench<'_>) -> Arc<dyn Driver> {
     if b.driver.finished().is_some() {
         return Arc::clone(&b.driver);
     }
+
     let refused = b.queue().finished().await;
     promise!(matches!(refused, Err(Error::Unsupported { .. })), "finished jobs are refused without a store"; "{refused:?}");
     Arc::new(MemoryDriver::new())
@@ -61,6 +62,7 @@ async fn list(
             runs.len() <= page && runs.iter().all(|run| run.position < before),
             "a page has up to {page} runs before {before:?}"; "{runs:?}"
         );
+
         if runs.is_empty() {
             return all;
         }
@@ -72,6 +74,7 @@ pub(crate) async fn runs_are_read_as_added(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
     let keeper = keeper(&b).await;
     let store = store(&keeper);
+
     let [full, bare, often] = [(); 3].map(|()| JobId::new());
     let mut runs = vec![run(
         full,
@@ -86,8 +89,10 @@ pub(crate) async fn runs_are_read_as_added(harness: &dyn Harness) {
     runs[0].details = format!(r#"{{"b": 1.0, "a":"😀\n{}"}}"#, "x".repeat(100_000));
     runs[0].payload = Some((0..=255).collect());
     runs[0].output = Some(vec![b'1'; 70_000].into());
+
     runs.push(run(bare, TIME, ["", "q", "succeeded", ""]));
     runs[1].tags.clear();
+
     // Clocks may go back.
     runs.extend((0..498).map(|n| run(often, TIME - n, ["n", "q", "snoozed", "t"])));
     add(store, &runs).await;
@@ -96,11 +101,13 @@ pub(crate) async fn runs_are_read_as_added(harness: &dyn Harness) {
     let mut read = read.expect("runs can be read");
     read.sort_by_key(|run| run.head.position.seq);
     read.iter_mut().for_each(|run| run.head.position.seq = 0);
+
     let expected = [&runs[..2], &runs[497..]].concat();
     promise!(
         read == expected,
         "the last three runs of each job are as they were added"; "{:?}", Vec::from_iter(read.iter().map(|run| (&run.head, &run.tags, run.size())))
     );
+
     for tag in &runs[0].tags {
         let found = list(store, Some((RunField::Tag, tag)), 9).await;
         promise!(found.len() == 1 && found[0].id == full, "the tag {tag:?} leads to its run"; "{found:?}");
@@ -111,7 +118,8 @@ pub(crate) async fn runs_are_listed_by_each_field_in_pages(harness: &dyn Harness
     let b = Bench::new(harness).await;
     let keeper = keeper(&b).await;
     let store = store(&keeper);
-    // Values that begin with each other, or that a collation would take for the same.
+
+    // These values are prefixes of each other, or equal under some collations.
     let names = ["a", "A", "ab"];
     let outcomes = ["dead", "succeeded", "discarded", "retried"];
     let tags = ["t", "T", "t ", "tt", "ť"];
@@ -119,10 +127,12 @@ pub(crate) async fn runs_are_listed_by_each_field_in_pages(harness: &dyn Harness
         let fields = [names[n % 3], names[n % 2], outcomes[n % 4], tags[n % 5]];
         run(JobId::new(), TIME + (n as u64 * 5) % 7, fields)
     };
+
     let mut runs = Vec::from_iter((0..60).map(nth));
     for runs in runs.chunks(25) {
         add(store, runs).await;
     }
+
     runs.sort_by_key(|run| run.head.position.ended_at);
     runs.reverse();
     let mut listings = Vec::from_iter(runs.iter().flat_map(StoredRun::fields).map(Some));
@@ -133,6 +143,7 @@ pub(crate) async fn runs_are_listed_by_each_field_in_pages(harness: &dyn Harness
     ]);
     listings.sort_unstable();
     listings.dedup();
+
     for with in listings {
         let has_it = |run: &&StoredRun| with.is_none_or(|with| run.fields().any(|own| own == with));
         let expected = Vec::from_iter(runs.iter().filter(has_it).map(|run| run.head.id));
@@ -145,6 +156,7 @@ pub(crate) async fn old_runs_are_found_and_deleted(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
     let keeper = keeper(&b).await;
     let store = store(&keeper);
+
     let old = async |before, keep, limit| {
         let mut old = store
             .old_runs(before, keep, limit)
@@ -155,10 +167,12 @@ pub(crate) async fn old_runs_are_found_and_deleted(harness: &dyn Harness) {
         old
     };
     promise!(old(END, 1, 9).await.is_empty(), "an empty store has no old runs"; "it has");
-    // The first to be added has the latest time.
+
+    // The run that is added first has the latest time.
     let runs =
         Vec::from_iter((0..10).map(|n| run(JobId::new(), TIME + 9 - n, ["n", "q", "dead", "t"])));
     add(store, &runs).await;
+
     for (before, keep, limit, expected) in [
         (TIME, 10, 9, &[][..]),
         (TIME + 3, 1 << 40, 9, &[0, 1, 2]),
@@ -174,11 +188,13 @@ pub(crate) async fn old_runs_are_found_and_deleted(harness: &dyn Harness) {
         );
         promise!(found == expected, "before {before} or beyond {keep}, the first {limit} are {expected:?}"; "{found:?}");
     }
+
     let gone = old(TIME + 4, 10, 9).await;
     for expected in [4, 0] {
         let deleted = store.delete_runs(&gone).await;
         promise!(matches!(deleted, Ok(count) if count == expected), "{expected} runs are deleted"; "{deleted:?}");
     }
+
     for with in runs[0].fields().map(Some).chain([None]) {
         let left = list(store, with, 3).await;
         promise!(left.len() == 6, "{with:?} lists the other six"; "{left:?}");

@@ -29,6 +29,7 @@ fn patch(new: &'static [u8], expected: Parts<'_>, changes: Parts<'_>) -> RecordP
                 .map(|(at, bytes)| (*at, Bytes::from_static(bytes))),
         )
     };
+
     let mut patch = RecordPatch::new(key(), Record::new(new), FAR);
     (patch.expected, patch.changes) = (owned(expected), owned(changes));
     patch
@@ -38,12 +39,13 @@ async fn read(store: &dyn StateStore) -> Option<Record> {
     store.read(vec![key()]).await.expect("read").remove(0)
 }
 
-/// Applies a patch, which must lead to this value. Without one it must change nothing.
+/// Applies a patch, and checks that the record then has `value`. If `value` is `None`, the patch must change nothing.
 async fn check(store: &dyn StateStore, what: &str, patch: RecordPatch, value: Option<&[u8]>) {
     let before = read(store).await;
     let expected = value.map(|value| patch.result(value.to_vec()));
     let returned = store.patch(patch).await.expect("patch");
     promise!(returned == expected, "{what} returns {expected:?}"; "{returned:?}");
+
     let stored = read(store).await;
     let expected = expected.or(before);
     promise!(stored == expected, "{what} leaves {expected:?}"; "{stored:?}");
@@ -55,8 +57,10 @@ pub(crate) async fn a_patch_changes_a_record_that_is_as_expected(h: &dyn Harness
     let Some(store) = client.driver.state() else {
         return not_applicable(NO_STORE);
     };
+
     let first = || patch(b"ab\xffd\0 f", &[(0, b"x")], &[(0, b"y")]);
     check(store, "a patch of no record", first(), Some(b"ab\xffd\0 f")).await;
+
     let refused: [(&str, Parts<'_>, Parts<'_>); 5] = [
         (
             "one of two wrong parts",
@@ -71,6 +75,7 @@ pub(crate) async fn a_patch_changes_a_record_that_is_as_expected(h: &dyn Harness
     for (what, expected, changes) in refused {
         check(store, what, patch(b"", expected, changes), None).await;
     }
+
     let some = patch(
         b"",
         &[(0, b"a"), (2, b"\xffd")],
@@ -94,6 +99,7 @@ pub(crate) async fn a_patch_changes_a_record_that_is_as_expected(h: &dyn Harness
         Some(b"ab\xffd\0 f"),
     )
     .await;
+
     let deletion = RecordWrite::new(key(), WriteCondition::Always, None);
     store.write(vec![deletion]).await.expect("write");
     check(
@@ -107,16 +113,19 @@ pub(crate) async fn a_patch_changes_a_record_that_is_as_expected(h: &dyn Harness
 
 pub(crate) async fn concurrent_patches_are_not_lost(h: &dyn Harness) {
     const CALLERS: usize = 24;
+
     let b = Bench::new(h).await;
     let clients = [b.client(), b.another().await];
     let stores = Vec::from_iter(clients.iter().filter_map(|client| client.driver.state()));
     if stores.is_empty() {
         return not_applicable(NO_STORE);
     }
+
     let set = async |at: usize| {
         let mut own = [b'-'; CALLERS];
         own[at] = b's';
-        // Only the default of the method fails, and each time because another caller has succeeded.
+
+        // Only the default implementation of `patch` needs retries. Each failure means that another caller has succeeded, so `CALLERS` tries are enough.
         for _ in 0..CALLERS {
             let mut patch = patch(b"", &[(at, b"-")], &[(at, b"s")]);
             patch.record = Record::new(own.to_vec());
@@ -126,6 +135,7 @@ pub(crate) async fn concurrent_patches_are_not_lost(h: &dyn Harness) {
         }
         0
     };
+
     let mut seen = join_all((0..CALLERS).map(set)).await;
     seen.sort_unstable();
     promise!(seen == Vec::from_iter(1..=CALLERS), "each caller sees the changes of all earlier ones"; "{seen:?}");
@@ -138,15 +148,18 @@ pub(crate) async fn an_announcement_reaches_all_subscribers(h: &dyn Harness) {
     let (Some(store), Some(other)) = (client.driver.state(), other.driver.state()) else {
         return not_applicable(NO_STORE);
     };
+
     let mut subscriptions = Vec::new();
     for store in [store, other] {
         subscriptions.extend(store.announcements().await.expect("subscribe"));
     }
+
     let text = format!("{:04000x}", Record::new("").version);
     store
         .announce_changes(text.clone())
         .await
         .expect("announce");
+
     if subscriptions.is_empty() {
         return not_applicable("the state store has no announcements");
     }

@@ -58,6 +58,7 @@ pub(crate) async fn records_are_read_as_written(h: &dyn Harness) {
     let client = b.client();
     let other = b.another().await;
     let (store, other) = (store!(client), store!(other));
+
     let long = "x".repeat(200);
     let ids = ["a", "A", "a ", "á", "a/b:{c}%_*?", long.as_str()];
     let body = |n: usize| match n {
@@ -66,6 +67,7 @@ pub(crate) async fn records_are_read_as_written(h: &dyn Harness) {
         2 => vec![0xff; MAX_RECORD],
         n => vec![n as u8],
     };
+
     let written: Vec<_> = (0..ids.len()).map(|n| Record::new(body(n))).collect();
     let writes = ids.iter().zip(&written).map(|(id, record)| {
         let record = Some(record.clone());
@@ -76,6 +78,7 @@ pub(crate) async fn records_are_read_as_written(h: &dyn Harness) {
         matches!(&outcomes, Ok(outcomes) if *outcomes == [WriteOutcome::Done; 6]),
         "six records with different ids are stored"; "{outcomes:?}"
     );
+
     let mut keys: Vec<_> = ids.iter().map(|id| key(id)).collect();
     keys.push(key("missing"));
     keys.push(RecordKey::new("other", "a"));
@@ -89,6 +92,7 @@ pub(crate) async fn records_are_read_as_written(h: &dyn Harness) {
 
 pub(crate) async fn a_write_depends_on_its_condition(h: &dyn Harness) {
     use WriteCondition::{Absent, Always, Version};
+
     let b = Bench::new(h).await;
     let client = b.client();
     let store = store!(client);
@@ -96,6 +100,7 @@ pub(crate) async fn a_write_depends_on_its_condition(h: &dyn Harness) {
         let outcome = write(store, put("a", what, condition)).await;
         promise!(outcome == expected, "{what} is {expected:?}"; "{outcome:?}");
     };
+
     expect(
         "changing a missing record",
         Version(7),
@@ -104,6 +109,7 @@ pub(crate) async fn a_write_depends_on_its_condition(h: &dyn Harness) {
     .await;
     expect("creating a record", Absent, WriteOutcome::Done).await;
     expect("creating it again", Absent, WriteOutcome::Conflict).await;
+
     let first = read(store, "a").await.expect("the record exists").version;
     expect("changing its version", Version(first), WriteOutcome::Done).await;
     expect(
@@ -113,11 +119,13 @@ pub(crate) async fn a_write_depends_on_its_condition(h: &dyn Harness) {
     )
     .await;
     expect("changing any version", Always, WriteOutcome::Done).await;
+
     let found = value(store, "a").await;
     promise!(
         found.as_deref() == Some("changing any version"),
         "the record has the value of the last write that took effect"; "{found:?}"
     );
+
     let delete = |condition| RecordWrite::new(key("a"), condition, None);
     let outcome = write(store, delete(Version(first))).await;
     promise!(outcome == WriteOutcome::Conflict, "deleting a former version is refused"; "{outcome:?}");
@@ -132,11 +140,13 @@ pub(crate) async fn a_repeated_write_is_done(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let store = store!(client);
+
     let create = put("a", "one", WriteCondition::Absent);
     for time in ["first", "repeated"] {
         let outcome = write(store, create.clone()).await;
         promise!(outcome == WriteOutcome::Done, "the {time} write is done"; "{outcome:?}");
     }
+
     let version = read(store, "a").await.expect("the record exists").version;
     let change = put("a", "two", WriteCondition::Version(version));
     for time in ["first", "repeated"] {
@@ -149,10 +159,12 @@ pub(crate) async fn a_repeated_write_is_done(h: &dyn Harness) {
 pub(crate) async fn concurrent_changes_are_not_lost(h: &dyn Harness) {
     const WRITERS: usize = 8;
     const CHANGES: usize = 10;
+
     let b = Bench::new(h).await;
     let client = b.client();
     let other = b.another().await;
     store!(client);
+
     let mut writers = JoinSet::new();
     for n in 0..WRITERS {
         let client = if n % 2 == 0 {
@@ -167,6 +179,7 @@ pub(crate) async fn concurrent_changes_are_not_lost(h: &dyn Harness) {
         });
     }
     writers.join_all().await;
+
     let sum = value(store!(client), "sum").await;
     promise!(
         sum.as_deref() == Some("80"),
@@ -185,6 +198,7 @@ async fn add_one(client: &Client) -> bool {
             (sum, WriteCondition::Version(record.version))
         }
     };
+
     let next = (sum + 1).to_string();
     write(store, put("sum", &next, condition)).await == WriteOutcome::Done
 }
@@ -193,6 +207,7 @@ pub(crate) async fn a_record_expires(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let store = store!(client);
+
     for round in ["first", "second"] {
         let record = RecordWrite {
             expires_in: Some(b.lease()),
@@ -204,14 +219,17 @@ pub(crate) async fn a_record_expires(h: &dyn Harness) {
             outcome == WriteOutcome::Done,
             "the {round} record can be created, since there is none"; "{outcome:?}"
         );
+
         b.until_after(since, b.lease(), "the record expires", async || {
             read(store, "a").await.is_none()
         })
         .await;
     }
+
     client.upkeep().await;
     let lasting = write(store, put("a", "lasting", WriteCondition::Absent)).await;
     promise!(lasting == WriteOutcome::Done, "a record can follow an expired one"; "{lasting:?}");
+
     b.elapse(b.lease() * 2).await;
     client.upkeep().await;
     promise!(read(store, "a").await.is_some(), "a record without an expiry stays"; "it is gone");
@@ -222,6 +240,7 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
     let client = b.client();
     let other = b.another().await;
     let (store, other) = (store!(client), store!(other));
+
     let hold = FAR;
     let wakes = |id, after| RecordWrite {
         wakes_in: Some(after),
@@ -230,6 +249,7 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
     write(store, wakes("now", Duration::ZERO)).await;
     write(store, wakes("later", FAR * 2)).await;
     write(store, put("never", "never", WriteCondition::Always)).await;
+
     let keys = || ["now", "later", "never", "missing"].map(key).to_vec();
     let due = async |store: &dyn StateStore, when: &str, expected: [bool; 4]| {
         let due = store.due(keys(), hold).await;
@@ -238,12 +258,14 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
         promise!(found == expected, "{when}, the records that are due are {expected:?}"; "{found:?}");
         due
     };
+
     let first = due(store, "at first", [true, false, false, false]).await;
     promise!(
         first.next.is_some_and(|next| next <= hold),
         "the next record is due when the held one returns, within {hold:?}"; "{:?}", first.next
     );
     due(other, "while a caller has it", [false; 4]).await;
+
     let mut since = Instant::now();
     write(store, wakes("now", b.lease())).await;
     for what in [
@@ -262,10 +284,12 @@ pub(crate) async fn a_due_record_goes_to_one_caller(h: &dyn Harness) {
 /// Several clients ask for the same due records at the same time.
 pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
     const RECORDS: usize = 20;
+
     let b = Bench::new(h).await;
     let client = b.client();
     let other = b.another().await;
     let store = store!(client);
+
     let ids: Vec<_> = (0..RECORDS).map(|n| n.to_string()).collect();
     for id in &ids {
         let due = RecordWrite {
@@ -274,6 +298,7 @@ pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
         };
         write(store, due).await;
     }
+
     let mut callers = JoinSet::new();
     for n in 0..8 {
         let client = if n % 2 == 0 {
@@ -283,6 +308,7 @@ pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
         };
         let mut keys: Vec<_> = ids.iter().map(|id| key(id)).collect();
         keys.rotate_left(n);
+
         callers.spawn(async move {
             let store = client.driver.state().expect("the driver has a store");
             let due = store.due(keys, FAR).await;
@@ -290,6 +316,7 @@ pub(crate) async fn concurrent_callers_share_the_due_records(h: &dyn Harness) {
             due.records.iter().flatten().count()
         });
     }
+
     let counts = callers.join_all().await;
     promise!(
         counts.iter().sum::<usize>() == RECORDS,
@@ -301,6 +328,7 @@ pub(crate) async fn records_are_listed_in_pages(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let store = store!(client);
+
     for id in ["c", "a", "e", "b", "d"] {
         write(store, put(id, id, WriteCondition::Always)).await;
     }
@@ -314,6 +342,7 @@ pub(crate) async fn records_are_listed_in_pages(h: &dyn Harness) {
         RecordWrite::new(key("d"), WriteCondition::Always, None),
     )
     .await;
+
     let mut ids = Vec::new();
     let mut page = PageRequest::first(2);
     loop {
@@ -321,16 +350,19 @@ pub(crate) async fn records_are_listed_in_pages(h: &dyn Harness) {
         let found = found.unwrap_or_else(|error| panic!("list failed: {error}"));
         promise!(found.items.len() <= 2, "a page has at most two records"; "{found:?}");
         ids.extend(found.items.into_iter().map(|(id, _)| id));
+
         let Some(next) = found.next else { break };
         page = PageRequest {
             limit: 2,
             after: Some(next),
         };
     }
+
     promise!(
         ids == ["a", "b", "c", "e"],
         "the pages list the records that never expire, by id"; "{ids:?}"
     );
+
     let others = store.list("other", PageRequest::first(2)).await;
     promise!(
         matches!(&others, Ok(page) if page.items.is_empty() && page.next.is_none()),

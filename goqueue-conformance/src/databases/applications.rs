@@ -25,14 +25,17 @@ pub async fn the_printed_statements_create_the_current_tables<D: Database>() {
         driver::migration_sql(&config, 0).unwrap().leak(),
     )
     .await;
+
     let findings = driver::diagnose(&config).await.unwrap();
     let is_missing = |fix: &String| fix.contains("goqueue migrate");
     let missing = findings
         .iter()
         .find(|one| one.status != FindingStatus::Good && one.fix.iter().any(is_missing));
     assert!(missing.is_none(), "{missing:?}");
+
     let change = driver::migrate(&config).await.unwrap();
     assert_eq!(change.from, change.to);
+
     // Nothing is left to do after the current version.
     D::execute(
         &mut connection,
@@ -48,7 +51,9 @@ pub async fn the_printed_statements_create_the_current_tables<D: Database>() {
         .await
         .unwrap();
     assert_eq!(queue.enqueued::<Ship>().await, []);
+
     D::execute(&mut connection, "COMMIT").await;
     queue.assert_enqueued(|job: &Ship| job.0 == 7).await;
+
     database.remove().await;
 }

@@ -28,8 +28,7 @@ async fn is_live(job: &JobRef) -> bool {
     job.info().await.unwrap().is_some()
 }
 
-/// Cancels due jobs beside busy workers. Each caller cancels a job in a transaction, and ends that
-/// with the given statement.
+/// Cancels due jobs beside busy workers. Each caller cancels a job in a transaction, and ends the transaction with the given statement.
 pub async fn race(
     queue: &Queue,
     of_workers: &Queue,
@@ -42,6 +41,7 @@ pub async fn race(
             runs.lock().push(cx.id());
             JobResult::Ok(())
         };
+
         let worker = Worker::builder(of_workers).only_registered().handle(run);
         let worker = worker.concurrency(4).lease(LEASE).build().unwrap();
         (worker.handle(), tokio::spawn(worker.run()))
@@ -98,6 +98,7 @@ pub async fn only_committed_cancellations_keep_due_jobs_from_running<D: Database
                 )
                 .await;
             }
+
             D::execute(&mut tx, end).await;
             is_removed
         });
@@ -157,6 +158,7 @@ pub async fn a_transaction_moves_a_reminder<D: Database>() {
         holder.cancel().await.unwrap();
         assert!(take(driver, 9).await.is_empty(), "{level}");
     }
+
     database.remove().await;
 }
 
@@ -208,6 +210,7 @@ pub async fn an_open_cancellation_holds_up_no_other_job<D: Database>() {
         }
         runs.stop(&queue).await;
     }
+
     database.remove().await;
 }
 
@@ -236,6 +239,7 @@ pub async fn a_second_cancellation_waits_for_the_first<D: Database>() {
         D::execute(&mut second, "COMMIT").await;
         assert!(!is_live(&job).await);
     }
+
     database.remove().await;
 }
 
@@ -249,6 +253,7 @@ pub async fn a_committed_cancellation_ends_the_batch<D: Database>() {
         .enqueue_all([member])
         .await
         .unwrap();
+
     let member = queue
         .jobs()
         .queue("q")

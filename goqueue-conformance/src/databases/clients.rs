@@ -16,10 +16,12 @@ pub async fn a_large_job_arrives_whole<D: Database>() {
     let queue = queue_in(&database).await;
     let mut connection = database.connection().await;
     let text = format!("{:?}", "é".repeat(150_000));
+
     D::execute(&mut connection, "BEGIN").await;
     let job = queue.enqueue_raw("note", &*text).queue("q");
     job.store_in(&mut D::client(&mut connection)).await.unwrap();
     D::execute(&mut connection, "COMMIT").await;
+
     let driver = D::driver(&database.config()).await;
     assert!(bodies_of(&take(&driver, 1).await)[0].contains(&text));
     database.remove().await;
@@ -37,6 +39,7 @@ impl SqlClient for WithoutRows {
 pub async fn a_client_that_drops_the_rows_gets_an_error<D: Database>() {
     let database = D::create().await;
     let queue = queue_in(&database).await;
+
     let job = queue.enqueue_raw("note", "1").unique_key("k");
     let error = job
         .store_in(&mut WithoutRows)
@@ -44,5 +47,6 @@ pub async fn a_client_that_drops_the_rows_gets_an_error<D: Database>() {
         .unwrap_err()
         .to_string();
     assert!(error.contains("expected one row per unique key"), "{error}");
+
     database.remove().await;
 }

@@ -65,7 +65,7 @@ impl Drop for Running {
     }
 }
 
-/// Starts a worker on a runtime of its own, whose end is like that of a process.
+/// Starts a worker on its own runtime. Dropping that runtime is like killing a process.
 fn start<S: Session>(
     queue: &Queue,
     seen: &Arc<Mutex<Seen>>,
@@ -75,14 +75,17 @@ fn start<S: Session>(
     let seen = Arc::clone(seen);
     let reader = Arc::new(sync::Mutex::new(reader));
     let slots = if stall.is_some() { 1 } else { 4 };
+
     let copy = move |CopyRow(row), cx: JobContext| async move {
         if !seen.lock().running.insert(row) {
             seen.lock().overlaps.push(row);
         }
         let _running = Running(Arc::clone(&seen), row);
+
         let read = format!("SELECT version FROM items WHERE id = {row}");
         let version = reader.lock().await.run(read).await?[0];
         seen.lock().reads.entry(cx.id()).or_insert(version);
+
         match stall.filter(|_| seen.lock().reads.len() == 1) {
             Some(end) => end.notified().await,
             None => sleep(Duration::from_millis(2)).await,
@@ -90,11 +93,13 @@ fn start<S: Session>(
         seen.lock().copies.insert(row, version);
         JobResult::Ok(())
     };
+
     let worker = Worker::builder(queue)
         .only_registered()
         .handle(copy)
         .concurrency(slots);
     let worker = worker.lease(Duration::from_secs(10)).max_lost_workers(100);
+
     let runtime = Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()
@@ -128,6 +133,7 @@ async fn change(
     let version = session
         .run(format!("SELECT version FROM items WHERE id = {row}"))
         .await?[0];
+
     session
         .run(if commits { "COMMIT" } else { "ROLLBACK" }.into())
         .await?;
@@ -145,6 +151,7 @@ pub async fn check<S: Session>(
 ) {
     let changes =
         std::env::var("GOQUEUE_TEST_CHANGES").map_or(800, |number| number.parse().unwrap());
+
     let mut admin = connect().await;
     let rows = Vec::from_iter((0..ROWS).map(|row| format!("({row}, 0)"))).join(", ");
     admin
@@ -176,6 +183,7 @@ pub async fn check<S: Session>(
         let mut session = connect().await;
         let mut rng = fastrand::Rng::with_seed(seed as u64);
         let mut commits = Vec::new();
+
         for _ in (seed..changes).step_by(WRITERS) {
             let row = rng.u32(..ROWS);
             let is_kept = rng.u8(..10) > 0;
@@ -189,6 +197,7 @@ pub async fn check<S: Session>(
                     sleep(Duration::from_millis(rng.u64(..5))).await;
                 }
             };
+
             commits.extend(
                 timeout(HANG, attempts)
                     .await
@@ -199,6 +208,7 @@ pub async fn check<S: Session>(
         }
         commits
     };
+
     let steady = start(&target().await, &seen, connect().await, None);
     let kills = async {
         for kill_after in (1..=KILLS).map(|number| changes * number / KILLS) {
@@ -209,6 +219,7 @@ pub async fn check<S: Session>(
             kill(worker).await;
         }
     };
+
     let (commits, ()) = tokio::join!(join_all((0..WRITERS).map(write)), kills);
     stall.notify_one();
 
@@ -218,12 +229,14 @@ pub async fn check<S: Session>(
         let latest = current.entry(*row).or_default();
         *latest = (*version).max(*latest);
     }
+
     until("each copy is current", async || {
         seen.lock().copies == current
     })
     .await;
     kill(stalled).await;
     kill(steady).await;
+
     let seen = seen.lock();
     assert_eq!(seen.overlaps, [0; 0], "rows with two runs at once");
     for (row, (version, job)) in &commits {
@@ -233,5 +246,6 @@ pub async fn check<S: Session>(
             "job {job} has read version {read:?} of row {row}, not {version}"
         );
     }
+
     println!("{} commits, {} jobs", commits.len(), seen.reads.len());
 }

@@ -94,6 +94,7 @@ pub async fn at_each_level<D: Database>(test: impl AsyncFn(&Application<D>)) {
                 )
                 .leak(),
             };
+
             match timeout(HANG, AssertUnwindSafe(test(&app)).catch_unwind()).await {
                 Ok(Ok(())) => app.database.remove().await,
                 Ok(Err(_)) => failures.push(format!("fails: {setting}{level}")),
@@ -101,6 +102,7 @@ pub async fn at_each_level<D: Database>(test: impl AsyncFn(&Application<D>)) {
             }
         }
     }
+
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
@@ -141,6 +143,7 @@ async fn each_call<D: Database>(queue: &Queue, tx: &mut Open<D>, owner: &str) {
     for job in each_option(queue, owner) {
         assert!(!tx.store(job).await.is_duplicate());
     }
+
     let mut client = D::client(&mut tx.0);
     queue.signal(owner, 1).store_in(&mut client).await.unwrap();
     assert!(queue.send(owner, 1).store_in(&mut client).await.unwrap());
@@ -150,6 +153,7 @@ pub async fn transactions_with_other_keys_do_not_meet<D: Database>() {
     at_each_level::<D>(async |app| {
         let queue = &app.queue;
         let name = shorthands::queue("q");
+
         let (started, mut contexts) = mpsc::unbounded_channel();
         let run = move |_: Refresh, cx: JobContext| async move {
             started.send(cx).unwrap();
@@ -159,6 +163,7 @@ pub async fn transactions_with_other_keys_do_not_meet<D: Database>() {
         let worker = tokio::spawn(worker.lease(LEASE).build().unwrap().run());
         queue.enqueue(Refresh).await.unwrap();
         let cx = contexts.recv().await.unwrap();
+
         // Leaves an expired key for maintenance, which the first transaction takes again.
         let expired = keyed(queue, "plain a", false).queue("q").await.unwrap();
         let routing = queue.driver().routing().unwrap();
@@ -172,13 +177,16 @@ pub async fn transactions_with_other_keys_do_not_meet<D: Database>() {
             each_call(queue, tx, owner).await;
             assert!(cx.once_in(&mut D::client(&mut tx.0), owner).await.unwrap());
         }
+
         // At SERIALIZABLE, reads of a shared index would now conflict in both directions.
         each_call(queue, &mut open[0], "d").await;
+
         for job in each_option(queue, "b") {
             job.await.unwrap();
         }
         queue.signal("b", 1).await.unwrap();
         queue.send("b", 1).await.unwrap();
+
         let driver = &**queue.driver();
         let delay = Duration::ZERO;
         for verdict in [Verdict::Release { delay }, Verdict::Ack] {
@@ -191,7 +199,9 @@ pub async fn transactions_with_other_keys_do_not_meet<D: Database>() {
         first.commit().await;
         second.roll_back().await;
         third.commit().await;
+
         let stats = queue.inspect().unwrap().stats(&name).await.unwrap();
+        // The owners `a`, `d` and `e` have each committed nine ready jobs and one delayed job.
         assert_eq!((stats.ready, stats.scheduled), (27, 3));
         worker.abort();
     })
@@ -205,6 +215,7 @@ pub async fn a_transaction_needs_no_connection_of_the_driver<D: Database>() {
         let queue = Queue::new(D::driver(&app.database.config().with_driver(&*url)).await);
         let holder = app.queue.enqueue(Row(1)).await.unwrap().id();
         proxy.cut();
+
         let mut tx = app.begin().await;
         each_call(&queue, &mut tx, "a").await;
         let again = queue.enqueue(Row(1)).priority(Priority::High);
@@ -222,6 +233,7 @@ pub async fn a_worker_does_not_fail_a_transaction_that_has_read<D: Database>() {
             let cancelled = job("cancelled").await.unwrap().id();
             let ended = job("ended").await.unwrap().id();
             let running = job("running").await.unwrap().id();
+
             let mut tx = app.begin().await;
             queue.job("default", cancelled).cancel().await.unwrap();
             let mut runs = Runs::start(queue);
@@ -235,6 +247,7 @@ pub async fn a_worker_does_not_fail_a_transaction_that_has_read<D: Database>() {
                 tx.store(job("running")).await.is_duplicate(),
                 !until_started
             );
+
             drop(started);
             app.others_end(&mut runs).await;
             tx.roll_back().await;
@@ -250,6 +263,7 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
         let job = || keyed(queue, "global", true);
         let mut long = app.begin().await;
         long.store(job()).await;
+
         let mut ids = Vec::new();
         for _ in 0..3 {
             let mut pair = [app.begin().await, app.begin().await];
@@ -258,11 +272,13 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
             }
             join_all(pair.map(Open::commit)).await;
         }
+
         let mut tx = app.begin().await;
         let tracked = tx.store(job().tracked(LEASE)).await.id();
         let newest = tx.store(job()).await.id();
         tx.commit().await;
-        // Blocks the later jobs now. A merge leaves those to the next start that a claim has locked at that moment.
+
+        // This reservation marks the later jobs as blocked now. Otherwise a claim might have them locked during the merge, which would leave them for the next start.
         let driver = &**queue.driver();
         let share = QueueShare::new(shorthands::queue("default"), 99);
         let first = driver
@@ -271,12 +287,14 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
             .unwrap();
         let delay = Duration::ZERO;
         settle(driver, &first, Verdict::Release { delay }).await;
-        // The first start removes the jobs that the newest one stands in for.
+
+        // The start of the first job removes the extra jobs that the newest job makes redundant.
         let mut runs = Runs::start(queue);
         assert_eq!(runs.next().await.0, ids[0]);
         assert_eq!(runs.next().await.0, tracked);
         assert_eq!(runs.next().await.0, newest);
         runs.pass_by(queue).await;
+
         long.commit().await;
         runs.next().await;
         runs.stop(queue).await;
@@ -291,6 +309,7 @@ pub async fn the_work_of_an_extra_job_precedes_later_jobs_of_its_ordering_key<D:
         let mut long = app.begin().await;
         long.store(job("a")).await;
         long.store(job("b")).await;
+
         let mut tx = app.begin().await;
         let needs_b = queue.enqueue(Refresh).ordering_key("o");
         let mut ids = Vec::new();
@@ -299,6 +318,7 @@ pub async fn the_work_of_an_extra_job_precedes_later_jobs_of_its_ordering_key<D:
         }
         tx.commit().await;
         long.roll_back().await;
+
         let mut runs = Runs::start(queue);
         for id in ids {
             assert_eq!(runs.next().await.0, id);
@@ -316,15 +336,18 @@ pub async fn a_job_starts_although_transactions_with_its_key_keep_overlapping<D:
             job(false).await.unwrap().id(),
             job(true).await.unwrap().id(),
         ];
+
         let pin = async || {
             let mut tx = app.begin().await;
             tx.store(job(false)).await;
             tx.store(job(true)).await;
             tx
         };
+
         let first = pin().await;
         let mut runs = Runs::start(queue);
         runs.pass_by(queue).await;
+
         // A second transaction comes while the worker has postponed the first job, and stays open.
         let name = shorthands::queue("default");
         let stats = async || queue.inspect().unwrap().stats(&name).await.unwrap();
@@ -333,11 +356,13 @@ pub async fn a_job_starts_although_transactions_with_its_key_keep_overlapping<D:
         })
         .await;
         let second = pin().await;
+
         first.commit().await;
         while !waiting.is_empty() {
             let (started, _) = runs.next().await;
             waiting.retain(|id| *id != started);
         }
+
         second.roll_back().await;
         runs.stop(queue).await;
     })
@@ -354,10 +379,12 @@ pub async fn a_cancelled_job_that_is_pinned_holds_up_no_other<D: Database>() {
         for job in jobs() {
             job.await.unwrap();
         }
+
         let mut tx = app.begin().await;
         for job in jobs() {
             assert!(tx.store(job).await.is_duplicate());
         }
+
         queue.cancel_named("default", Row::NAME).await.unwrap();
         let mut runs = Runs::start(queue);
         app.others_end(&mut runs).await;
@@ -376,6 +403,7 @@ pub async fn a_purge_waits_only_with_the_job_that_is_pinned<D: Database>() {
             queue.enqueue_all([1, 2, 3].map(Row)).await.unwrap();
             let mut tx = app.begin().await;
             assert!(tx.store(queue.enqueue(Row(2))).await.is_duplicate());
+
             let others_go = async {
                 until("one job is left", async || {
                     inspect.stats(&name).await.unwrap().ready == 1
@@ -384,6 +412,7 @@ pub async fn a_purge_waits_only_with_the_job_that_is_pinned<D: Database>() {
                 assert!(!tx.store(queue.enqueue(Row(1))).await.is_duplicate());
                 tx.roll_back().await;
             };
+
             let purge = async { inspect.purge(&name).await.unwrap() };
             assert_eq!(tokio::join!(purge, others_go).0, 3);
         }
@@ -397,8 +426,10 @@ pub async fn a_move_leaves_the_job_whose_key_a_transaction_has_taken<D: Database
     queue.enqueue_all([1, 2].map(Row)).await.unwrap();
     let mut tx = app.begin().await;
     tx.store(queue.enqueue(Row(2)).queue("target")).await;
+
     let changed = queue.jobs().move_to_queue("target").await.unwrap();
     assert_eq!((changed.done, changed.unchanged), (1, 1));
+
     tx.roll_back().await;
     app.database.remove().await;
 }
@@ -411,12 +442,14 @@ pub async fn callers_that_wait_for_keys_leave_connections_to_others<D: Database>
     for row in rows() {
         tx.store(queue.enqueue(row)).await;
     }
+
     let call = async |Row(number)| loop {
         match queue.enqueue(Row(number)).await {
             Ok(outcome) => break assert!(outcome.is_duplicate()),
             Err(error) => assert!(error.is_transient(), "{error}"),
         }
     };
+
     let others = async {
         let mut runs = Runs::start(queue);
         app.others_end(&mut runs).await;
@@ -424,6 +457,7 @@ pub async fn callers_that_wait_for_keys_leave_connections_to_others<D: Database>
         tx.commit().await;
         runs.stop(queue).await;
     };
+
     tokio::join!(join_all(rows().map(call)), others);
     app.database.remove().await;
 }
@@ -433,6 +467,7 @@ pub async fn calls_with_the_same_keys_in_opposite_order_do_not_deadlock<D: Datab
     let queue = &app.queue;
     let mut middle = app.begin().await;
     middle.store(queue.enqueue(Row(2)).delay(LEASE)).await;
+
     let call = async |rows: [u32; 5]| {
         let mut tx = app.begin().await;
         let jobs = queue.enqueue_all(rows.map(Row)).ordering_key("o");
@@ -440,12 +475,14 @@ pub async fn calls_with_the_same_keys_in_opposite_order_do_not_deadlock<D: Datab
         tx.commit().await;
         results
     };
+
     let release = async {
         // Lets both calls reach the key in the middle. The test also passes if they do not.
         sleep(Duration::from_millis(500)).await;
         middle.commit().await;
     };
     let (up, down, ()) = tokio::join!(call([1, 0, 2, 3, 4]), call([4, 3, 2, 0, 1]), release);
+
     let stored = Vec::from_iter(up.iter().chain(&down).filter(|job| !job.is_duplicate()));
     assert_eq!(stored.len(), 4);
     for job in stored {
@@ -453,6 +490,7 @@ pub async fn calls_with_the_same_keys_in_opposite_order_do_not_deadlock<D: Datab
         assert_eq!(next[0].lease.id, job.id(), "the order of the call");
         settle(&**queue.driver(), &next, Verdict::Ack).await;
     }
+
     app.database.remove().await;
 }
 
@@ -461,12 +499,14 @@ pub async fn an_urgent_duplicate_in_a_transaction_raises_the_priority<D: Databas
         let queue = &app.queue;
         let row = |number, priority| queue.enqueue(Row(number)).priority(priority);
         let synced = |number, priority| row(number, priority).unique_until_started();
+
         queue
             .enqueue_all((0..9).map(Row))
             .priority(Priority::Low)
             .await
             .unwrap();
         synced(9, Priority::Normal).await.unwrap();
+
         let mut tx = app.begin().await;
         tx.store(row(10, Priority::Low)).await;
         let mut urgent = Vec::new();
@@ -478,6 +518,7 @@ pub async fn an_urgent_duplicate_in_a_transaction_raises_the_priority<D: Databas
             urgent.push(tx.store(job).await.id());
         }
         tx.commit().await;
+
         let first = shorthands::claim(&**queue.driver(), 3).await;
         assert_eq!(Vec::from_iter(first.iter().map(|job| job.lease.id)), urgent);
     })

@@ -10,7 +10,7 @@ use crate::{
     wrap::{FaultyDriver, Op},
 };
 
-/// Returns the delivery of a new job to a worker that then falls silent, and that to the worker which takes over.
+/// Returns two deliveries of a new job: the first to a worker that then stops responding, and the second to the worker that takes over.
 pub async fn two_deliveries(
     queue: &Queue,
     before_the_loss: impl AsyncFnOnce(&JobContext),
@@ -27,10 +27,12 @@ async fn take_over(
     let line = FaultyDriver::new(Arc::clone(queue.driver()));
     let faults = line.faults();
     let on_line = Queue::new(line).with_config(queue.config().clone());
+
     queue.enqueue(Debit).await?;
     let mut lost = Deliveries::start(&on_line, Duration::from_secs(4))?;
     let (first, _answer) = lost.next().await?;
     before_the_loss(&first).await;
+
     for op in [
         Op::Claim,
         Op::Extend,
@@ -41,6 +43,7 @@ async fn take_over(
     ] {
         faults.slow(op, Duration::MAX);
     }
+
     let mut worker = Deliveries::start(queue, DAY / 24)?;
     let second = worker.next().await?;
     assert_eq!(first.id(), second.0.id());
@@ -69,8 +72,10 @@ pub async fn a_worker_that_is_lost_after_the_commit_does_not_repeat_the_effect<D
         D::execute(&mut connection, "COMMIT").await;
         is_due
     };
+
     let [_, second] = two_deliveries(&queue, async |cx| assert!(debit(cx).await)).await;
     assert!(!debit(&second).await);
+
     drop((connection, other));
     database.remove().await;
 }
@@ -78,6 +83,7 @@ pub async fn a_worker_that_is_lost_after_the_commit_does_not_repeat_the_effect<D
 pub async fn of_two_live_deliveries_one_has_the_effect_at_each_isolation_level<D: Database>() {
     let (database, queue, [mut one, mut two]) = set_up::<D>().await;
     let (first, (second, _answer), mut worker) = take_over(&queue, async |_| {}).await.unwrap();
+
     for level in [
         "READ UNCOMMITTED",
         "READ COMMITTED",
@@ -94,6 +100,7 @@ pub async fn of_two_live_deliveries_one_has_the_effect_at_each_isolation_level<D
                     .await
                     .unwrap()
             );
+
             let mut answer = {
                 let mut client = D::client(&mut two);
                 let mut call = pin!(second.once_in(&mut client, &name));
@@ -105,24 +112,29 @@ pub async fn of_two_live_deliveries_one_has_the_effect_at_each_isolation_level<D
                     job.result::<()>(Duration::from_secs(120)).await.unwrap();
                     queue.driver().maintain(&[]).await.unwrap();
                 };
+
                 tokio::select! {
                     biased;
                     early = &mut call => panic!("{name}: {early:?} while the first one is open"),
                     () = other_work => {}
                 }
+
                 D::execute(&mut one, end).await;
                 call.await
             };
-            // A transaction that must not see the receipt fails.
+
+            // Above READ COMMITTED, the second transaction may fail because its snapshot lacks the receipt, so it is retried.
             if answer.is_err() && end == "COMMIT" && !level.starts_with("READ") {
                 D::execute(&mut two, "ROLLBACK").await;
                 begin::<D>(&mut two, level).await;
                 answer = second.once_in(&mut D::client(&mut two), &name).await;
             }
+
             assert_eq!(answer.unwrap(), end == "ROLLBACK", "{name}");
             D::execute(&mut two, "COMMIT").await;
         }
     }
+
     drop((one, two));
     database.remove().await;
 }

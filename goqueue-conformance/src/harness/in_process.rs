@@ -1,3 +1,5 @@
+//! The harness for drivers without a server.
+
 use std::{
     collections::HashMap,
     fmt,
@@ -87,6 +89,7 @@ impl Harness for InProcess {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let store = Store::new(format!("{}-{count}", self.name));
+
         // Keep one handle, because the store may be dropped with the last one.
         let driver = (self.open)(&store);
         let mut stores = self.stores.lock();

@@ -1,3 +1,5 @@
+//! The runtime for cases that need the real clock.
+
 use tokio::runtime::{Builder, Runtime};
 
 use crate::suite::{be_quiet, is_quiet};

@@ -1,3 +1,5 @@
+//! The lease durations and tolerances that the cases use on a backend.
+
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -42,8 +44,7 @@ impl Timing {
         histories: 4,
     };
 
-    /// Returns how late an event may be. Only a paused clock can show that a bound is kept; on the real
-    /// one, this ends a case that hangs.
+    /// Returns how late an event may be. Only a paused clock can show that a bound is kept; on the real clock, the limit only ends a case that hangs.
     pub(crate) fn late(self) -> Duration {
         if self.is_virtual {
             self.tolerance
@@ -67,6 +68,7 @@ impl Timing {
                 ..Self::REAL
             };
         }
+
         self
     }
 }

@@ -1,3 +1,5 @@
+//! The administrative part of a replay.
+
 use goqueue_core::driver::{DeadLetterInfo, PageRequest, Selection};
 
 use super::{
@@ -14,6 +16,7 @@ impl Replay<'_> {
         let Some(inspect) = client.inspect() else {
             return Ok(());
         };
+
         let expected = self.model.queue(&client.queue).requeue_dead(which.clone());
         let moved = inspect.requeue_dead(&client.queue, which).await;
         same!(
@@ -29,6 +32,7 @@ impl Replay<'_> {
         let Some(inspect) = client.inspect() else {
             return Ok(());
         };
+
         let expected = self.model.queue(&client.queue).delete_dead(which.clone());
         let deleted = inspect.delete_dead(&client.queue, which).await;
         same!(
@@ -43,6 +47,7 @@ impl Replay<'_> {
         let Some(inspect) = client.inspect() else {
             return Ok(());
         };
+
         client.upkeep().await;
         let expected = self.model.queue(&client.queue).purge();
         let purged = inspect.purge(&client.queue).await;
@@ -60,9 +65,11 @@ impl Replay<'_> {
             let Some(inspect) = client.inspect() else {
                 return Ok(());
             };
+
             client.upkeep().await;
             let expected = self.model.queue(&client.queue).stats();
             let stats = inspect.stats(&client.queue).await;
+
             let jobs = [
                 expected.ready,
                 expected.scheduled,
@@ -76,6 +83,7 @@ impl Replay<'_> {
                 client.queue,
                 self.now()
             );
+
             let tell = |letters: Vec<DeadLetterInfo>| {
                 letters
                     .into_iter()
@@ -92,6 +100,7 @@ impl Replay<'_> {
                 client.queue
             );
         }
+
         Ok(())
     }
 

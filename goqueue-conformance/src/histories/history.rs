@@ -1,3 +1,5 @@
+//! The `proptest` strategies that generate histories: random sequences of driver calls.
+
 use goqueue_core::driver::{Capabilities, InspectCapability, UniqueCapability};
 use proptest::{collection::vec, option, prelude::*, strategy::BoxedStrategy};
 
@@ -49,6 +51,7 @@ fn push(allowed: Allowed) -> impl Strategy<Value = Op> {
     let ordering = sometimes(allowed.ordering, 0.4, 0..2_u8);
     let hold = prop_oneof![3 => Just(0), 1 => 1..4_u32];
     let unique = sometimes(allowed.unique, 0.3, (0..3_u8, hold));
+
     (queue(), delay, ordering, unique).prop_map(|(queue, delay, ordering, unique)| Op::Push {
         queue,
         delay,
@@ -57,7 +60,7 @@ fn push(allowed: Allowed) -> impl Strategy<Value = Op> {
     })
 }
 
-/// Generates a value with this probability, or never where it is not allowed. The library does not
+/// Generates a value with this probability, or never where it is not allowed. `proptest` does not
 /// accept a probability of zero.
 fn sometimes<S>(is_allowed: bool, probability: f64, some: S) -> BoxedStrategy<Option<S::Value>>
 where
@@ -81,6 +84,7 @@ fn reserve() -> impl Strategy<Value = Op> {
     });
     let one = (queue(), 0..4_usize).prop_map(|share| vec![share]);
     let shares = prop_oneof![2 => both, 1 => one];
+
     (0..2_usize, shares, 1..6_usize, 1..4_u32).prop_map(|(by, shares, max, lease)| Op::Reserve {
         by,
         shares,

@@ -18,9 +18,9 @@ use history::{Allowed, histories};
 use ops::Op;
 use replay::{Broken, Replay};
 
-/// The seed of the random histories, instead of 1.
+/// The environment variable that sets the seed of the random histories. The default is 1.
 const SEED: &str = "GOQUEUE_TEST_SEED";
-/// The number of histories, instead of the one in the time scale of the backend.
+/// The environment variable that sets the number of histories. The default is `Timing::histories`.
 const HISTORIES: &str = "GOQUEUE_TEST_HISTORIES";
 /// The number of simpler histories that are tried after a failure.
 const SIMPLER: u32 = 400;
@@ -30,6 +30,7 @@ pub(crate) async fn check(harness: &dyn Harness) {
     let seed = number_in(SEED).unwrap_or(1);
     let count = number_in(HISTORIES).unwrap_or(harness.timing().histories.into());
     let allowed = Allowed::by(Bench::new(harness).await.can());
+
     let mut runner = runner(seed);
     let mut trees: Vec<_> = (0..count)
         .map(|_| {
@@ -38,6 +39,7 @@ pub(crate) async fn check(harness: &dyn Harness) {
                 .expect("a history can be generated")
         })
         .collect();
+
     if harness.timing().is_virtual {
         for tree in &mut trees {
             if let Err(Broken(broken)) = replayed(harness, &tree.current()).await {
@@ -81,6 +83,7 @@ async fn simplified(
         if !moved {
             break;
         }
+
         let history = tree.current();
         moved = match replayed(harness, &history).await {
             Err(Broken(broken)) => {
@@ -90,6 +93,7 @@ async fn simplified(
             _ => tree.complicate(),
         };
     }
+
     simplest
 }
 
@@ -104,6 +108,7 @@ fn runner(seed: u64) -> TestRunner {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
+
     TestRunner::new_with_rng(
         Config {
             failure_persistence: None,

@@ -1,3 +1,5 @@
+//! The operations of a random history.
+
 use goqueue_core::driver::Verdict;
 
 /// One operation. Times are in steps. Jobs and leases are selected by number from the existing ones, so
@@ -9,11 +11,13 @@ pub(super) enum Op {
         queue: usize,
         delay: u32,
         ordering: Option<u8>,
+        /// The unique key and its hold.
         unique: Option<(u8, u32)>,
     },
     /// Reserves jobs with one of two clients.
     Reserve {
         by: usize,
+        /// Pairs of a queue and its share.
         shares: Vec<(usize, usize)>,
         max: usize,
         lease: u32,

@@ -1,3 +1,5 @@
+//! Runs the operations of a history on a driver and on the model, and compares their results.
+
 use std::{collections::HashSet, time::Duration};
 
 use goqueue_core::{
@@ -33,8 +35,7 @@ pub(super) use same;
 /// The replay of one history on a driver and on the model.
 ///
 /// Time is divided into steps. Operations run at the start of a step, and jobs become due in the middle
-/// of one. A real clock does not stand still for the operations. So there, the replay waits for a time of one
-/// step right after the operation that sets it, and longer times never end.
+/// of one. A real clock does not stand still for the operations. So on a real clock, the replay waits for a duration of one step to pass right after the operation that sets it, and longer durations never end.
 pub(super) struct Replay<'b> {
     bench: &'b Bench<'b>,
     clients: [Client; 2],
@@ -65,6 +66,7 @@ impl<'b> Replay<'b> {
         } else {
             Duration::from_millis(20)
         };
+
         Self {
             bench,
             clients: [bench.client(), another],
@@ -141,11 +143,13 @@ impl<'b> Replay<'b> {
             }),
             ..client.job(format!("job {}", self.jobs.len()))
         };
+
         let expected = self.model.push(job.clone());
         self.jobs.push(job.id);
         if delay == 0 && ordering.is_none() {
             self.unchanged.insert(job.id);
         }
+
         let outcome = client.push(job.clone()).await;
         let is_same = match (&expected, &outcome) {
             (PushOutcome::Stored, PushOutcome::Stored) => true,
@@ -168,6 +172,7 @@ impl<'b> Replay<'b> {
     ) -> Result<(), Broken> {
         let expected = self.counts(shares, max);
         let total: usize = expected.iter().map(|(_, count)| count).sum();
+
         let lease = self.time(lease);
         // A short lease could expire between two claims of the reservation.
         let first = if self.bench.timing.is_virtual {
@@ -176,6 +181,7 @@ impl<'b> Replay<'b> {
             FAR
         };
         let jobs = self.reserved(by, shares, max, first, total).await?;
+
         for (queue, count) in expected {
             let name = QUEUES[queue];
             let got = jobs
@@ -190,12 +196,14 @@ impl<'b> Replay<'b> {
             );
         }
         self.in_order(&jobs)?;
+
         for job in jobs {
             if first != lease {
                 self.clients[by].extend(&job.lease, lease).await;
             }
             self.deliver(job, lease)?;
         }
+
         Ok(())
     }
 
@@ -212,11 +220,13 @@ impl<'b> Replay<'b> {
                 (*queue, count)
             })
             .collect();
+
         for (queue, count) in &mut counts {
             let more = (ready(*queue) - *count).min(room);
             room -= more;
             *count += more;
         }
+
         counts
     }
 
@@ -237,16 +247,19 @@ impl<'b> Replay<'b> {
                 share: *share,
             })
             .collect();
+
         let mut jobs: Vec<Reserved> = Vec::new();
         let since = Instant::now();
         loop {
             for queue in &queues {
                 client.on(queue.queue.as_str()).upkeep().await;
             }
+
             let request = ReserveRequest::new(queues.clone(), max - jobs.len(), lease);
             let more = client.driver.reserve(request).await;
             let more = more.map_err(|e| Broken(format!("reserve failed: {e}")))?;
             jobs.extend(more);
+
             if jobs.len() >= expected
                 || since.elapsed() > self.bench.timing.late() * 2 / 5
                 || jobs.len() == max
@@ -263,6 +276,7 @@ impl<'b> Replay<'b> {
         if !self.bench.can().ordering {
             return Ok(());
         }
+
         for name in QUEUES {
             let of_queue = |job: &&Reserved| job.lease.queue.as_str() == name;
             let got: Vec<_> = jobs
@@ -272,6 +286,7 @@ impl<'b> Replay<'b> {
                 .collect();
             let is_unchanged = |id: &JobId| self.unchanged.contains(id);
             let got: Vec<_> = got.into_iter().filter(is_unchanged).collect();
+
             let ready = self.model.queue(&queue_name(name)).ready();
             let first = ready.into_iter().filter(is_unchanged);
             let first: Vec<_> = first.take(got.len()).collect();
@@ -281,6 +296,7 @@ impl<'b> Replay<'b> {
                  happened: {got:?}"
             );
         }
+
         Ok(())
     }
 
@@ -293,6 +309,7 @@ impl<'b> Replay<'b> {
             return Err(Broken(format!("expected: {expected}\nhappened: {told}")));
         };
         self.unchanged.remove(&id);
+
         let lost = if self.bench.can().lost_deliveries {
             expected.lost
         } else {
@@ -304,6 +321,7 @@ impl<'b> Replay<'b> {
             expected.attempt,
             expected.body
         );
+
         self.deliveries.push(Delivery {
             lease: job.lease,
             in_model: expected.lease,
@@ -316,9 +334,11 @@ impl<'b> Replay<'b> {
         let Some(at) = self.recent(nth) else {
             return Ok(());
         };
+
         let by = self.time(by);
         let delivery = self.deliveries[at].clone();
         let outcome = self.clients[nth % 2].extend(&delivery.lease, by).await;
+
         if self.has_effect(&delivery, outcome)? {
             let lease = &delivery.in_model;
             self.model.queue(&lease.queue).extend(lease, by);
@@ -331,10 +351,12 @@ impl<'b> Replay<'b> {
         let Some(at) = self.recent(nth) else {
             return Ok(());
         };
+
         let mut verdict = end.verdict(|steps| self.time(steps));
         let delivery = self.deliveries[at].clone();
         let client = &self.clients[nth % 2];
         let outcome = client.settle(&delivery.lease, verdict.clone()).await;
+
         if self.has_effect(&delivery, outcome)? {
             if let Verdict::Release { delay } = verdict
                 && !self.bench.can().release_without_attempt
@@ -359,6 +381,7 @@ impl<'b> Replay<'b> {
             (false, true) => !self.bench.can().stale_settle,
             _ => true,
         };
+
         same!(
             is_possible,
             "expected: the outcome matches {delivery:?} at {:?}, valid: {is_valid}\nhappened: {outcome:?}",
@@ -378,6 +401,7 @@ impl<'b> Replay<'b> {
     async fn advance(&mut self, steps: u32) {
         self.steps += steps;
         self.model.advance(self.step * steps);
+
         let left = if self.bench.timing.is_virtual {
             self.now().saturating_sub(self.began.elapsed())
         } else {

@@ -108,7 +108,7 @@ impl<'h> Bench<'h> {
         }
     }
 
-    /// Returns the duration of those that a case lets expire.
+    /// Returns the duration of leases and visibility timeouts that a case lets expire.
     pub(super) fn short(&self) -> Duration {
         self.lease() / 4
     }
@@ -209,12 +209,13 @@ impl<'h> Bench<'h> {
 
     /// Requires that nothing is delivered for a while.
     pub(super) async fn nothing(&self, from: &mut Subscription, time: Duration, why: &str) {
-        // On a real clock, no long timeout ends meanwhile, so a few polls show as much.
+        // On a real clock, no long timeout ends within `time`, so a few polls prove as much as the full wait.
         let time = if self.is_virtual() {
             time
         } else {
             time.min(self.short())
         };
+
         if let Ok(Some(delivery)) = timeout(time, from.next()).await {
             promise!(false, "nothing is delivered for {time:?}: {why}"; "{delivery:?}");
         }
@@ -253,6 +254,7 @@ impl<'h> Bench<'h> {
     pub(super) async fn shares(&self, group: &str) -> BTreeMap<String, usize> {
         let leases = self.backend.leases();
         let leases = leases.list(Some(&topic()), Some(&self::group(group))).await;
+
         let mut shares = BTreeMap::new();
         for lease in leases.unwrap_or_else(|error| panic!("listing leases failed: {error}")) {
             if lease.is_held() {
@@ -261,6 +263,7 @@ impl<'h> Bench<'h> {
                     .or_default() += 1;
             }
         }
+
         shares
     }
 
@@ -288,6 +291,7 @@ impl<'h> Bench<'h> {
             lease: self.long(),
             visibility: self.long(),
         };
+
         let store = self.backend.offsets();
         let registered = store
             .register(&hand.at.topic, &hand.at.group, Default::default())
@@ -366,6 +370,7 @@ impl Hand {
             partitions: vec![self.at.partition.clone()],
             duration,
         };
+
         let acquired = self.backend.leases().acquire(&request).await;
         !acquired
             .unwrap_or_else(|error| panic!("acquire failed: {error}"))
@@ -396,6 +401,7 @@ impl Hand {
             is_serial,
             receipt: Receipt(fresh()),
         };
+
         let fetched = self.backend.transactions().fetch(&request).await;
         match fetched.unwrap_or_else(|error| panic!("fetch failed: {error}")) {
             Fetch::LeaseLost => None,
@@ -423,6 +429,7 @@ impl Hand {
             receipt: item.receipt,
             verdict,
         };
+
         let Self { backend, at, .. } = self;
         let settled = backend
             .transactions()

@@ -1,3 +1,5 @@
+//! The clauses of the contract that log backends have to keep.
+
 use std::fmt;
 
 macro_rules! clauses {

@@ -53,7 +53,7 @@ pub trait LogHarness: Send + Sync {
         self.store().await
     }
 
-    /// Restarts the server of such a log with the same data.
+    /// Restarts the server of a log from `store_to_restart` with the same data.
     ///
     /// # Errors
     /// [`NoServer`] if the backend has none.
@@ -89,7 +89,7 @@ impl Held for Later {
 pub struct LogInProcess {
     name: String,
     open: Box<Open>,
-    /// Kept because a log may be dropped with its last handle.
+    /// One handle of each log, because a log may be dropped with its last handle.
     stores: Mutex<HashMap<Store, Arc<dyn LogBackend>>>,
 }
 
@@ -132,6 +132,7 @@ impl LogHarness for LogInProcess {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let store = Store::new(format!("{}-log-{count}", self.name));
+
         let backend = (self.open)(&store);
         let mut stores = self.stores.lock();
         stores.insert(store.clone(), backend);

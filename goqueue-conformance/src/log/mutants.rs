@@ -126,9 +126,11 @@ pub fn check_log_mutant(harness: &dyn LogHarness, name: &str) {
     let Some(case) = LogCase::named(mutant.clause, mutant.case) else {
         panic!("no case `{}` in {}", mutant.clause, mutant.case)
     };
+
     if let Err(broken) = log_verdict(harness, case) {
         panic!("expected: the original backend passes\nhappened: {broken}");
     }
+
     let mutated = Mutated {
         inner: harness,
         fault: mutant.fault,
@@ -220,6 +222,7 @@ impl LogHarness for Mutated<'_> {
         if self.fault != Fault::NumbersBeforeTheCommit {
             return self.inner.hold(store, request).await;
         }
+
         let faulty = self.faulty(store).await;
         let published = faulty.hide(&request).await.expect("publish succeeds");
         Box::new(Hidden { faulty, published })

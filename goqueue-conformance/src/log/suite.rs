@@ -239,6 +239,7 @@ pub fn run_log(harness: &dyn LogHarness, clause: LogClause, name: &str) {
     let Some(case) = LogCase::named(clause, name) else {
         panic!("no case `{name}` in {clause}")
     };
+
     if let Err(broken) = attempt(harness, case) {
         panic!("{broken}");
     }
@@ -258,6 +259,7 @@ fn attempt(harness: &dyn LogHarness, case: &LogCase) -> Result<(), String> {
     } else {
         harness.runtime()
     };
+
     let outcome = run_to_the_end(runtime, (case.run)(harness), harness.clean_up());
     outcome.map_err(|panic| {
         let clause = case.clause;

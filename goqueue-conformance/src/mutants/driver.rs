@@ -1,3 +1,5 @@
+//! The driver that applies the fault of a mutant to each call.
+
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -23,7 +25,7 @@ pub(super) type Fault = fn(&mut Memory, Step<'_>);
 pub(super) enum Step<'a> {
     Push(&'a mut Vec<NewJob>),
     Pushed(&'a mut Result<Vec<PushOutcome>>),
-    /// How many ready jobs a leased push claims to find its own. 1 finds it only if it is the first.
+    /// How many ready jobs `push_leased` claims in search of the pushed job. With 1, it only finds a job at the front of the queue.
     PushLeased(&'a mut usize),
     PushedLeased(&'a mut Option<Reserved>),
     Claim(&'a mut ClaimRequest),
@@ -70,6 +72,7 @@ impl Memory {
             .store
             .inspect()
             .and_then(|store| store.remove(queue, id).now_or_never());
+
         if let Some(Ok(Removal::Removed(body))) = removal {
             self.push(NewJob {
                 id,
@@ -99,7 +102,7 @@ pub(super) struct Mutated {
     capabilities: Capabilities,
     fault: Fault,
     memory: Mutex<Memory>,
-    /// Used instead of the store's if reservations are not woken.
+    /// Replaces the store's dispatcher if reservations are not woken.
     never_woken: Dispatcher,
 }
 
@@ -108,6 +111,7 @@ impl Mutated {
         let mut capabilities = inner.capabilities().clone();
         capabilities.direct_dispatch = true;
         capabilities.batch.single_pushes = 1;
+
         let memory = Memory {
             store: Arc::clone(&inner),
             ids: Vec::new(),
@@ -186,11 +190,13 @@ impl Around for Mutated {
         let queue = job.queue.clone();
         let mut limit = 1;
         self.apply(Step::PushLeased(&mut limit));
+
         self.inner.push(vec![job]).await?;
         let request = ClaimRequest::new(vec![QueueShare::new(queue, limit)], lease);
         let claimed = self.inner.claim(request).await?.pop().unwrap_or_default();
         let (mut own, others): (Vec<_>, Vec<_>) =
             claimed.jobs.into_iter().partition(|job| job.lease.id == id);
+
         let delay = Duration::ZERO;
         let release = |job: Reserved| Settlement {
             lease: job.lease,
@@ -199,6 +205,7 @@ impl Around for Mutated {
         self.inner
             .settle(others.into_iter().map(release).collect())
             .await?;
+
         let mut reserved = own.pop();
         self.apply(Step::PushedLeased(&mut reserved));
         Ok(reserved)

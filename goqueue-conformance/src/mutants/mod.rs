@@ -37,6 +37,7 @@ impl Mutant {
         for (clause, name) in self.cases {
             let case = Case::named(*clause, name)
                 .unwrap_or_else(|| panic!("{clause} has no case `{name}`"));
+
             match verdict(&harness, case) {
                 Err(broken) => println!("mutant `{}` was detected:\n{broken}\n", self.name),
                 Ok(()) => panic!("mutant `{}` passes case `{name}` of {clause}", self.name),

@@ -1,3 +1,5 @@
+//! Faulty drivers for the cases of groups, priorities and debouncing.
+
 use std::time::Duration;
 
 use goqueue_core::{Envelope, Priority, driver::Verdict};

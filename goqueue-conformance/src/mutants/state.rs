@@ -1,3 +1,5 @@
+//! Faulty drivers for the cases of the state store and the features built on it.
+
 use std::time::Duration;
 
 use goqueue_core::driver::{RecordWrite, Removal, Verdict, WriteCondition};
@@ -61,7 +63,7 @@ pub const STATE_MUTANTS: &[Mutant] = &[
         ],
         fault: |_, step| {
             change_records(step, |write| {
-                // Less than the workers' polls are apart, or one that polls first could renew the record for all.
+                // The expiry is shorter than the gap between the workers' polls. Otherwise the first worker to poll could renew the record for all.
                 write.expires_in = write.expires_in.map(|_| Duration::from_millis(1));
             });
         },

@@ -1,3 +1,5 @@
+//! Faulty drivers for the cases of the basic queue operations.
+
 use std::{collections::HashSet, time::Duration};
 
 use goqueue_core::{
@@ -111,6 +113,7 @@ pub const MUTANTS: &[Mutant] = &[
                     .filter(|(_, outcome)| **outcome == LeaseOutcome::Done)
                     .map(|(id, _)| id)
                     .collect();
+
                 for (id, outcome) in memory.ids.iter().zip(outcomes) {
                     if done.contains(id) {
                         *outcome = LeaseOutcome::Done;

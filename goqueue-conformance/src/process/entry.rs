@@ -1,3 +1,5 @@
+//! The entry point of a child process, and the test that child processes work.
+
 use std::{collections::BTreeMap, io::BufRead, time::Duration};
 
 use super::{ARGUMENTS, Arguments, CHILD, Child, Program, say};
@@ -25,9 +27,11 @@ fn become_child(harness: &dyn Harness, asked: &str) {
     if suite != harness.name() {
         return;
     }
+
     let program = Program::named(program);
     let arguments = std::env::var(ARGUMENTS).unwrap_or_else(|_| "{}".into());
     let arguments: BTreeMap<_, _> = serde_json::from_str(&arguments).expect("arguments decode");
+
     std::thread::spawn(leave_with_the_parent);
     crate::tools::install_logs();
     program.run(harness, &Arguments(arguments));
@@ -51,10 +55,12 @@ async fn check(suite: &str) {
 
     child.tell("ping");
     child.hear("pong", PATIENCE).await;
+
     child.freeze();
     child.tell("ping");
     let said = child.listen("pong", Duration::from_millis(300)).await;
     promise!(said.is_none(), "a frozen child does not reply"; "it replied");
+
     child.thaw();
     child.hear("pong", PATIENCE).await;
 

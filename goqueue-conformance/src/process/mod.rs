@@ -67,6 +67,7 @@ impl Child {
             .stderr(Stdio::inherit())
             .spawn()
             .expect("the test binary starts again");
+
         let input = process.stdin.take().expect("its input is a pipe");
         let output = process.stdout.take().expect("its output is a pipe");
         let (sender, lines) = mpsc::unbounded_channel();
@@ -77,6 +78,7 @@ impl Child {
                 }
             }
         });
+
         Self {
             process,
             input,
@@ -111,6 +113,7 @@ impl Child {
             }
             None
         };
+
         timeout(within, search).await.ok().flatten()
     }
 

@@ -1,3 +1,5 @@
+//! The programs that a child process can run.
+
 use std::{future::Future, time::Duration};
 
 use goqueue_core::{Queue, Worker, shutdown_signal};
@@ -59,6 +61,7 @@ async fn worker(harness: &dyn Harness, arguments: &Arguments) {
         .get("lease")
         .parse()
         .expect("a lease is a number of milliseconds");
+
     work(&queue, Duration::from_millis(lease), std::future::pending()).await;
 }
 
@@ -66,6 +69,7 @@ async fn stubborn(harness: &dyn Harness) {
     let queue = Queue::from_shared(harness.driver().await);
     let job = Probe::new("stubborn", [Act::Announce]);
     queue.enqueue(job).await.expect("a job is stored");
+
     let signal = shutdown_signal();
     let signal = async {
         signal.await;
@@ -86,6 +90,7 @@ async fn work(queue: &Queue, lease: Duration, signal: impl Future<Output = ()> +
         .on_job_complete(|metrics| say(&format!("outcome {}", metrics.outcome)))
         .build()
         .expect("the settings of a child are valid");
+
     let report = worker
         .run_until(signal)
         .await

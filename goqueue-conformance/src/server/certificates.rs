@@ -1,3 +1,5 @@
+//! Temporary TLS certificates for test servers.
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -22,6 +24,7 @@ impl Certificates {
         let pid = std::process::id();
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
         let made = Self(std::env::temp_dir().join(format!("gq-tls-{pid}-{count}")));
+
         fs::create_dir_all(&made.0).expect("the directory can be created");
         made.write().expect("the certificates can be created");
         made
@@ -33,6 +36,7 @@ impl Certificates {
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let name = (DnType::CommonName, "goqueue test CA");
         authority.distinguished_name.push(name.0, name.1);
+
         let key = KeyPair::generate()?;
         fs::write(self.ca(), authority.self_signed(&key)?.pem())?;
         let authority = Issuer::new(authority, key);
@@ -41,6 +45,7 @@ impl Certificates {
         server
             .distinguished_name
             .push(DnType::CommonName, "localhost");
+
         let key = KeyPair::generate()?;
         fs::write(self.cert(), server.signed_by(&key, &authority)?.pem())?;
         fs::write(self.key(), key.serialize_pem())?;

@@ -1,3 +1,5 @@
+//! Reserves TCP ports for test servers, across processes.
+
 use std::{
     net::{Ipv4Addr, TcpListener, UdpSocket},
     ops::Range,
@@ -5,7 +7,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Below the ports of outgoing connections, one of which could otherwise take the port of a server while it
+/// The ports for servers. They are below the ephemeral ports, since an outgoing connection could otherwise take the port of a server while it
 /// starts or restarts.
 const PORTS: Range<u16> = 20_000..22_700;
 /// A Redis Cluster node also uses the port that is this much higher.
@@ -23,6 +25,7 @@ static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 pub fn free_port() -> u16 {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let first = std::process::id() as usize % PORTS.len();
+
     for port in PORTS.cycle().skip(first).take(PORTS.len()) {
         if let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))
             && is_free(port)
@@ -32,5 +35,6 @@ pub fn free_port() -> u16 {
             return port;
         }
     }
+
     panic!("no port in {PORTS:?} is free");
 }

@@ -1,3 +1,5 @@
+//! Starts, freezes and kills a server process that belongs to one test.
+
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
@@ -53,10 +55,12 @@ impl PrivateServer {
         static COUNT: AtomicUsize = AtomicUsize::new(0);
         let pid = std::process::id();
         let count = COUNT.fetch_add(1, Ordering::Relaxed);
+
         // A short name, because the path of a Unix socket is limited to about 100 bytes.
         let dir = std::env::temp_dir().join(format!("gq-{name}-{pid}-{count}"));
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).expect("the directory can be created");
+
         Self {
             child: None,
             port: free_port(),
@@ -82,6 +86,7 @@ impl PrivateServer {
     /// When the server is already running or cannot be started.
     pub fn launch(&mut self, command: &mut Command) {
         assert!(self.child.is_none(), "the server is already running");
+
         let log = File::create(self.log()).expect("the log file can be created");
         let also_log = log.try_clone().expect("the log file can be shared");
         let started = command
@@ -89,6 +94,7 @@ impl PrivateServer {
             .stdout(log)
             .stderr(also_log)
             .spawn();
+
         let program = command.get_program().display();
         match started {
             Ok(child) => self.child = Some(child),
@@ -114,6 +120,7 @@ impl PrivateServer {
                 "the server is not ready (exit status: {ended:?}):\n{}",
                 log()
             );
+
             sleep(PROBE_EVERY).await;
         }
     }

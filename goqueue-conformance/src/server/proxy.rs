@@ -1,3 +1,5 @@
+//! A TCP proxy that injects connection faults.
+
 use std::{
     net::Ipv4Addr,
     sync::{
@@ -75,6 +77,7 @@ impl Proxy {
             }),
             listeners: Vec::new(),
         };
+
         proxy.port = proxy.listen((Ipv4Addr::LOCALHOST, 0), server.into()).await;
         proxy
     }
@@ -93,6 +96,7 @@ impl Proxy {
         let listener =
             bound.unwrap_or_else(|error| panic!("failed to listen on {address:?}: {error}"));
         let own = listener.local_addr().expect("a listener has an address");
+
         let state = Arc::clone(&self.state);
         self.listeners.push(tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -108,6 +112,7 @@ impl Proxy {
                 }
             }
         }));
+
         own.port()
     }
 
@@ -182,6 +187,7 @@ impl Drop for Proxy {
     }
 }
 
+/// Forwards one connection in both directions, until it ends or is cut.
 async fn pass(
     mut client: TcpStream,
     server: String,
@@ -193,9 +199,11 @@ async fn pass(
         return;
     };
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
+
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
     let is_doomed = AtomicBool::new(false);
+
     tokio::select! {
         biased;
         _ = cut.changed() => {}
@@ -204,6 +212,7 @@ async fn pass(
     }
 }
 
+/// Forwards the client's requests. Sets `is_doomed` if the next reply has to be lost.
 async fn ask(
     mut client: ReadHalf<'_>,
     mut server: WriteHalf<'_>,
@@ -214,11 +223,13 @@ async fn ask(
     // Keep the end of the forwarded bytes, because a call may arrive in two pieces.
     let mut buffer = vec![0; BUFFER];
     let mut kept = 0;
+
     while let Ok(read @ 1..) = client.read(&mut buffer[kept..]).await {
-        // After the read, since another thread may cut and send while this loop runs.
+        // The cut is checked after the read, since another thread may cut and send while this loop runs.
         if cut.has_changed().unwrap_or(true) {
             return;
         }
+
         let end = kept + read;
         let has_call = |window: &[u8]| window == state.call;
         if buffer[..end].windows(state.call.len()).any(has_call) {
@@ -233,15 +244,18 @@ async fn ask(
                 is_doomed.store(true, Ordering::SeqCst);
             }
         }
+
         if server.write_all(&buffer[kept..end]).await.is_err() {
             return;
         }
+
         let keep = end.min(state.call.len() - 1);
         buffer.copy_within(end - keep..end, 0);
         kept = keep;
     }
 }
 
+/// Forwards the server's replies. Once `is_doomed` is set, discards the reply and returns.
 async fn answer(
     mut server: ReadHalf<'_>,
     mut client: WriteHalf<'_>,
@@ -254,18 +268,21 @@ async fn answer(
             0 => {}
             delay => sleep(Duration::from_millis(delay)).await,
         }
+
         if is_doomed.load(Ordering::SeqCst) {
             // Read the whole reply, because a server may abort the call when the client is gone, as MySQL
             // does between two statements of one message.
             while let Ok(Ok(1..)) = timeout(SILENCE, server.read(&mut buffer)).await {}
             return;
         }
+
         if client.write_all(&buffer[..read]).await.is_err() {
             return;
         }
     }
 }
 
+/// Decrements `left`, or returns false if it is zero.
 fn used(left: &AtomicUsize) -> bool {
     let less = |left: usize| left.checked_sub(1);
     left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less)

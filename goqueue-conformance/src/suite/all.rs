@@ -1,3 +1,5 @@
+//! Runs many cases concurrently within one test.
+
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
     thread,
@@ -34,6 +36,7 @@ pub fn run_all<H: Harness>(
         "none of the {} cases was selected",
         CASES.len()
     );
+
     let name = make().name().to_owned();
     let broken = at_a_time(&make, &cases, at_once);
     println!(
@@ -41,6 +44,7 @@ pub fn run_all<H: Harness>(
         cases.len() - broken.len(),
         cases.len()
     );
+
     let told: Vec<_> = broken.into_iter().map(|(_, told)| told).collect();
     assert!(told.is_empty(), "{}", told.join("\n"));
 }
@@ -61,6 +65,7 @@ fn at_a_time<'c, H: Harness>(
             }
         }
     };
+
     thread::scope(|scope| {
         for _ in 0..threads.min(cases.len()) {
             scope.spawn(work);

@@ -1,3 +1,5 @@
+//! Runs one case, and turns its panic into a failure message.
+
 use std::{
     any::Any,
     cell::Cell,
@@ -43,6 +45,7 @@ fn attempt(harness: &dyn Harness, case: &Case) -> Result<(), String> {
     } else {
         harness.runtime()
     };
+
     let outcome = run_to_the_end(runtime, (case.run)(harness), harness.clean_up());
     outcome.map_err(|panic| {
         let clause = case.clause;
@@ -63,6 +66,7 @@ pub(crate) fn run_to_the_end(
         clean_up.await;
         outcome
     });
+
     // A handler may still block its thread.
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome.map_err(|panic| text_of(&*panic).to_owned())
@@ -103,6 +107,7 @@ pub(crate) fn quietly<T>(body: impl FnOnce() -> T) -> T {
             }
         }));
     });
+
     IS_QUIET.set(true);
     let outcome = catch_unwind(AssertUnwindSafe(body));
     IS_QUIET.set(false);

@@ -1,3 +1,5 @@
+//! Generates and checks the table of cases in the documentation.
+
 use std::{fmt::Write, path::Path};
 
 use super::CASES;
@@ -43,6 +45,7 @@ pub(crate) fn check_table_between(document: &Path, marks: [&str; 2], table: &str
     let path = document.display();
     let text = std::fs::read_to_string(document)
         .unwrap_or_else(|error| panic!("failed to read {path}: {error}"));
+
     let [begin, end] = marks;
     let found = text.split_once(begin).and_then(|(before, rest)| {
         let (held, after) = rest.split_once(end)?;
@@ -51,15 +54,18 @@ pub(crate) fn check_table_between(document: &Path, marks: [&str; 2], table: &str
     let Some((before, held, after)) = found else {
         panic!("{path} has no table of cases: expected the lines `{begin}` and `{end}`");
     };
+
     if held.trim() == table.trim() {
         return;
     }
+
     if std::env::var_os(BLESS).is_some() {
         let text = format!("{before}{begin}\n{table}{end}{after}");
         std::fs::write(document, text)
             .unwrap_or_else(|error| panic!("failed to write {path}: {error}"));
         return;
     }
+
     panic!(
         "the table of cases in {path} is out of date; run this test with {BLESS}=1 to update it\n\
         expected:\n{table}\nfound:\n{held}"

@@ -1,3 +1,5 @@
+//! `Bench`, the fixture of a case: an empty store, with helpers to start workers and to wait for events.
+
 use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{
@@ -54,7 +56,7 @@ impl<'h> Bench<'h> {
         self.driver.capabilities()
     }
 
-    /// Returns the number of jobs for a case with many: a fifth where a call moves only a few.
+    /// Scales the size of a large case: returns `jobs`, or a fifth of it on a backend whose calls carry only a few jobs.
     pub(crate) fn many(&self, jobs: usize) -> usize {
         if self.can().batch.full_call > 1 {
             jobs / 5
@@ -140,6 +142,7 @@ impl<'h> Bench<'h> {
         holds: impl AsyncFnMut() -> bool,
     ) {
         self.until(what, holds).await;
+
         let waited = since.elapsed();
         let latest = delay + self.can().delay.granularity + self.timing.late();
         promise!(
@@ -163,6 +166,7 @@ impl<'h> Bench<'h> {
             !jobs.is_empty()
         })
         .await;
+
         jobs.remove(0)
     }
 

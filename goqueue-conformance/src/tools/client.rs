@@ -1,3 +1,5 @@
+//! Direct calls to a driver, with checks of their results.
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -80,6 +82,7 @@ impl Client {
         let count = jobs.len();
         let outcomes = self.driver.push(jobs).await;
         let outcomes = outcomes.unwrap_or_else(|error| panic!("push failed: {error}"));
+
         promise!(
             outcomes.len() == count,
             "push returns one outcome for each of {count} jobs";
@@ -114,11 +117,13 @@ impl Client {
                 .maintain(std::slice::from_ref(&self.queue))
                 .await;
             let done = done.unwrap_or_else(|error| panic!("maintain failed: {error}"));
+
             let is_quiet = done.promoted == 0 && done.recovered == 0;
             if is_quiet && !done.next.is_zero() {
                 return;
             }
         }
+
         panic!(
             "expected: maintain has nothing left to do after some calls\nhappened: it asked for another call \
         10,000 times"
@@ -135,6 +140,7 @@ impl Client {
         let request = self.request(max, wait);
         let jobs = self.driver.reserve(request).await;
         let jobs = jobs.unwrap_or_else(|error| panic!("reserve failed: {error}"));
+
         promise!(
             jobs.len() <= max,
             "reserve returns at most {max} jobs";
@@ -156,12 +162,14 @@ impl Client {
     pub(crate) async fn take(&self, count: usize) -> Vec<Reserved> {
         let start = Instant::now();
         let mut jobs = Vec::new();
+
         loop {
             self.upkeep().await;
             jobs.extend(self.reserve(count - jobs.len()).await);
             if jobs.len() == count {
                 return jobs;
             }
+
             promise!(
                 start.elapsed() <= self.timing.late(),
                 "{count} jobs of queue `{}` can be reserved within {:?}",
@@ -263,6 +271,7 @@ impl Client {
         let Some(inspect) = self.inspect() else {
             return;
         };
+
         let start = Instant::now();
         loop {
             self.upkeep().await;
@@ -271,6 +280,7 @@ impl Client {
             if hold(&stats) {
                 return;
             }
+
             promise!(
                 start.elapsed() <= self.timing.late(),
                 "the stats of queue `{}` show {what}",
@@ -317,6 +327,7 @@ impl Client {
             if letters.len() == count {
                 return Some(letters);
             }
+
             promise!(
                 start.elapsed() <= self.timing.late(),
                 "queue `{}` has {count} dead letters",
@@ -335,6 +346,7 @@ pub(crate) fn is_counted_as(can: InspectCapability, told: &QueueStats, jobs: [u6
     if can == InspectCapability::Full {
         return [told.ready, told.scheduled, told.running, told.dead] == jobs;
     }
+
     told.ready + told.scheduled + told.running == ready + scheduled + running
         && told.ready >= ready
         && told.running >= running
@@ -370,9 +382,11 @@ pub(crate) fn listed(jobs: &[Reserved]) -> String {
             format!("{} (attempt {}, {body:?})", job.lease.id, job.attempt)
         })
         .collect();
+
     if jobs.len() > told.len() {
         told.push(format!("and {} more", jobs.len() - told.len()));
     }
+
     if told.is_empty() {
         "no jobs".into()
     } else {

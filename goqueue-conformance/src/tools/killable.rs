@@ -1,3 +1,5 @@
+//! Simulates the crash of a worker.
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -34,6 +36,7 @@ impl Bench<'_> {
             jobs: Mutex::new(Some(Vec::new())),
         }));
         let line = FaultyDriver::new(claimed.clone());
+
         KillableWorker {
             line: line.faults(),
             worker: start(Arc::new(line)),
@@ -53,7 +56,7 @@ impl KillableWorker {
     }
 }
 
-/// A driver that remembers the jobs it has claimed, and claims no more once they are taken.
+/// A driver that remembers the jobs it has claimed, and stops claiming once `kill` has taken that list.
 #[derive(Debug)]
 struct Claimed {
     inner: Arc<dyn Driver>,
@@ -71,6 +74,7 @@ impl Around for Claimed {
         let Some(jobs) = &mut *jobs else {
             return std::future::pending().await;
         };
+
         let claims = self.inner.claim(request).await?;
         jobs.extend(claims.iter().flat_map(|claim| claim.jobs.clone()));
         Ok(claims)

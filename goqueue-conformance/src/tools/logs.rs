@@ -1,3 +1,5 @@
+//! Collects the log lines of the process, so that cases can search them.
+
 use std::{
     io::{self, Write},
     sync::Once,
@@ -33,6 +35,7 @@ pub(crate) fn install() {
         let filter = Targets::new()
             .with_default(LevelFilter::DEBUG)
             .with_targets(targets);
+
         let lines = tracing_subscriber::fmt::layer()
             .with_ansi(false)
             .with_writer(Collector);

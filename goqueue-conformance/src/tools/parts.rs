@@ -83,6 +83,7 @@ impl Handler for Part {
                         notes.add("hangs");
                         pending::<()>().await;
                     }
+
                     let step = || async {
                         notes.add(name);
                         Ok::<_, JobError>(cx.attempt())
@@ -92,6 +93,7 @@ impl Handler for Part {
                 notes.add(format!("{attempts:?}"));
             }
         }
+
         Ok(())
     }
 }
@@ -114,11 +116,12 @@ impl Notes {
     }
 }
 
-/// A bench with a state store: that of the backend, or another one as with `state.url`.
+/// A bench with a state store: the backend's own store, or a separate store as with `state.url`.
 pub(crate) struct Parts<'h> {
     pub(crate) b: Bench<'h>,
     pub(crate) queue: Queue,
     pub(crate) notes: Notes,
+    /// The driver that provides the state store if the backend has none.
     lender: Option<Arc<dyn Driver>>,
 }
 
@@ -131,6 +134,7 @@ impl<'h> Parts<'h> {
             notes: Notes::default(),
             lender: None,
         };
+
         if parts.queue.state_store().is_none() {
             let refused = parts
                 .queue
@@ -138,9 +142,11 @@ impl<'h> Parts<'h> {
                 .enqueue_all([Part::Discard])
                 .await;
             promise!(matches!(refused, Err(Error::Unsupported { .. })), "a batch is refused without a state store"; "{refused:?}");
+
             parts.lender = Some(Arc::new(MemoryDriver::new()));
             parts.queue = parts.queue_on(Arc::clone(&parts.b.driver));
         }
+
         parts
     }
 

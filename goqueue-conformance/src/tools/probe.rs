@@ -1,3 +1,5 @@
+//! `Probe`, a job whose payload scripts what its handler does.
+
 use std::{sync::mpsc, time::Duration};
 
 use goqueue_core::{Handler, Job, JobContext, JobError, JobResult};
@@ -37,7 +39,7 @@ pub(crate) enum Act {
     DoneWhenCancelled,
     /// Never returns and ignores cancellation.
     Endless,
-    /// Does this, and returns when the case opens the gate.
+    /// Performs the inner act, and returns when the case calls `Records::open_gate`.
     Gated(Box<Act>),
     /// Blocks its thread, then never returns.
     Block {
@@ -113,6 +115,7 @@ impl Handler for Probe {
             .or(self.acts.last())
             .cloned()
             .unwrap_or(Act::Succeed);
+
         let answer = perform(act, &self.tag, &cx).await;
         run.end(cx.is_cancelled());
         answer

@@ -1,3 +1,5 @@
+//! Records the runs of jobs, and lets cases wait for them.
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use goqueue_core::{JobContext, JobId};
@@ -58,6 +60,7 @@ impl Records {
             end: None,
         });
         drop(runs);
+
         self.0.changed.notify_waiters();
         Running {
             records: self.clone(),
@@ -67,7 +70,7 @@ impl Records {
         }
     }
 
-    /// Lets the runs end that wait for the gate.
+    /// Lets all runs of `Act::Gated` return, including later runs.
     pub(crate) fn open_gate(&self) {
         self.0.gate.cancel();
     }
@@ -116,6 +119,7 @@ impl Records {
                 changed.await;
             }
         };
+
         let is_reached = timeout(within, reached).await.is_ok();
         promise!(is_reached, "within {within:?}, {what}"; "the runs were:{}", self.summary());
     }
@@ -155,6 +159,7 @@ impl Records {
                     if end.was_cancelled { ", cancelled" } else { "" }
                 ),
             };
+
             let tag = &run.tag;
             let attempt = run.attempt;
             format!(
@@ -162,12 +167,14 @@ impl Records {
                 at(run.started)
             )
         });
+
         let more = runs.len().saturating_sub(40);
         let more = if more > 0 {
             format!("\n  … and {more} more")
         } else {
             String::new()
         };
+
         if runs.is_empty() {
             " none".into()
         } else {

@@ -10,12 +10,13 @@ use super::{Bench, Probe};
 use crate::{check::promise, harness::Harness};
 
 impl<'h> Bench<'h> {
-    /// Creates a bench if the driver has a feature. Otherwise checks that it is refused by name.
+    /// Creates a bench if the driver has a feature. Otherwise checks that the driver's error names the feature.
     pub(crate) async fn with(harness: &'h dyn Harness, feature: Feature) -> Option<Self> {
         let b = Self::new(harness).await;
         if b.driver.routing_for(feature).is_some() {
             return Some(b);
         }
+
         let job = b.job("refused");
         let (name, job) = match feature {
             Feature::Priorities => ("priority", job.priority(Priority::Low)),
@@ -23,6 +24,7 @@ impl<'h> Bench<'h> {
             Feature::GroupLimits => ("group_concurrency", job.group("g").group_concurrency(1)),
             _ => ("group", job.group("g")),
         };
+
         let result = job.await;
         promise!(
             matches!(&result, Err(Error::Unsupported { capability, .. }) if capability.starts_with(name)),

@@ -1,3 +1,5 @@
+//! A worker that runs in a background task during a case.
+
 use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{JobMetrics, Queue, Report, Result, Worker, WorkerBuilder, WorkerHandle};
@@ -50,6 +52,7 @@ impl TestWorker {
         let worker = set(builder)
             .build()
             .expect("the settings of a case are valid");
+
         let handle = worker.handle();
         let signal = CancellationToken::new();
         let task = tokio::spawn(worker.run_until(signal.clone().cancelled_owned()));
@@ -74,6 +77,7 @@ impl TestWorker {
             if metrics.len() >= count {
                 return metrics;
             }
+
             promise!(
                 start.elapsed() <= within,
                 "the worker reports {count} runs within {within:?}";

@@ -1,3 +1,5 @@
+//! The controls that decide which calls fail, are delayed or lose their replies.
+
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -35,7 +37,7 @@ pub enum Op {
     Settle,
     /// `maintain`
     Maintain,
-    /// `read`, `due` and `list` of the state store. Like `StateWrite`, only failed if it is selected or the
+    /// `read`, `due` and `list` of the state store. Like `StateWrite`, these calls only fail if a fault names their `Op` or the
     /// connection is cut.
     State,
     /// `write` of the state store
@@ -144,12 +146,14 @@ impl FaultControl {
         if self.is_cut() {
             return Fate::Fail;
         }
+
         let mut plan = self.0.plan.lock();
         let plan = &mut *plan;
         if used(Some(&mut plan.until_cut)) && plan.until_cut == 0 {
             self.0.is_cut.send_replace(true);
             return Fate::LoseReply;
         }
+
         // Workers read the state every second, which must not use up the faults meant for other calls.
         let is_any = !matches!(op, Op::State | Op::StateWrite);
         if used(plan.fail.get_mut(&op)) || is_any && used(Some(&mut plan.fail_any)) {
@@ -172,6 +176,7 @@ impl FaultControl {
     }
 }
 
+/// Decrements `left`, or returns false if it is zero or missing.
 fn used(left: Option<&mut usize>) -> bool {
     match left {
         Some(left) if *left > 0 => {

@@ -1,3 +1,5 @@
+//! A driver wrapper that simulates connection faults.
+
 use std::{future::Future, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -46,6 +48,7 @@ impl FaultyDriver {
             Duration::MAX => std::future::pending().await,
             by => tokio::time::sleep(by).await,
         }
+
         match self.control.fate(op) {
             Fate::Fail => Err(self.failure(op, "no connection")),
             Fate::LoseReply => {
@@ -219,7 +222,7 @@ impl StateStore for FaultyDriver {
         record: &Record,
         lifetime: Lifetime,
     ) -> Result<bool> {
-        // The connection is the program's own.
+        // No fault applies, since the call uses the program's own connection.
         let store = self.records()?;
         store.insert_in(connection, key, record, lifetime).await
     }
@@ -240,6 +243,7 @@ impl LongPoll for FaultyDriver {
         let Some(long_poll) = self.inner.long_poll() else {
             return Ok(Vec::new());
         };
+
         // A cut ends a waiting call by cancelling it, not by dropping it: the jobs that it has
         // already reserved stay reserved, and only the reply is lost.
         let cancel = request.cancel.child_token();
@@ -252,6 +256,7 @@ impl LongPoll for FaultyDriver {
             cancel.cancel();
             std::future::pending().await
         };
+
         tokio::select! {
             reply = self.through(Op::Claim, long_poll.wait_for_jobs(request)) => reply,
             never = hang_up => never,

@@ -1,3 +1,5 @@
+//! A driver wrapper that records calls.
+
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;

@@ -23,11 +23,13 @@ pub(crate) async fn requeueing_twice_moves_once(h: &dyn Harness) {
     let client = b.client();
     let inspect = inspected!(b, client);
     let ids = make_dead_letters(&client, 2).await;
+
     let which = || Selection::Ids(vec![ids[0], ids[0]]);
     let first = inspect.requeue_dead(&client.queue, which()).await;
     promise!(matches!(first, Ok(1)), "the first requeue_dead moves one dead letter"; "{first:?}");
     let second = inspect.requeue_dead(&client.queue, which()).await;
     promise!(matches!(second, Ok(0)), "the second requeue_dead moves nothing"; "{second:?}");
+
     let job = client.take_one().await;
     promise!(job.lease.id == ids[0], "job {} is ready again", ids[0]; "{job:?}");
     client
@@ -35,6 +37,7 @@ pub(crate) async fn requeueing_twice_moves_once(h: &dyn Harness) {
         .await;
     client.ack(&job.lease).await;
     client.is_over(1).await;
+
     let elsewhere = inspect
         .requeue_dead(&client.on("elsewhere").queue, Selection::All)
         .await;
@@ -50,18 +53,22 @@ pub(crate) async fn requeueing_skips_taken_unique_keys(h: &dyn Harness) {
     if b.can().unique != UniqueCapability::Exact {
         return crate::cases::c11_unique::keeps_what_it_claims(&b).await;
     }
+
     let client = b.client();
     let inspect = inspected!(b, client);
+
     let dead = client.store(client.unique("key", Duration::ZERO)).await;
     let job = client.take_one().await;
     client.dead_letter(&job.lease).await;
     let live = client.store(client.unique("key", Duration::ZERO)).await;
+
     let moved = inspect.requeue_dead(&client.queue, Selection::All).await;
     promise!(
         matches!(moved, Ok(0)),
         "requeue_dead does not move a dead letter whose unique key is taken by job {live}";
         "{moved:?}"
     );
+
     let job = client.take_one().await;
     client.ack(&job.lease).await;
     let moved = inspect.requeue_dead(&client.queue, Selection::All).await;
@@ -70,6 +77,7 @@ pub(crate) async fn requeueing_skips_taken_unique_keys(h: &dyn Harness) {
         "requeue_dead moves the dead letter once its unique key is free";
         "{moved:?}"
     );
+
     let again = client.push(client.unique("key", Duration::ZERO)).await;
     promise!(
         matches!(again, PushOutcome::Duplicate(id) if id == dead),
@@ -84,6 +92,7 @@ pub(crate) async fn dead_letters_are_listed_in_pages(h: &dyn Harness) {
     let inspect = inspected!(b, client);
     let ids = make_dead_letters(&client, 25).await;
     client.expect_dead_letters(25).await;
+
     let mut listed = Vec::new();
     let mut after = None;
     for _ in 0..10 {
@@ -96,12 +105,14 @@ pub(crate) async fn dead_letters_are_listed_in_pages(h: &dyn Harness) {
             "a page has at most 10 dead letters";
             "{} items", page.items.len()
         );
+
         listed.extend(page.items.iter().map(|letter| letter.id));
         after = page.next;
         if after.is_none() {
             break;
         }
     }
+
     promise!(
         listed == ids,
         "the pages list every dead letter once, oldest first: {ids:?}";
@@ -114,18 +125,21 @@ pub(crate) async fn the_newest_dead_letters_can_be_listed_first(h: &dyn Harness)
     let client = b.client();
     let inspect = inspected!(b, client);
     let ids = make_dead_letters(&client, 7).await;
+
     let mut listed = Vec::new();
     let mut after = None;
     for _ in 0..5 {
         let request = PageRequest { limit: 3, after };
         let page = inspect.newest_dead_letters(&client.queue, request).await;
         let page = page.unwrap_or_else(|error| panic!("listing dead letters failed: {error}"));
+
         listed.extend(page.items.iter().map(|letter| letter.id));
         after = page.next;
         if after.is_none() {
             break;
         }
     }
+
     let expected: Vec<_> = ids.into_iter().rev().collect();
     promise!(
         listed == expected,
@@ -144,6 +158,7 @@ pub(crate) async fn dead_letters_with_the_same_key_are_all_listed(h: &dyn Harnes
     let b = Bench::new(h).await;
     let client = b.client();
     let inspect = inspected!(b, client);
+
     let has_key = b.can().ordering;
     let mut ids = Vec::new();
     for n in 0..OF_ONE_KEY {
@@ -156,6 +171,7 @@ pub(crate) async fn dead_letters_with_the_same_key_are_all_listed(h: &dyn Harnes
         ids.push(client.store(job).await);
         client.dead_letter(&client.take_one().await.lease).await;
     }
+
     let listed = client
         .expect_dead_letters(OF_ONE_KEY)
         .await
@@ -166,6 +182,7 @@ pub(crate) async fn dead_letters_with_the_same_key_are_all_listed(h: &dyn Harnes
     let which = Selection::Ids(ids[..2].to_vec());
     let moved = inspect.requeue_dead(&client.queue, which).await;
     promise!(matches!(moved, Ok(2)), "requeue_dead moves the two selected dead letters"; "{moved:?}");
+
     let first = client.take_one().await;
     if has_key {
         client
@@ -174,6 +191,7 @@ pub(crate) async fn dead_letters_with_the_same_key_are_all_listed(h: &dyn Harnes
             )
             .await;
     }
+
     client.ack(&first.lease).await;
     client.ack(&client.take_one().await.lease).await;
     client.is_over(OF_ONE_KEY as u64 - 2).await;
@@ -184,6 +202,7 @@ pub(crate) async fn deleted_dead_letters_are_gone(h: &dyn Harness) {
     let client = b.client();
     let inspect = inspected!(b, client);
     let ids = make_dead_letters(&client, 3).await;
+
     let which = || Selection::Ids(vec![ids[1], JobId::new()]);
     for expected in [1, 0] {
         let deleted = inspect.delete_dead(&client.queue, which()).await;
@@ -194,6 +213,7 @@ pub(crate) async fn deleted_dead_letters_are_gone(h: &dyn Harness) {
             "{deleted:?}"
         );
     }
+
     let left: Vec<_> = client
         .expect_dead_letters(2)
         .await
@@ -206,12 +226,14 @@ pub(crate) async fn deleted_dead_letters_are_gone(h: &dyn Harness) {
         "the other two dead letters remain: {}, {}", ids[0], ids[2];
         "{left:?}"
     );
+
     let deleted = inspect.delete_dead(&client.queue, Selection::All).await;
     promise!(
         matches!(deleted, Ok(2)),
         "delete_dead removes the remaining two dead letters";
         "{deleted:?}"
     );
+
     client.finds_nothing("the dead letters were deleted").await;
     client.is_over(0).await;
 }
@@ -220,6 +242,7 @@ pub(crate) async fn a_purge_keeps_dead_letters_and_running_jobs(h: &dyn Harness)
     let b = Bench::new(h).await;
     let client = b.client();
     let inspect = inspected!(b, client);
+
     make_dead_letters(&client, 1).await;
     client.put("running").await;
     let running = client.take_one().await;
@@ -231,16 +254,19 @@ pub(crate) async fn a_purge_keeps_dead_letters_and_running_jobs(h: &dyn Harness)
         })
         .await;
     client.on("other").put("elsewhere").await;
+
     let purged = inspect.purge(&client.queue).await;
     if b.can().inspect != InspectCapability::Full && purged.is_err() {
         return a_refused_purge_leaves_everything(&b, &client, &purged).await;
     }
+
     promise!(matches!(purged, Ok(2)), "purge removes the ready and the scheduled job"; "{purged:?}");
     client
         .counts("one running job and one dead letter", |stats| {
             (stats.ready, stats.scheduled, stats.running, stats.dead) == (0, 0, 1, 1)
         })
         .await;
+
     client.ack(&running.lease).await;
     client.finds_nothing("the jobs were purged").await;
     client.on("other").take_one().await;
@@ -260,6 +286,7 @@ async fn a_refused_purge_leaves_everything(
     client
         .holds("that the refused purge removed nothing", [1, 1, 1, 1])
         .await;
+
     let other = client.on("other");
     let purged = match other.inspect() {
         Some(inspect) => inspect.purge(&other.queue).await,
@@ -270,6 +297,7 @@ async fn a_refused_purge_leaves_everything(
         "purge removes the ready job of a queue without scheduled jobs";
         "{purged:?}"
     );
+
     other.finds_nothing("the jobs were purged").await;
     b.client().on("other").is_over(0).await;
 }
@@ -279,6 +307,7 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
     let client = b.client();
     let inspect = inspected!(b, client);
     let is_full = b.can().inspect == InspectCapability::Full;
+
     let since = Instant::now();
     client.put("first").await;
     let job = client.take_one().await;
@@ -291,9 +320,11 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
             },
         )
         .await;
+
     let running = client.put("running").await;
     client.take_one().await;
     let ready = [client.put("ready 1").await, client.put("ready 2").await];
+
     client
         .holds("2 ready, 1 scheduled, 1 running", [2, 1, 1, 0])
         .await;
@@ -305,12 +336,14 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
                 || !is_full
         })
         .await;
+
     let queues = inspect.queues().await;
     promise!(
         matches!(&queues, Ok(queues) if *queues == [client.queue.clone()]),
         "the only queue with jobs is listed";
         "{queues:?}"
     );
+
     if !is_full {
         let refused = inspect
             .peek(&client.queue, JobState::Ready, PageRequest::first(9))
@@ -322,6 +355,7 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
         );
         return;
     }
+
     let states = [
         (JobState::Ready, ready.to_vec(), 0),
         (JobState::Scheduled, vec![job.lease.id], 1),
@@ -341,6 +375,7 @@ pub(crate) async fn jobs_are_listed_in_every_state(h: &dyn Harness) {
             "{infos:?}"
         );
     }
+
     let retried = peeked(inspect, &client, JobState::Scheduled)
         .await
         .remove(0);

@@ -26,6 +26,7 @@ pub(crate) fn inspection_is_refused(b: &Bench<'_>) {
         "`Queue::inspect` returns `Unsupported` for `inspection`";
         "{refused:?}"
     );
+
     promise!(
         b.can().inspect == InspectCapability::None,
         "a driver without `Driver::inspect` has the capability `inspect: None`";
@@ -53,6 +54,7 @@ async fn make_dead_letters(client: &Client, count: usize) -> Vec<JobId> {
         let job = client.take_one().await;
         client.dead_letter(&job.lease).await;
     }
+
     client.expect_dead_letters(count).await;
     ids
 }

@@ -57,6 +57,7 @@ impl DeadLetters for Sink {
     async fn store(&self, letter: DeadLetter) -> Result<(), BoxError> {
         let mut state = self.0.lock();
         state.tries += 1;
+
         if state.panics_left > 0 {
             state.panics_left -= 1;
             panic!("the sink panicked");
@@ -65,6 +66,7 @@ impl DeadLetters for Sink {
             state.failures_left -= 1;
             return Err("the sink is full".into());
         }
+
         state.letters.push(letter);
         Ok(())
     }
@@ -77,19 +79,23 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     let sink = Sink::failing(u32::MAX);
     let worker = b.worker(|w| w.dead_letters(sink.clone()));
     b.records.ended(1, b.patience()).await;
+
     b.client()
         .counts("the job as running while the sink fails", |s| {
             s.running == 1
         })
         .await;
     promise!(sink.letters().is_empty(), "the failing sink has no dead letter yet"; "{sink:?}");
+
     b.until("the sink is tried again and again", async || {
         sink.tries() >= 8
     })
     .await;
+
     sink.0.lock().failures_left = 0;
     let metrics = worker.reported(1, b.patience() * 3).await;
     let letters = sink.letters();
@@ -98,6 +104,7 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         "the sink has the dead letter of job {id} before the worker reports the run";
         "{letters:?} {metrics:?}"
     );
+
     b.client().is_over(0).await;
     promise!(
         b.records.runs().len() == 1,
@@ -105,6 +112,7 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -115,9 +123,11 @@ pub(crate) async fn a_panicking_sink_never_loses_the_job(h: &dyn Harness) {
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     let sink = Sink::panicking(2);
     let worker = b.worker(|w| w.dead_letters(sink.clone()).concurrency(1));
     worker.reported(1, b.patience() * 3).await;
+
     let letters = sink.letters();
     promise!(
         letters.len() == 1 && letters[0].id == id,
@@ -125,6 +135,7 @@ pub(crate) async fn a_panicking_sink_never_loses_the_job(h: &dyn Harness) {
         "{letters:?}"
     );
     b.client().is_over(0).await;
+
     b.enqueue(Probe::succeeding("afterwards")).await;
     b.records.started("afterwards", 1, b.patience()).await;
     worker.stop(b.patience()).await;
@@ -137,11 +148,13 @@ pub(crate) async fn shutdown_releases_a_job_whose_sink_fails(h: &dyn Harness) {
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     let sink = Sink::failing(u32::MAX);
     let worker = b.worker(|w| w.dead_letters(sink.clone()).shutdown_grace(b.lease() / 2));
     b.records.ended(1, b.patience()).await;
     b.until("a failing sink is retried", async || sink.tries() > 1)
         .await;
+
     worker.stop(b.lease() / 2 + b.patience()).await;
     let job = b.client().take_one().await;
     promise!(job.lease.id == id, "job {id} is given back when the worker stops"; "{job:?}");

@@ -21,11 +21,13 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();
     let inspect = inspected!(b, client);
+
     let before = unix_millis();
     let body: Vec<u8> = (0..=255).rev().collect();
     let id = client.store(client.job(body.clone())).await;
     let job = client.take_one().await;
     client.retry(&job.lease, Duration::ZERO).await;
+
     let job = client.take_one().await;
     let reason = DeadReason::Permanent;
     let error = "no such user: “ü”\n\tand no other".to_owned();
@@ -41,6 +43,7 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
 
     client.finds_nothing("the only job is a dead letter").await;
     client.is_over(1).await;
+
     let letters = client.expect_dead_letters(1).await.unwrap_or_default();
     let letter = &letters[0];
     promise!(
@@ -58,6 +61,7 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
         "the dead letter has the reason {reason} and the error {error:?}";
         "{letter:?}"
     );
+
     let earliest = before - 60_000;
     let latest = unix_millis() + 60_000;
     promise!(
@@ -73,6 +77,7 @@ pub(crate) async fn a_dead_letter_keeps_everything(h: &dyn Harness) {
         "dead_letter finds the dead letter by the job's id";
         "{one:?}"
     );
+
     for (queue, id) in [
         (&client.queue, JobId::new()),
         (&client.on("elsewhere").queue, id),
@@ -98,10 +103,12 @@ pub(crate) async fn an_exhausted_job_becomes_a_dead_letter(h: &dyn Harness) {
     let id = enqueued
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     let worker = b.worker(|w| w);
     worker.reported(3, b.patience()).await;
     worker.stop(b.patience()).await;
     b.client().is_over(1).await;
+
     let tenants: Vec<_> = b
         .records
         .runs()
@@ -113,6 +120,7 @@ pub(crate) async fn an_exhausted_job_becomes_a_dead_letter(h: &dyn Harness) {
         "each of the three runs has the header `tenant: acme`";
         "{tenants:?}"
     );
+
     let Some(letters) = b.client().expect_dead_letters(1).await else {
         return;
     };
@@ -125,6 +133,7 @@ pub(crate) async fn an_exhausted_job_becomes_a_dead_letter(h: &dyn Harness) {
         "job {id} is a dead letter: `Exhausted`, 3 attempts, error `it never works`";
         "{letter:?}"
     );
+
     let envelope = Envelope::decode(&letter.body);
     promise!(
         matches!(&envelope, Ok(envelope)
@@ -143,9 +152,11 @@ pub(crate) async fn discarded_dead_letters_are_logged(h: &dyn Harness) {
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     let worker = b.worker(|w| w.dead_letter_mode(DeadLetterMode::Discard));
     worker.reported(1, b.patience()).await;
     worker.stop(b.patience()).await;
+
     b.client().is_over(0).await;
     let lines = logged(&id.to_string());
     promise!(
@@ -161,13 +172,16 @@ pub(crate) async fn a_failed_dead_letter_is_retried(h: &dyn Harness) {
     let faults = line.faults();
     faults.fail(Op::Settle, 3);
     faults.lose(Op::Settle, 1);
+
     let enqueue = b.queue().enqueue(Probe::failing("job")).max_attempts(1);
     enqueue
         .await
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"));
+
     let worker = b.worker_on(Arc::new(line), |w| w);
     worker.reported(1, b.patience() * 2).await;
     worker.stop(b.patience()).await;
+
     b.client().is_over(1).await;
     b.client().expect_dead_letters(1).await;
     promise!(

@@ -32,12 +32,15 @@ async fn script(
 ) -> Vec<JobMetrics> {
     let b = Bench::new(h).await;
     b.enqueue(Probe::new("job", acts)).await;
+
     let worker = b.worker(|w| w.retry(AT_ONCE.max_attempts(3)));
     let patience = b.patience() + b.lease() * outcomes.len() as u32;
     let metrics = worker.reported(outcomes.len(), patience).await;
     b.elapse(b.lease()).await;
+
     let seen: Vec<_> = worker.metrics().iter().map(|run| run.outcome).collect();
     promise!(seen == outcomes, "the outcomes of {acts:?} are {outcomes:?}"; "{seen:?}");
+
     let counted = b.records.attempts("job");
     let counts_each_run = counted.iter().copied().eq(1..=attempts.len() as u32);
     promise!(
@@ -46,12 +49,14 @@ async fn script(
         "the runs were:{}",
         b.records.summary()
     );
+
     goes_on(&b, &worker).await;
     let dead = outcomes
         .iter()
         .filter(|o| matches!(o, JobOutcome::Dead(_)))
         .count();
     b.client().is_over(dead as u64).await;
+
     worker.stop(b.patience()).await;
     metrics
 }
@@ -59,6 +64,7 @@ async fn script(
 /// Checks that the worker still runs jobs.
 async fn goes_on(b: &Bench<'_>, worker: &TestWorker) {
     promise!(worker.is_running(), "the worker is still running"; "it has stopped");
+
     b.enqueue(Probe::succeeding("afterwards")).await;
     let is_done = |run: &crate::tools::Run| run.tag == "afterwards" && run.end.is_some();
     b.records
@@ -89,6 +95,7 @@ pub(crate) async fn any_error_is_retried(h: &dyn Harness) {
         &[retried(), retried(), JobOutcome::Succeeded],
     )
     .await;
+
     let errors: Vec<_> = metrics.iter().map(|run| run.error.as_deref()).collect();
     promise!(
         errors == [Some("first"), Some("second"), None],
@@ -105,6 +112,7 @@ pub(crate) async fn an_error_can_set_the_retry_delay(h: &dyn Harness) {
         error: "busy".into(),
     };
     b.enqueue(Probe::new("job", [act, Act::Succeed])).await;
+
     let worker = b.worker(|w| w.retry(AT_ONCE));
     let metrics = worker.reported(2, b.patience() * 2).await;
     promise!(
@@ -112,6 +120,7 @@ pub(crate) async fn an_error_can_set_the_retry_delay(h: &dyn Harness) {
         "the job is retried after the {delay:?} that the handler asked for";
         "{metrics:?}"
     );
+
     let runs = b.records.of("job");
     let waited = runs[1].started - runs[0].started;
     promise!(
@@ -120,6 +129,7 @@ pub(crate) async fn an_error_can_set_the_retry_delay(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -127,6 +137,7 @@ pub(crate) async fn a_permanent_error_is_not_retried(h: &dyn Harness) {
     let acts = [Act::Permanent("no such user".into())];
     let dead = JobOutcome::Dead(DeadReason::Permanent);
     let metrics = script(h, &acts, &[1], &[dead]).await;
+
     promise!(
         metrics[0].error.as_deref() == Some("no such user"),
         "the worker reports the error `no such user`";
@@ -138,6 +149,7 @@ pub(crate) async fn a_snooze_does_not_count_an_attempt(h: &dyn Harness) {
     let lease = h.timing().lease;
     let snoozed = JobOutcome::Snoozed(lease);
     let acts = [Act::snooze(lease), Act::snooze(lease), Act::Succeed];
+
     script(
         h,
         &acts,
@@ -150,6 +162,7 @@ pub(crate) async fn a_snooze_does_not_count_an_attempt(h: &dyn Harness) {
 pub(crate) async fn a_discard_is_logged(h: &dyn Harness) {
     let acts = [Act::Discard("the account is closed".into())];
     let metrics = script(h, &acts, &[1], &[JobOutcome::Discarded]).await;
+
     let lines = logged(&metrics[0].id.to_string());
     promise!(
         lines.iter().any(|line| line.contains("the account is closed")),
@@ -168,8 +181,10 @@ pub(crate) async fn a_panic_is_a_failure(h: &dyn Harness) {
         };
         b.enqueue(Probe::new(format!("job {n}"), [act])).await;
     }
+
     let worker = b.worker(|w| w.concurrency(2).retry(AT_ONCE.max_attempts(2)));
     let metrics = worker.reported(11, b.patience()).await;
+
     let succeeded = metrics
         .iter()
         .filter(|run| run.outcome == JobOutcome::Succeeded)
@@ -181,6 +196,7 @@ pub(crate) async fn a_panic_is_a_failure(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     let panics: Vec<_> = metrics
         .iter()
         .filter_map(|run| run.error.as_deref())
@@ -190,6 +206,7 @@ pub(crate) async fn a_panic_is_a_failure(h: &dyn Harness) {
         "the worker reports the panic message as the error of both runs";
         "{panics:?}"
     );
+
     goes_on(&b, &worker).await;
     if let Some(letters) = b.client().expect_dead_letters(1).await {
         promise!(
@@ -198,6 +215,7 @@ pub(crate) async fn a_panic_is_a_failure(h: &dyn Harness) {
             "{letters:?}"
         );
     }
+
     b.client().is_over(1).await;
     worker.stop(b.patience()).await;
 }
@@ -208,6 +226,7 @@ pub(crate) async fn a_timeout_drops_the_handler(h: &dyn Harness) {
     let job = Probe::new("job", [Act::Endless, Act::Succeed]);
     let enqueued = b.queue().enqueue(job).timeout(limit).await;
     promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
+
     let since = Instant::now();
     let worker = b.worker(|w| w.retry(AT_ONCE));
     let metrics = worker.reported(2, b.patience()).await;
@@ -217,6 +236,7 @@ pub(crate) async fn a_timeout_drops_the_handler(h: &dyn Harness) {
         "a run that times out is retried, and its error says that it timed out";
         "{metrics:?}"
     );
+
     let run = &b.records.of("job")[0];
     let lasted = run.end.map(|end| (end.is_dropped, end.at - since));
     let allowed = limit..=limit + b.timing.late();
@@ -226,6 +246,7 @@ pub(crate) async fn a_timeout_drops_the_handler(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     goes_on(&b, &worker).await;
     worker.stop(b.patience()).await;
 }
@@ -234,6 +255,7 @@ pub(crate) async fn the_workers_timeout_is_the_default(h: &dyn Harness) {
     let b = Bench::new(h).await;
     b.enqueue(Probe::new("job", [Act::Endless, Act::Succeed]))
         .await;
+
     let worker = b.worker(|w| w.retry(AT_ONCE).timeout(b.lease() / 4));
     let metrics = worker.reported(2, b.patience()).await;
     promise!(
@@ -241,6 +263,7 @@ pub(crate) async fn the_workers_timeout_is_the_default(h: &dyn Harness) {
         "a run that exceeds the timeout of the worker is retried";
         "{metrics:?}"
     );
+
     worker.stop(b.patience()).await;
 }
 
@@ -251,9 +274,11 @@ pub(crate) async fn a_blocking_handler_is_timed_out(h: &dyn Harness) {
     let blocks = Act::Block {
         millis: b.lease().as_millis() as u64 / 2,
     };
+
     let job = Probe::new("blocks", [blocks, Act::Succeed]);
     let enqueued = b.queue().enqueue(job).timeout(limit).await;
     promise!(enqueued.is_ok(), "the job is stored"; "{enqueued:?}");
+
     let worker = b.worker(|w| w.retry(AT_ONCE));
     let metrics = worker.reported(2, b.patience()).await;
     promise!(
@@ -262,6 +287,7 @@ pub(crate) async fn a_blocking_handler_is_timed_out(h: &dyn Harness) {
         "a run that blocks for longer than its timeout is retried, and its error says that it timed out";
         "{metrics:?}"
     );
+
     let run = &b.records.of("blocks")[0];
     promise!(
         run.end.is_some_and(|end| end.is_dropped),
@@ -269,6 +295,7 @@ pub(crate) async fn a_blocking_handler_is_timed_out(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     goes_on(&b, &worker).await;
     promise!(
         b.records.attempts("blocks") == [1, 2],
@@ -276,6 +303,7 @@ pub(crate) async fn a_blocking_handler_is_timed_out(h: &dyn Harness) {
         "the runs were:{}",
         b.records.summary()
     );
+
     b.client().is_over(0).await;
     worker.stop(b.patience()).await;
 }
@@ -285,8 +313,10 @@ pub(crate) async fn a_panicking_callback_does_not_affect_jobs(h: &dyn Harness) {
     for n in 0..5 {
         b.enqueue(Probe::succeeding(format!("job {n}"))).await;
     }
+
     let worker = b.worker(|w| w.on_job_complete(|_| panic!("the callback panicked")));
     worker.reported(5, b.patience()).await;
+
     goes_on(&b, &worker).await;
     b.client().is_over(0).await;
     worker.stop(b.patience()).await;
@@ -298,6 +328,7 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
     let client = b.client();
     let garbage = Bytes::from_static(b"\x00\xff no envelope {");
     let bad = client.store(client.job(garbage.clone())).await;
+
     let enqueued = b
         .queue()
         .enqueue_raw(
@@ -309,15 +340,18 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
     let odd = enqueued
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
+
     for n in 0..5 {
         b.enqueue(Probe::succeeding(format!("good {n}"))).await;
     }
+
     let spy = Spy::on(Arc::clone(&b.driver));
     // Otherwise the job with the wrong payload waits for a worker with another version of its type.
     let worker = b.worker_on(spy.clone(), |w| {
         w.retry(AT_ONCE).unknown_job_timeout(Duration::ZERO)
     });
     let metrics = worker.reported(7, b.patience()).await;
+
     let reserved = spy
         .0
         .calls()
@@ -328,6 +362,7 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
         })
         .sum::<usize>();
     promise!(reserved == 7, "each of the seven jobs is reserved once"; "{reserved}");
+
     let dead = JobOutcome::Dead(DeadReason::Undecodable);
     let died = metrics
         .iter()
@@ -338,8 +373,10 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
         "the two jobs that cannot be decoded are dead after one attempt";
         "{metrics:?}"
     );
+
     b.records.ended(5, b.patience()).await;
     b.client().is_over(2).await;
+
     if let Some(letters) = client.expect_dead_letters(2).await {
         let letter = |id| letters.iter().find(|letter| letter.id == id);
         promise!(
@@ -355,19 +392,23 @@ pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harn
             "{letters:?}"
         );
     }
+
     worker.stop(b.patience()).await;
 }
 
 pub(crate) async fn the_last_error_is_stored_with_the_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
     b.enqueue(Probe::failing("job")).await;
+
     let worker = b.worker(|w| w.retry(RetryPolicy::constant(FAR)));
     worker.reported(1, b.patience()).await;
     worker.stop(b.patience()).await;
+
     let client = b.client();
     let Some(inspect) = client.inspect() else {
         return crate::cases::c06_dead_letters::inspection_is_refused(&b);
     };
+
     let page = inspect
         .peek(&client.queue, JobState::Scheduled, PageRequest::first(5))
         .await;
@@ -379,6 +420,7 @@ pub(crate) async fn the_last_error_is_stored_with_the_job(h: &dyn Harness) {
         }
         Err(error) => panic!("peek failed: {error}"),
     };
+
     promise!(
         kept.as_deref() == Some("it never works"),
         "the job has the last error, `it never works`";

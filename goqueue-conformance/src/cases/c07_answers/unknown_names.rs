@@ -1,3 +1,5 @@
+//! Jobs for which a worker has no handler.
+
 use std::time::Duration;
 
 use goqueue_core::{Handler, Job, JobContext, JobOutcome, JobResult, dead_letter::DeadReason};
@@ -37,16 +39,19 @@ async fn enqueue(b: &Bench<'_>) -> String {
 pub(crate) async fn an_unknown_job_waits_for_a_worker_with_its_handler(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let id = enqueue(&b).await;
+
     let old = b.worker(|w| w);
     b.until("the worker has got the job", async || {
         old.handle.stats().released > 0
     })
     .await;
+
     // Long enough for the job to be released more than once.
     b.elapse(b.lease() * 2).await;
     goes_on(&b, &old).await;
     let metrics = old.reported(1, b.patience()).await;
     promise!(metrics.len() == 1, "the worker reports only the job that it ran"; "{metrics:?}");
+
     old.stop(b.patience()).await;
     let told = logged(&id);
     let warnings = told.iter().filter(|line| line.contains("no handler"));
@@ -61,6 +66,7 @@ pub(crate) async fn an_unknown_job_waits_for_a_worker_with_its_handler(h: &dyn H
         b.can().release_without_attempt;
         "{attempts:?}"
     );
+
     b.client().is_over(0).await;
     new.stop(b.patience()).await;
 }
@@ -68,8 +74,10 @@ pub(crate) async fn an_unknown_job_waits_for_a_worker_with_its_handler(h: &dyn H
 pub(crate) async fn an_unknown_job_is_dead_lettered_after_its_timeout(h: &dyn Harness) {
     let b = Bench::new(h).await;
     enqueue(&b).await;
+
     let worker = b.worker(|w| w.unknown_job_timeout(Duration::ZERO));
     let metrics = worker.reported(1, b.patience()).await;
+
     let error = metrics[0].error.as_deref().unwrap_or_default();
     promise!(
         metrics[0].outcome == JobOutcome::Dead(DeadReason::UnknownJob)
@@ -77,6 +85,7 @@ pub(crate) async fn an_unknown_job_is_dead_lettered_after_its_timeout(h: &dyn Ha
         "the job is dead with reason `UnknownJob`, and the error has its name";
         "{metrics:?}"
     );
+
     goes_on(&b, &worker).await;
     b.client().is_over(1).await;
     worker.stop(b.patience()).await;

@@ -1,4 +1,4 @@
-//! Counts the effects of one handler, and knows which of them the end of a worker may repeat.
+//! Counts the effects of one handler, and tracks which of them may be repeated after a worker is killed or stopped. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,9 +13,9 @@ const STORED_WITHIN: Duration = Duration::from_secs(1);
 /// A step that has begun, and that a later run may not know of.
 struct Unstored {
     worker: usize,
-    /// When the handler has got its error or has given it up.
+    /// When the handler received the step's error or gave the step up.
     left_at: Option<u64>,
-    /// When the handler has dropped its future.
+    /// When the handler dropped the step's future.
     dropped_at: Option<Instant>,
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Effects {
     repeated_after_loss: BTreeSet<String>,
     /// The worker that has last run each child.
     children: BTreeMap<String, usize>,
-    /// Orders what the handler does.
+    /// A logical clock that orders the actions of the handler.
     clock: u64,
 }
 
@@ -38,7 +38,7 @@ impl Effects {
         self.clock
     }
 
-    /// Notes the effect of a step that the handler has come to at `asked_at`. Returns false if it is repeated without an excuse.
+    /// Notes the effect of a step that the handler reached at `asked_at`. Returns false if the effect is a repetition that the end of a worker does not explain.
     pub(super) fn note(&mut self, path: &str, worker: usize, asked_at: u64) -> bool {
         let step = Unstored {
             worker,
@@ -46,15 +46,18 @@ impl Effects {
             dropped_at: None,
         };
         let before = self.unstored.insert(path.into(), step);
+
         // This effect may follow from the earlier errors of its run, so those have to be stored by now.
         self.unstored.retain(|_, step| {
             step.worker != worker || step.left_at.is_none_or(|time| time > asked_at)
         });
+
         if let Some(step) = before.filter(|step| step.worker != worker) {
             self.repeated_after_loss
                 .extend(step.left_at.map(|_| path.into()));
             return true;
         }
+
         let is_first = !self.all.iter().any(|other| other == path);
         self.all.push(path.into());
         is_first
@@ -92,7 +95,7 @@ impl Effects {
         }
     }
 
-    /// Notes that a worker is killed or told to stop. That excuses no step which was dropped some time before.
+    /// Notes that a worker is killed or told to stop. Steps that were dropped at least `STORED_WITHIN` ago must not run again.
     pub(super) fn note_end_of_worker(&mut self, worker: usize) {
         self.unstored.retain(|_, step| {
             step.worker != worker || (step.dropped_at).is_none_or(|at| at.elapsed() < STORED_WITHIN)

@@ -70,7 +70,7 @@ pub(super) trait Runtime: Sync {
 
     fn scope<'a>(&'a self, path: String, inner: BoxFuture<'a, Outcome>) -> BoxFuture<'a, Outcome>;
 
-    /// Called when a branch has ended, and the others of its node are dropped or, in a stream, not polled for a while.
+    /// Called when a branch has ended, and the other branches of its node are dropped or, in a stream, not polled for a while.
     fn goes_first(&self, _node: &str, _branch: usize, _is_stream: bool) {}
 
     /// Called when a branch of a `join_all` or a member of a stream has ended.
@@ -106,6 +106,7 @@ impl Node {
         if depth == 0 || rng.u8(..10) < 3 {
             return Self::Leaf(Leaf::any(rng, may_be_slow));
         }
+
         let one = |rng: &mut Rng| Self::any(rng, depth - 1, may_be_slow);
         match rng.u8(..11) {
             0 | 1 => Self::Sequence(Self::some(rng, depth - 1, may_be_slow)),
@@ -128,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Returns whether it can come to such a leaf.
+    /// Returns whether this node can reach a leaf that matches `is_meant`.
     fn has(&self, is_meant: fn(Leaf) -> bool) -> bool {
         let any = |nodes: &[Self]| nodes.iter().any(|node| node.has(is_meant));
         match self {
@@ -141,8 +142,7 @@ impl Node {
         }
     }
 
-    /// Runs it as a branch of a node, and reports its end. Not if it waits for a timer of tokio, since the history
-    /// does not always keep the order of those.
+    /// Runs this node as branch `at` of `node`, and reports its end. A branch that waits for a tokio timer is not reported, since the history does not always keep the order of such timers.
     async fn run_branch(&self, on: &dyn Runtime, node: &str, at: usize) -> Outcome {
         let outcome = self.run(on, format!("{node}{at}/")).await;
         if !self.has(|leaf| matches!(leaf, Leaf::Plain | Leaf::GivenUp)) {
@@ -155,6 +155,7 @@ impl Node {
         Box::pin(async move {
             let path = &path;
             let run = |(at, node): (usize, &'a Self)| node.run(on, format!("{path}{at}/"));
+
             let values = match self {
                 Self::Leaf(leaf) => return on.leaf(path.clone(), *leaf).await,
                 Self::Scope(node) => return on.scope(format!("{path}*"), run((0, node))).await,
@@ -199,6 +200,7 @@ impl Node {
                     };
                     let members = Vec::from_iter(members.iter().enumerate().map(member));
                     let mut results = stream::iter(members).buffer_unordered(*width);
+
                     let mut values = Vec::new();
                     while let Some((at, outcome)) = results.next().await {
                         let after = if body.has(Leaf::needs_event) {
@@ -207,14 +209,17 @@ impl Node {
                         } else {
                             run((at, body)).await
                         };
+
                         let [outcome, after] =
                             [outcome, after].map(|one| one.unwrap_or_else(|error| error));
                         values.push(format!("{outcome} {after}"));
                     }
+
                     values.sort();
                     values
                 }
             };
+
             Ok(format!("[{}]", values.join(" ")))
         })
     }
@@ -272,7 +277,7 @@ impl Leaf {
         matches!(self, Self::Signal | Self::Reminded)
     }
 
-    /// Returns whether it runs the code of a step.
+    /// Returns whether this leaf runs the code of a step.
     pub(super) fn has_step(self) -> bool {
         matches!(
             self,
@@ -285,7 +290,7 @@ impl Leaf {
         )
     }
 
-    /// Returns its outcome, unless it times out.
+    /// Returns the outcome that this leaf has if it does not time out.
     pub(super) fn outcome(self, path: &str) -> Outcome {
         if self.fails() {
             Err(format!("failed:{path}"))

@@ -1,4 +1,4 @@
-//! Runs a generated handler as a job, and gives it the events of its script.
+//! Runs a generated handler as a job, and gives it the events of its script. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ use crate::tools::QUEUE;
 
 /// The time between two events on a virtual clock. A job can lose its worker and repeat its timers in between.
 pub(super) const GAP: Duration = Duration::from_secs(120);
-/// The least time between two events on a real one. The end of a child is timed to within half of it.
+/// The minimum time between two events on a real clock. The time at which a child ends is accurate to half of this interval.
 const APART: Duration = Duration::from_millis(100);
 pub(super) const SHORT: Duration = Duration::from_millis(30);
 pub(super) const NEVER: Duration = Duration::from_secs(24 * 3600);
@@ -67,12 +67,13 @@ impl Job for Generated {
 #[derive(Clone)]
 pub(super) struct Stages(pub(super) Arc<BTreeMap<u64, Stage>>);
 
-/// One script, and what has become of it.
+/// One script, and the state of its execution on goqueue.
 pub(super) struct Stage {
     pub(super) seed: u64,
     pub(super) script: Script,
     /// When the script begins, if the clock is virtual.
     start: Option<Instant>,
+    /// Whether workers snooze the job instead of running it, so that several events arrive between two runs. Such a period is an *absence*.
     is_away: AtomicBool,
     facts: watch::Sender<BTreeSet<String>>,
     pub(super) effects: Mutex<Effects>,
@@ -92,7 +93,8 @@ impl Stages {
         let Some(start) = stage.start else {
             return Some(Duration::from_secs(1));
         };
-        // An absence ends just after an event, so there is no need to look in between.
+
+        // An absence ends just after an event, so the job need not wake between events.
         let since_end = (start.elapsed() + GAP - APART * 2).as_millis() % GAP.as_millis();
         Some(GAP - Duration::from_millis(since_end as u64))
     }
@@ -107,6 +109,7 @@ impl Stages {
         for stage in self.0.values() {
             let is_parent = stage.id.get() == Some(&run.id);
             let is_stop = run.error.as_ref().is_some_and(|text| text.contains(STOP));
+
             match run.outcome {
                 JobOutcome::Snoozed(time) if is_parent && !time.is_zero() => {
                     stage.effects.lock().note_suspension(worker);
@@ -127,10 +130,12 @@ impl Handler for Generated {
     async fn handle(self, cx: JobContext) -> JobResult {
         let stages = &cx.state::<Stages>()?.0;
         let worker = cx.state::<WorkerNumber>()?.0;
+
         match self {
             Self::Parent(seed) => {
                 let stage = &stages[&seed];
                 stage.id.get_or_init(|| cx.id());
+
                 let run = Run {
                     stage,
                     cx: &cx,
@@ -139,6 +144,7 @@ impl Handler for Generated {
                     order: Mutex::default(),
                 };
                 let outcome = stage.script.handler.run(&run, String::new()).await;
+
                 let overtaken = run.order.into_inner().overtaken;
                 stage.outcomes.lock().push(overtaken.map_or(outcome, Err));
                 stage.note("returned".into());
@@ -148,8 +154,10 @@ impl Handler for Generated {
                 let stage = &stages[&seed];
                 stage.children.lock().insert(cx.id(), path.clone());
                 stage.note(format!("began {path}"));
+
                 cx.wait_for::<String>(stage.key(&path), stage.until_deadline(&path))
                     .await?;
+
                 stage.effects.lock().note_child(&path, worker);
                 cx.output(
                     &Leaf::Child { fails }
@@ -208,13 +216,14 @@ impl Stage {
         time.map_or(NEVER, |time| time - Instant::now())
     }
 
-    /// Returns what differs from the script, as an error.
+    /// Plays the script. The error describes how the job has deviated from it.
     pub(super) async fn play(&self, queue: &Queue, patience: Duration) -> Result<End, String> {
         let end = tokio::select! {
             biased;
             () = self.until("stopped") => self.check_stop(),
             end = self.follow_script(queue, patience) => end.map(|()| End::Agreed),
         };
+
         end.map_err(|fault| {
             let events = Vec::from_iter(self.script.rounds.iter().map(|round| &round.events));
             format!(
@@ -239,10 +248,12 @@ impl Stage {
             let seen = timeout(patience, self.until(fact)).await;
             seen.map_err(|_| format!("never `{fact}`, after {:?}", *self.facts.borrow()))
         };
-        // A step that fails beside a wait is not retried before the end of the script, and must not delay that.
+
+        // A step that fails beside a wait is not retried before the end of the script, and must not delay the script.
         let job = queue.enqueue(Generated::Parent(self.seed)).max_attempts(2);
         let job = job.retry(RetryPolicy::constant(NEVER));
         job.await.expect("the job is stored");
+
         for round in &self.script.rounds {
             for (
                 at,
@@ -262,6 +273,7 @@ impl Stage {
                 } else {
                     sleep(APART).await;
                 }
+
                 match leaf {
                     _ if *is_deadline => {}
                     Leaf::SlowStep { .. } => self.note(format!("released {path}")),
@@ -272,23 +284,28 @@ impl Stage {
                             .expect("the signal is sent"),
                     ),
                 }
+
                 // A worker that is killed reports nothing.
                 if matches!(leaf, Leaf::Child { .. }) && !self.has_clock() {
                     expect(&format!("settled {path}")).await?;
                 }
             }
+
             if self.is_away.load(Relaxed) {
                 // A deadline passes a little later by the clock of the store.
                 sleep(APART).await;
                 self.is_away.store(false, Relaxed);
             }
+
             for fact in &round.facts {
                 expect(fact).await?;
             }
         }
+
         expect("returned").await?;
         let effects = self.effects.lock().sorted();
         let outcomes = self.outcomes.lock();
+
         let Script {
             outcome,
             effects: expected,

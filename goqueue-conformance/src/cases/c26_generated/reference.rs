@@ -1,4 +1,4 @@
-//! Runs a handler that is never stopped, and writes down its events and what follows from each.
+//! Runs a handler that is never stopped, and records its events and their consequences as a script. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,22 +17,22 @@ use parking_lot::Mutex;
 use super::handler::{Leaf, Node, Outcome, Runtime};
 
 pub(super) const TIMED_OUT: &str = "timeout";
-/// Each run waits again for the timer of every step that was given up. With more, it would not be done before the next event.
+/// Each run waits again for the timer of every step that was given up. With more such steps, a run would not be done before the next event.
 const MOST_GIVEN_UP: usize = 15;
 
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     pub(super) path: String,
     pub(super) leaf: Leaf,
-    /// Whether it is the deadline of the leaf that passes.
+    /// Whether the event is the expiry of the leaf's deadline.
     pub(super) is_deadline: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Round {
-    /// If there are several, no worker takes the job before the last one.
+    /// If there are several events, no worker runs the job before the last event.
     pub(super) events: Vec<Event>,
-    /// What has happened by its end.
+    /// What has happened by the end of the round.
     pub(super) facts: BTreeSet<String>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Script {
 struct State {
     /// The leaves that have no result yet.
     open: BTreeMap<String, (Leaf, Waker)>,
-    /// Each has the number of its event.
+    /// The results that the leaves have not taken yet, each with the number of its event.
     results: BTreeMap<String, (Outcome, usize)>,
     events: usize,
     /// The latest event whose result was taken in this epoch.
@@ -65,13 +65,14 @@ struct State {
     active: Vec<(String, Leaf)>,
     /// Whether a step around other leaves has ended in this epoch. Storing it may take any time as well.
     has_stored: bool,
-    /// Whether that time could change what the handler does.
+    /// Whether the timing of the leaves could change what the handler does.
     has_race: bool,
 }
 
 #[derive(Default)]
 struct Reference(Mutex<State>);
 
+/// Removes a leaf from `State::open` when its future is dropped.
 struct Open<'a>(&'a Reference, &'a str);
 
 impl Drop for Open<'_> {
@@ -103,15 +104,16 @@ impl Runtime for Reference {
 
     fn scope<'a>(&'a self, path: String, inner: BoxFuture<'a, Outcome>) -> BoxFuture<'a, Outcome> {
         Box::pin(async move {
-            // It takes time to begin, as any step does.
+            // A scope takes time to begin, as any step does.
             self.0
                 .lock()
                 .active
                 .push((path, Leaf::Step { fails: false }));
             let outcome = inner.await;
+
             let mut is_stored = false;
             self.0.lock().has_stored = true;
-            // Storing it takes time, in which other branches go on.
+            // Storing the outcome takes time, so the scope yields once to the other branches.
             poll_fn(|task| {
                 if std::mem::replace(&mut is_stored, true) {
                     Poll::Ready(())
@@ -121,6 +123,7 @@ impl Runtime for Reference {
                 }
             })
             .await;
+
             outcome
         })
     }
@@ -129,8 +132,8 @@ impl Runtime for Reference {
         let mut state = self.0.lock();
         let own = format!("{node}{branch}/");
         let is_rival = |path: &String| path.starts_with(node) && !path.starts_with(&own);
-        // Among branches that can end at the same poll, `select!` may choose any. A stream has the order of their first wake-ups,
-        // which goqueue only keeps to where that is also the order of their ends.
+
+        // Among branches that can end at the same poll, `select!` may choose any. A stream yields them in the order of their first wake-ups. goqueue only keeps that order if the branches also end in it.
         let is_open = |event: usize| !is_stream || event < state.latest;
         let has_rival = state
             .results
@@ -143,7 +146,8 @@ impl Runtime for Reference {
         let mut state = self.0.lock();
         let events = state.events;
         state.ends.insert((node.into(), branch), events);
-        // A step around the last leaf has yet to be stored when that leaf ends, and the next event must not race with that.
+
+        // A step around the last leaf has yet to be stored when that leaf ends, and the next event must not race with that write.
         state.facts.insert(format!("branch {node}{branch}"));
     }
 
@@ -158,10 +162,12 @@ impl State {
         if leaf.has_step() {
             self.effects.push(path.into());
         }
+
         if !leaf.needs_event() {
             self.results
                 .insert(path.into(), (leaf.outcome(path), self.events));
         }
+
         let has_result = self.results.contains_key(path);
         if has_result || !matches!(leaf, Leaf::Sleep | Leaf::Signal) {
             self.active.push((path.into(), leaf));
@@ -184,12 +190,14 @@ impl State {
         if let Leaf::Child { .. } = leaf {
             self.effects.push(path.clone());
         }
+
         let outcome = match (leaf, is_deadline) {
             (Leaf::Sleep, _) | (_, false) => leaf.outcome(path),
             (_, true) => Ok(TIMED_OUT.into()),
         };
         self.events += 1;
         self.results.insert(path.clone(), (outcome, self.events));
+
         if let Some((_, waker)) = self.open.remove(path) {
             waker.wake();
         }
@@ -203,6 +211,7 @@ impl State {
             is_deadline: *leaf == Leaf::Sleep
                 || (leaf.is_signal() && has_clock && rng.u8(..4) == 0),
         };
+
         let mut events = Vec::from_iter(self.open.iter().map(event));
         events.retain(|event| has_clock || !event.is_deadline);
         rng.shuffle(&mut events);
@@ -213,7 +222,7 @@ impl State {
     fn may_be_overtaken(&self, has_clock: bool) -> bool {
         (has_clock || !self.has_stored)
             && self.active.iter().all(|(_, leaf)| match leaf {
-                // It takes much less than the time between two events.
+                // A step takes much less than the time between two events.
                 Leaf::Step { .. } => has_clock,
                 Leaf::Sleep | Leaf::Signal | Leaf::Child { .. } => {
                     has_clock || self.active.len() == 1
@@ -238,9 +247,11 @@ impl Script {
         let mut rng = Rng::with_seed(seed);
         let reference = Reference::default();
         let handler = Node::generate(&mut rng);
+
         let flag = Arc::new(Flag(AtomicBool::new(true)));
         let waker = Waker::from(Arc::clone(&flag));
         let mut run = handler.run(&reference, String::new());
+
         let mut rounds = Vec::new();
         let mut round = Round::default();
         let mut next = Vec::<Event>::new();
@@ -251,6 +262,7 @@ impl Script {
                     outcome = Some(ended);
                 }
             }
+
             let mut state = reference.0.lock();
             // A signal may come after its wait was dropped.
             next.retain(|event| event.leaf == Leaf::Signal || state.open.contains_key(&event.path));
@@ -259,17 +271,20 @@ impl Script {
                 let open = state.open.keys().map(|path| format!("began {path}"));
                 round.facts.extend(open);
                 rounds.push(std::mem::take(&mut round));
+
                 if outcome.is_some() {
                     break;
                 }
                 next = state.events(&mut rng, has_clock);
                 next.truncate(rng.usize(1..=4));
             }
+
             let event = next.pop()?;
             (state.active, state.latest, state.has_stored) = (Vec::new(), 0, false);
             state.apply(&event);
             round.events.push(event);
         }
+
         drop(run);
         let State {
             mut effects,
@@ -279,6 +294,7 @@ impl Script {
             ..
         } = reference.0.into_inner();
         effects.sort();
+
         (!has_race && given_up <= MOST_GIVEN_UP).then_some(Self {
             handler,
             rounds,

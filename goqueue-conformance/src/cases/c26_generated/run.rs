@@ -16,7 +16,7 @@ use super::{
     reference::TIMED_OUT,
 };
 
-/// The limit of a step that is given up, on a virtual and on a real clock. The first is longer than a job lingers.
+/// The timeout of a step that is given up, on a virtual and on a real clock. The first is longer than a waiting job stays on its worker before it is suspended.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_millis(200));
 
 pub(super) struct Run<'a> {
@@ -30,9 +30,9 @@ pub(super) struct Run<'a> {
 /// Compares the order in which branches end with that of the reference.
 #[derive(Default)]
 pub(super) struct Order {
-    /// For each node, the latest event by which the reference has ended one of the branches so far.
+    /// For each node, the highest event number at which the reference ended any of the branches that have ended in this run.
     latest: BTreeMap<String, usize>,
-    /// A branch that has ended after one that needed a later event.
+    /// A branch that has ended after another branch that needed a later event.
     pub(super) overtaken: Option<String>,
 }
 
@@ -51,6 +51,7 @@ impl Run<'_> {
         let code = async || {
             let is_first = self.stage.effects.lock().note(path, self.worker, asked_at);
             self.stage.note(format!("began {path}"));
+
             let running = Running(self.stage, path);
             match leaf {
                 Leaf::GivenUp => pending().await,
@@ -65,12 +66,14 @@ impl Run<'_> {
                 _ => {}
             }
             mem::forget(running);
+
             if is_first {
                 leaf.outcome(path)
             } else {
                 Ok("repeated".into())
             }
         };
+
         let result = self.cx.step(path, code).await;
         match result {
             Ok(_) => self.stage.effects.lock().note_value(path),
@@ -79,19 +82,21 @@ impl Run<'_> {
         result
     }
 
-    /// The timer starts with the code of the step, so that a busy machine cannot let it end before that.
+    /// Runs a step until it times out. On a real clock, the timer starts with the code of the step, so that it cannot expire before that code runs on a busy machine.
     async fn give_up(&self, path: &str) -> Result<String, JobError> {
         let limit = async {
             self.stage.until(&format!("began {path}")).await;
             sleep(LIMITS.1).await;
             None
         };
+
         let step = self.step(path, Leaf::GivenUp);
         let result = if self.stage.has_clock() {
             timeout(LIMITS.0, step).await.ok()
         } else {
             race(self, async { Some(step.await) }, limit).await.1
         };
+
         self.stage.effects.lock().note_left(path);
         result.unwrap_or_else(|| Ok(path.into()))
     }
@@ -117,6 +122,7 @@ impl Run<'_> {
         if let Leaf::Sleep | Leaf::Signal = leaf {
             stage.note(format!("began {path}"));
         }
+
         let value = match leaf {
             Leaf::Step { .. } | Leaf::SlowStep { .. } => return self.step(path, leaf).await,
             Leaf::GivenUp => return self.give_up(path).await,
@@ -125,7 +131,7 @@ impl Run<'_> {
                 return timeout(limit, self.step(path, leaf)).await?;
             }
             Leaf::Asked => {
-                // It only fails on a worker that is being killed.
+                // `has_step` only fails on a worker that is being killed.
                 let Ok(is_old) = cx.has_step(path).await else {
                     return pending().await;
                 };
@@ -169,6 +175,7 @@ impl Run<'_> {
                 Some(path.into())
             }
         };
+
         Ok(value.unwrap_or_else(|| TIMED_OUT.into()))
     }
 }
@@ -178,6 +185,7 @@ impl Runtime for Run<'_> {
         Box::pin(async move {
             let outcome = self.await_leaf(&path, leaf).await;
             self.stage.note(format!("ended {path}"));
+
             outcome.map_err(|error| {
                 match error.downcast_ref::<ChildError>().map(|child| &child.end) {
                     Some(ChildEnd::Dead { error, .. }) => error.clone(),
@@ -199,9 +207,11 @@ impl Runtime for Run<'_> {
         let Some(&events) = self.stage.script.ends.get(&(node.into(), branch)) else {
             return;
         };
+
         let mut order = self.order.lock();
         let latest = order.latest.entry(node.into()).or_default();
         *latest = events.max(*latest);
+
         // An error after which nothing was stored has no place in the order. Its step runs again, and may end after later results.
         let path = format!("{node}{branch}/");
         if events < *latest && !self.stage.effects.lock().has_lost_end_in(&path) {

@@ -17,11 +17,12 @@ use crate::{
     tools::{FAR, QUEUE, parts::Parts, queue_name},
 };
 
-/// Returns all that the backend has, as far as its calls show it.
+/// Returns all records, jobs and dead letters that the backend can list, as text.
 async fn dump(p: &Parts<'_>) -> Vec<String> {
     let all = || PageRequest::first(1_000);
     let queue = &p.queue;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+
     let store = queue.state_store().expect("there is a store");
     let mut page = Some(all());
     let mut found = Vec::new();
@@ -31,6 +32,7 @@ async fn dump(p: &Parts<'_>) -> Vec<String> {
             after: Some(after),
             ..all()
         });
+
         for write in records.items {
             found.extend(
                 write
@@ -39,6 +41,7 @@ async fn dump(p: &Parts<'_>) -> Vec<String> {
             );
         }
     }
+
     let inspect = queue.inspect().expect("the backend can be inspected");
     for name in [QUEUE, OTHER].map(queue_name) {
         let letters = inspect
@@ -51,6 +54,7 @@ async fn dump(p: &Parts<'_>) -> Vec<String> {
                 .iter()
                 .map(|letter| format!("{} {}", letter.error, text(&letter.body))),
         );
+
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running]
             .into_iter()
             .filter(|_| can_look_up(p))
@@ -66,6 +70,7 @@ async fn dump(p: &Parts<'_>) -> Vec<String> {
             );
         }
     }
+
     if queue.config().finished.keep.is_some() {
         let jobs = queue
             .finished()
@@ -73,6 +78,7 @@ async fn dump(p: &Parts<'_>) -> Vec<String> {
             .expect("the finished jobs can be read");
         found.extend(jobs.items.iter().map(|job| format!("{job:?}")));
     }
+
     found
 }
 
@@ -89,17 +95,18 @@ async fn erase(queue: &Queue, tag: &str) -> Erased {
 }
 
 async fn erase_all_kinds(p: Parts<'_>) {
-    // The stores of a harness may share their records.
+    // The tag is unique, since the stores of a harness may share their records.
     let tag = &format!("customer:{}", JobId::new());
     let own = worker(&p, QUEUE, 4);
     let other = worker(&p, OTHER, 4);
     let queue = &p.queue;
+
     let stored = |enqueued: goqueue_core::Result<goqueue_core::Enqueued>| {
         enqueued.expect("the job is stored").id()
     };
     let is_cancelled = |status: &JobStatus| *status == JobStatus::Cancelled;
 
-    // It succeeds, after a child and an error.
+    // A job succeeds after it has called a child and failed once.
     let caller = stored(
         queue
             .enqueue(Relative::Caller(SECRET.into()))
@@ -109,7 +116,7 @@ async fn erase_all_kinds(p: Parts<'_>) {
     );
     until_status(&p, OTHER, caller, |status| *status == JobStatus::Done).await;
 
-    // It is cancelled while it waits, by its id or with its workflow.
+    // Two jobs are cancelled while they wait: one by its id, and one with its workflow.
     stored(subject(queue, "by id", false, false).tag(tag).await);
     let mut flow = queue.workflow("cancelled").tag(tag);
     let first = flow
@@ -120,10 +127,12 @@ async fn erase_all_kinds(p: Parts<'_>) {
     let flow = flow.enqueue().await.expect("the workflow is stored");
     let by_id = until_waiting(&p, &own, "by id").await;
     let in_flow = until_waiting(&p, &own, "in a workflow").await;
+
     let left = erase(queue, tag).await;
     let is_reported =
         left.live_jobs.iter().any(|(_, id)| *id == by_id.0) && left.live_workflows == [flow.id()];
     promise!(is_reported, "what has not ended is reported"; "{left:?}");
+
     queue
         .job(QUEUE, by_id.0)
         .cancel()
@@ -145,7 +154,7 @@ async fn erase_all_kinds(p: Parts<'_>) {
     flow.wait(p.b.patience()).await.expect("the workflow ends");
 
     if can_look_up(&p) {
-        // It is dead, and its child still waits.
+        // A job is dead, and its child still waits.
         stored(subject(queue, "dead", false, false).tag(tag).await);
         let (dead, _) = until_waiting(&p, &own, "dead").await;
         queue.signal("dead", ()).await.expect("the signal is sent");
@@ -154,7 +163,7 @@ async fn erase_all_kinds(p: Parts<'_>) {
         })
         .await;
 
-        // It is purged while it waits for a retry.
+        // A job is purged while it waits for a retry.
         let failing = queue
             .enqueue(Relative::Failing(SECRET.into()))
             .queue(QUEUE)
@@ -166,12 +175,14 @@ async fn erase_all_kinds(p: Parts<'_>) {
                 .any(|run| run.id == failing && matches!(run.outcome, JobOutcome::Retried(_)))
         };
         p.b.until("a job has failed", has_failed).await;
+
         queue
             .inspect()
             .expect("it has lookups")
             .purge(&queue_name(QUEUE))
             .await
             .expect("the queue is purged");
+
         // A child that is running when its parent is erased would be reported.
         let are_asleep = async || {
             queue
@@ -183,11 +194,14 @@ async fn erase_all_kinds(p: Parts<'_>) {
         };
         p.b.until("the children sleep", are_asleep).await;
     }
+
     for worker in [own, other] {
         worker.stop(p.b.patience()).await;
     }
+
     let has_secret = |found: &String| found.contains(SECRET);
     promise!(dump(&p).await.iter().any(has_secret), "the dump shows data of jobs"; "it has none");
+
     let erased = erase(queue, tag).await;
     promise!(!erased.has_live(), "nothing is reported as live"; "{erased:?}");
     let left = Vec::from_iter(dump(&p).await.into_iter().filter(has_secret));
@@ -201,6 +215,7 @@ pub(crate) async fn erasing_leaves_no_data_of_jobs_however_they_ended(h: &dyn Ha
         if p.queue.inspect().is_err() || store.scan(PageRequest::first(1)).await.is_err() {
             return not_applicable("no inspection, or no listing of all records");
         }
+
         erase_all_kinds(if keeps_finished {
             keeping_finished(p).await
         } else {

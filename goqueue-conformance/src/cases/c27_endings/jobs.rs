@@ -37,6 +37,7 @@ impl<const IS_NAMED: bool> Handler for Subject<IS_NAMED> {
         cx.state::<Notes>()?.add(format!("{}={}", self.0, cx.id()));
         cx.step("first", || async { Ok::<_, JobError>(SECRET.to_owned()) })
             .await?;
+
         let child = cx
             .queue_handle()
             .enqueue(Relative::Child(SECRET.into()))
@@ -48,19 +49,20 @@ impl<const IS_NAMED: bool> Handler for Subject<IS_NAMED> {
             })
             .await
         };
+
         tokio::try_join!(cx.call::<()>("child", child), die).map(drop)
     }
 }
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum Relative {
-    /// Calls a subject, and notes how that has ended.
+    /// Calls a subject, and notes how the subject has ended.
     Parent {
         key: String,
         is_named: bool,
         has_key: bool,
     },
-    /// Waits for a signal that never comes. Unlike a sleep, that comes back to a worker on every backend.
+    /// Waits for a signal that never comes. Unlike a sleeping job, such a job is delivered to a worker again on every backend.
     Child(String),
     /// Outputs its text.
     Echo(String),
@@ -97,6 +99,7 @@ impl Handler for Relative {
             Self::Caller(text) => {
                 let echo = cx.queue_handle().enqueue(Self::Echo(text)).tracked(FAR);
                 let text: String = cx.call("echo", echo).await?;
+
                 let notes = cx.state::<Notes>()?;
                 let failed = format!("failed {}", cx.id());
                 notes.add(&failed);
@@ -116,6 +119,7 @@ pub(super) fn subject(queue: &Queue, key: &str, is_named: bool, has_key: bool) -
     } else {
         queue.enqueue(Subject::<false>(key.into()))
     };
+
     if has_key {
         job.tracked(FAR).unique_key(key)
     } else {
@@ -132,12 +136,13 @@ pub(super) fn worker(p: &Parts<'_>, name: &str, slots: usize) -> TestWorker {
             .register::<Relative>()
             .register::<Part>()
             .state(p.notes.clone());
+
         let retry = RetryPolicy::constant(Duration::from_millis(10));
         worker.queue(name, 1).concurrency(slots).retry(retry)
     })
 }
 
-/// Waits until the subject with this key is suspended. Returns it and its child.
+/// Waits until the subject with this key is suspended. Returns the ids of the subject and its child.
 pub(super) async fn until_waiting(p: &Parts<'_>, worker: &TestWorker, key: &str) -> (JobId, JobId) {
     let mut found = None;
     p.b.until("the job waits for its child", async || {
@@ -145,12 +150,14 @@ pub(super) async fn until_waiting(p: &Parts<'_>, worker: &TestWorker, key: &str)
         let id = notes
             .iter()
             .find_map(|note| note.strip_prefix(key)?.strip_prefix('=')?.parse().ok());
+
         let mut runs = worker.metrics().into_iter();
         let Some(id) = id.filter(|id| {
             runs.any(|run| run.id == *id && matches!(run.outcome, JobOutcome::Snoozed(_)))
         }) else {
             return false;
         };
+
         let steps = p.queue.steps(id).await.expect("the steps can be read");
         found = steps.iter().find_map(|step| match step.kind {
             StepKind::Call { id: child, .. } => Some((id, child)),
@@ -159,5 +166,6 @@ pub(super) async fn until_waiting(p: &Parts<'_>, worker: &TestWorker, key: &str)
         found.is_some()
     })
     .await;
+
     found.expect("it was found")
 }

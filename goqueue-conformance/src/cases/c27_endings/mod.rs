@@ -38,7 +38,7 @@ enum Tie {
     Child,
 }
 
-/// What a cause needs, and the one after it. A cause that ends all jobs of a name or a queue comes after the others.
+/// The requirements of a cause, and the cause of the next row. A cause that ends all jobs of a name or a queue comes after the others.
 struct Row {
     ties: &'static [Tie],
     needs_lookups: bool,
@@ -56,6 +56,7 @@ fn row(cause: EndCause) -> Row {
         ByName => (&[Member, Child], false, Some(Purged)),
         Purged => (&[Member, Child], true, None),
     };
+
     Row {
         ties,
         needs_lookups,
@@ -69,6 +70,7 @@ fn cells(p: &Parts<'_>) -> Vec<(EndCause, Tie)> {
         p.b.driver
             .routing()
             .is_some_and(|routing| routing.supports(Feature::Replace));
+
     let causes = std::iter::successors(Some(EndCause::Cancelled), |cause| row(*cause).next);
     let causes = causes.filter(|cause| {
         (can_look_up(p) || !row(*cause).needs_lookups)
@@ -97,7 +99,7 @@ struct Cell {
     key: String,
     id: JobId,
     child: JobId,
-    /// `None` if it has a parent instead.
+    /// `None` if the job has a parent instead.
     batch: Option<Batch>,
 }
 
@@ -106,6 +108,7 @@ impl Cell {
         let key = format!("{cause:?} {tie:?}");
         let is_named = cause == EndCause::ByName;
         let has_key = matches!(cause, EndCause::Replaced | EndCause::Duplicate);
+
         let create = async |queue: &Queue| {
             let end = queue
                 .enqueue(Part::Note(format!("{key}: ended")))
@@ -116,6 +119,7 @@ impl Cell {
                 .enqueue_all([subject(queue, &key, is_named, has_key)])
                 .await
         };
+
         let batch = match (tie, cause) {
             (Tie::Child, _) => {
                 let parent = Relative::Parent {
@@ -127,17 +131,19 @@ impl Cell {
                 None
             }
             (Tie::Member, EndCause::Duplicate) => {
-                // Its creator is lost just after it has pushed the member.
+                // The creator of the batch is lost just after it has pushed the member.
                 for calls in 1.. {
                     let driver = FaultyDriver::new(Arc::clone(&p.b.driver));
                     let faults = driver.faults();
                     faults.cut_after(calls);
+
                     let created = create(&p.b.queue_on(Arc::new(driver))).await;
                     promise!(created.is_err(), "the creator is lost"; "{created:?}");
                     if faults.calls(Op::Push) > 0 {
                         break;
                     }
                 }
+
                 let batches = p
                     .queue
                     .search_batches(&key, 100)
@@ -152,6 +158,7 @@ impl Cell {
             }
             (Tie::Member, _) => Some(create(&p.queue).await.expect("the batch is stored")),
         };
+
         let (id, child) = until_waiting(p, worker, &key).await;
         if cause == EndCause::Deleted {
             p.queue.signal(&key, ()).await.expect("the signal is sent");
@@ -162,6 +169,7 @@ impl Cell {
             })
             .await;
         }
+
         Self {
             cause,
             key,
@@ -179,6 +187,7 @@ impl Cell {
                 .unique_key(&self.key)
                 .delay(FAR)
         };
+
         match self.cause {
             EndCause::Cancelled => queue.job(QUEUE, self.id).cancel().await.map(drop),
             EndCause::ByName => queue.cancel_named(QUEUE, Subject::<true>::NAME).await,
@@ -206,10 +215,12 @@ impl Cell {
             JobStatus::Dead { .. } => is_dead,
             status => !is_dead && *status == JobStatus::Cancelled,
         };
+
         let result = job.result::<()>(p.b.patience()).await;
         promise!(matches!(&result, Err(Error::NoResult { status, .. }) if is_right(status)), "`result` has the end ({key})"; "{result:?}");
         let status = job.status().await;
         promise!(status.as_ref().is_ok_and(is_right), "`status` has the end ({key})"; "{status:?}");
+
         let outcome = if is_dead {
             FinishedOutcome::Dead
         } else {
@@ -218,8 +229,9 @@ impl Cell {
         let is_listed = async || matches!(p.queue.finished_job(self.id).await, Ok(Some(job)) if job.outcome == outcome);
         p.b.until(&format!("the job is listed as finished ({key})"), is_listed)
             .await;
+
         match &self.batch {
-            // It was never complete, and so has no end.
+            // The batch was never fully created, so it does not end.
             Some(batch) if self.cause == EndCause::Duplicate => {
                 let is_counted =
                     async || batch.status().await.is_ok_and(|status| status.pending == 0);
@@ -233,6 +245,7 @@ impl Cell {
             }
             None => p.until_noted(&format!("{key}: was cancelled")).await,
         }
+
         let has_stopped = async || {
             p.queue.job(OTHER, self.child).status().await.ok() == Some(JobStatus::Cancelled)
         };
@@ -256,13 +269,16 @@ async fn table(h: &dyn Harness, load: Load) {
     if load != Load::Idle && !can_look_up(&p) {
         return not_applicable("only a worker can end a job on this backend");
     }
+
     let p = keeping_finished(p).await;
     let own = worker(&p, QUEUE, 1);
     let _other = worker(&p, OTHER, 4);
+
     let mut all = Vec::new();
     for cell in cells(&p) {
         all.push(Cell::new(&p, &own, cell).await);
     }
+
     match load {
         Load::Idle => {}
         Load::Paused => p.queue.pause(QUEUE).await.expect("the queue is paused"),
@@ -277,6 +293,7 @@ async fn table(h: &dyn Harness, load: Load) {
                 .enqueue_all((0..150).map(|_| Part::Hang))
                 .await
                 .expect("the jobs are stored");
+
             // A job that was woken shows no sign of its earlier run.
             let ids = Vec::from_iter(all.iter().map(|cell| cell.id));
             let inspect = p.queue.inspect().expect("it has lookups");
@@ -286,9 +303,11 @@ async fn table(h: &dyn Harness, load: Load) {
                 .expect("the jobs are due");
         }
     }
+
     for cell in &all {
         cell.end(&p.queue).await.expect("the call succeeds");
         cell.check(&p).await;
+
         let has_no_steps = async || {
             p.queue
                 .steps(cell.id)
@@ -318,20 +337,24 @@ pub(crate) async fn every_cause_reaches_every_listener_in_a_paused_queue(h: &dyn
 pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call(
     h: &dyn Harness,
 ) {
-    /// The time in which workers take over. What is left of a deleted dead letter is found by a review.
+    /// The time in which workers take over from a lost caller. The second value is for a deleted dead letter, whose remaining records are only found by a periodic review.
     const TAKE_OVER: [Duration; 2] = [Duration::from_secs(40), Duration::from_secs(700)];
+
     let Some(p) = parts(h).await else { return };
+    // `size` returns its first argument only for the memory driver.
     if p.size(1, 0) == 0 || !p.b.timing.is_virtual {
         return not_applicable(
             "this does not depend on the backend, and takes hours on a real clock",
         );
     }
+
     for cell in cells(&p) {
         for calls in 1.. {
             let p = keeping_finished(Parts::new(h).await).await;
             let own = worker(&p, QUEUE, 1);
             let _other = worker(&p, OTHER, 4);
             let cell = Cell::new(&p, &own, cell).await;
+
             let driver = FaultyDriver::new(Arc::clone(&p.b.driver));
             let faults = driver.faults();
             faults.cut_after(calls);
@@ -339,6 +362,7 @@ pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_
             let ended = cell
                 .end(&caller.with_finished(Arc::clone(&p.b.driver)))
                 .await;
+
             if faults.is_cut() {
                 p.b.elapse(TAKE_OVER[usize::from(cell.cause == EndCause::Deleted)])
                     .await;
@@ -346,6 +370,7 @@ pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_
             if ended.is_err() && matches!(p.queue.job(QUEUE, cell.id).info().await, Ok(Some(_))) {
                 cell.end(&p.queue).await.expect("the call is repeated");
             }
+
             cell.check(&p).await;
             if !faults.is_cut() {
                 break;

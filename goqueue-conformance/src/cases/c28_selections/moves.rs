@@ -45,11 +45,13 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
     let near = s.add_near_matches().await;
     let enqueue = |probe| s.queue.enqueue(probe);
     let later = |tag: &str| enqueue(Probe::succeeding(tag)).delay(FAR);
+
     let failed = enqueue(retrying("failed"))
         .unique_key("held")
         .unique_for(FAR)
         .priority(Priority::High);
     let failed = s.job_in(State::Retrying, failed, OWN).await;
+
     let first = s
         .job_in(
             State::Scheduled,
@@ -63,7 +65,8 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
             .tag(OWN)
     });
     ok(s.queue.enqueue_each(behind.collect()).await);
-    // These stay.
+
+    // The following jobs must not move.
     s.job_in(
         State::Scheduled,
         enqueue(snoozing("part")).ordering_key("part"),
@@ -74,6 +77,7 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
         .ordering_key("part")
         .tag(NEAR)
         .await);
+
     s.job_in(
         State::Running,
         enqueue(Probe::gated("busy")).ordering_key("busy"),
@@ -84,11 +88,13 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
         .ordering_key("busy")
         .tag(OWN)
         .await);
+
     ok(later("rival").unique_key("taken").queue(IDLE).await);
     ok(later("taken").unique_key("taken").tag(OWN).await);
 
     let changed = ok(s.own().move_to_queue(IDLE).await);
     promise!((changed.done, changed.unchanged) == (302, 3), "302 jobs move, and 3 stay"; "{changed:?}");
+
     let moved = job(&s, failed).await;
     let stored = moved.envelope().expect("it can be decoded");
     let live = moved.live().expect("it is live");
@@ -98,8 +104,10 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
             && live.due_in > FAR / 2,
         "a moved job keeps its attempts, its error, its priority and its due time"; "{moved:?}"
     );
+
     let in_source = ok(later("source").unique_key("held").await);
     promise!(matches!(in_source, Enqueued::Stored(_)), "its unique key is free in the former queue"; "{in_source:?}");
+
     let worker = s.serve_idle();
     for tag in ["blocked", "behind busy", "whole 1"] {
         s.has_not_run(tag).await;
@@ -112,14 +120,17 @@ pub(crate) async fn a_moved_job_keeps_its_attempts_and_keys(h: &dyn Harness) {
         .await;
     let expected = Vec::from_iter([0].into_iter().chain(0..=300).map(|n| format!("whole {n}")));
     promise!(runs(&s, "whole") == expected, "the jobs of a key keep their order"; "{:?}", runs(&s, "whole"));
+
     s.b.until("the failed job has ended", async || {
         s.state_of(failed).await.is_none()
     })
     .await;
     let attempts = s.b.records.attempts("failed");
     promise!(attempts == [1, 2], "the moved job runs with its next attempt"; "{attempts:?}");
+
     let in_target = ok(later("target").unique_key("held").queue(IDLE).await);
     promise!(in_target == Enqueued::Duplicate(failed), "the hold of its unique key has moved with it"; "{in_target:?}");
+
     worker.stop(s.b.patience()).await;
     s.end().await;
 }
@@ -137,6 +148,7 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
         .batch("dropped")
         .enqueue_all([member("dropped")])
         .await);
+
     let single = ok(member("dropped").await).id();
     let waiter = s
         .job_in(
@@ -145,6 +157,7 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
             OWN,
         )
         .await;
+
     let parent = s
         .queue
         .enqueue(Waits::ForChild(snoozing("child"), QUEUE.into(), None));
@@ -152,18 +165,21 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
     let child = s.own().payload("tag", "child").state(State::Scheduled);
     s.b.until("the child waits", async || ok(child.count().await) == 1)
         .await;
-    // Its time is after that of the jobs, which it must not hit.
+
+    // This cancellation in the target queue is newer than the jobs, but must not apply to them after the move.
     ok(s.queue
         .cancel_named(IDLE, <Probe as goqueue_core::Job>::NAME)
         .await);
 
     let done = ok(s.own().move_to_queue(IDLE).await).done;
     promise!(done == 6, "six jobs move"; "{done} do");
+
     promise!(!ok(kept.is_stalled().await), "a batch finds its moved member"; "it is stalled");
     let status = ok(s.queue.job(QUEUE, waiter).status().await);
     promise!(status == JobStatus::Waiting, "a reference with the former queue has the status"; "{status:?}");
     let cancelled = ok(s.queue.job(QUEUE, single).cancel().await);
     promise!(cancelled == Cancelled::Cancelled, "such a reference cancels the job"; "{cancelled:?}");
+
     ok(dropped.cancel().await);
     let left = s.own().payload("tag", "dropped");
     s.b.until("a cancelled batch removes its moved member", async || {
@@ -177,14 +193,17 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
         .name(<Probe as goqueue_core::Job>::NAME)
         .run_now()
         .await);
+
     for tag in ["approval", "parent", "callback"] {
         s.b.records
             .started(tag, 1, s.b.patience() + Duration::from_secs(20))
             .await;
     }
+
     let state = ok(kept.status().await).state;
     promise!(state == BatchState::Succeeded, "the moved member counts in its batch"; "it is {state}");
     s.has_not_run("dropped").await;
+
     worker.stop(s.b.patience()).await;
     s.end().await;
 }
@@ -192,6 +211,7 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
 pub(crate) async fn jobs_that_move_beside_workers_run_once_and_in_order(h: &dyn Harness) {
     let Some(s) = scene(h).await else { return };
     let worker = s.serve_idle();
+
     let job = |n: usize| {
         let job = s
             .queue
@@ -208,9 +228,11 @@ pub(crate) async fn jobs_that_move_beside_workers_run_once_and_in_order(h: &dyn 
         }
     };
     ok(s.queue.enqueue_each((0..400).map(job).collect()).await);
+
     for (to, most) in [(IDLE, usize::MAX), (QUEUE, 50), (IDLE, usize::MAX)] {
         in_parts(|| s.own().move_to_queue(to), most).await;
     }
+
     let has_all = |runs: &[crate::tools::Run]| {
         runs.iter().filter(|run| run.tag.starts_with("job")).count() >= 400
     };
@@ -219,6 +241,7 @@ pub(crate) async fn jobs_that_move_beside_workers_run_once_and_in_order(h: &dyn 
         .await;
     s.b.until("no job is left", async || ok(s.own().count().await) == 0)
         .await;
+
     for key in 0..40 {
         let mut tags = runs(&s, &format!("job {key} "));
         if key >= 20 {
@@ -227,6 +250,7 @@ pub(crate) async fn jobs_that_move_beside_workers_run_once_and_in_order(h: &dyn 
         let expected = Vec::from_iter((key..400).step_by(40).map(|n| format!("job {key} {n:03}")));
         promise!(tags == expected, "each job runs once, and those of a key in order"; "{tags:?}");
     }
+
     worker.stop(s.b.patience()).await;
     s.end().await;
 }
@@ -236,6 +260,7 @@ pub(crate) async fn a_job_gets_another_priority_and_keeps_its_turn(h: &dyn Harne
     let near = s.add_near_matches().await;
     let enqueue = |tag: &str| s.queue.enqueue(Probe::succeeding(tag));
     let waiting = |tag: &str| enqueue(tag).queue(IDLE);
+
     ok(waiting("rank 3")
         .priority(Priority::High)
         .tag("demoted")
@@ -246,6 +271,7 @@ pub(crate) async fn a_job_gets_another_priority_and_keeps_its_turn(h: &dyn Harne
         .group("acme")
         .tag(OWN)
         .await);
+
     s.job_in(
         State::Scheduled,
         s.queue.enqueue(snoozing("first")).ordering_key("account"),
@@ -256,6 +282,7 @@ pub(crate) async fn a_job_gets_another_priority_and_keeps_its_turn(h: &dyn Harne
     let failed = s
         .job_in(State::Retrying, s.queue.enqueue(retrying("failed")), OWN)
         .await;
+
     let parent = Waits::ForChild(snoozing("child"), QUEUE.into(), None);
     s.job_in(State::Scheduled, s.queue.enqueue(parent), OWN)
         .await;
@@ -269,6 +296,7 @@ pub(crate) async fn a_job_gets_another_priority_and_keeps_its_turn(h: &dyn Harne
         }
         promoted => ok(promoted).done,
     };
+
     let demoted = ok(s
         .queue
         .jobs()
@@ -278,15 +306,18 @@ pub(crate) async fn a_job_gets_another_priority_and_keeps_its_turn(h: &dyn Harne
     .done;
     let again = ok(s.own().move_to_priority(Priority::High).await).done;
     promise!([promoted, demoted, again] == [5, 1, 0], "five jobs are promoted once, and one is demoted"; "{promoted}, {demoted} and {again}");
+
     let changed = job(&s, failed).await;
     let priority = changed.envelope().map(|job| job.priority);
     promise!((changed.state(), priority) == (State::Retrying, Some(Priority::High)), "a job keeps its due time"; "{changed:?}");
     s.has_not_run("blocked").await;
     s.are_unchanged(&near).await;
+
     let worker =
         s.b.worker(|w| w.queue(IDLE, 1).concurrency(1).strict_priorities());
     s.b.records.started("rank 3", 1, s.b.patience()).await;
     promise!(runs(&s, "rank") == ["rank 1", "rank 2", "rank 3"], "jobs run by their new priorities"; "{:?}", runs(&s, "rank"));
+
     worker.stop(s.b.patience()).await;
     s.end().await;
 }

@@ -16,12 +16,13 @@ use crate::{
     tools::{Act, Bench, FAR, Probe, QUEUE, Records, TestWorker},
 };
 
-/// The tag of the selected jobs, and that of those that nearly match.
+/// The tag of the selected jobs.
 pub(super) const OWN: &str = "order:7";
+/// The tag of the jobs that nearly match.
 pub(super) const NEAR: &str = "order:71";
 /// A queue that no worker serves at first, and that is listed before the others.
 pub(super) const IDLE: &str = "aside";
-/// So long that no case sees an extension.
+/// A lease so long that it is never extended during a case.
 const LEASE: Duration = Duration::from_secs(30 * 60);
 
 /// A job that waits.
@@ -68,6 +69,7 @@ async fn wait(job: Waits, cx: JobContext) -> JobResult {
             key
         }
     };
+
     cx.state::<Records>()?.note(&key, &cx);
     Ok(())
 }
@@ -103,6 +105,7 @@ impl<'h> Scene<'h> {
     pub(super) async fn new(h: &'h dyn Harness) -> Option<Self> {
         let b = Bench::new(h).await;
         let queue = b.queue();
+
         if b.can().inspect != InspectCapability::Full {
             let jobs = queue.jobs().queue(QUEUE).tag(OWN);
             let mut results = vec![jobs.count().await.map(drop)];
@@ -114,11 +117,13 @@ impl<'h> Scene<'h> {
             ] {
                 results.push(change.await.map(drop));
             }
+
             let is_refusal = |result: &_| matches!(result, Err(Error::Unsupported { driver, .. }) if *driver == b.can().driver);
             promise!(results.iter().all(is_refusal), "a selection of live jobs returns `Unsupported`"; "{results:?}");
             return None;
         }
-        // Running jobs are listed by the end of their lease, so an extension would move one to a later page.
+
+        // Running jobs are listed by the end of their lease, so an extension would move a job to a later page.
         let worker = b.worker(|w| with_waits(w).queue(QUEUE, 1).concurrency(8).lease(LEASE));
         let producer = queue.clone();
         let traffic = tokio::spawn(async move {
@@ -127,6 +132,7 @@ impl<'h> Scene<'h> {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         });
+
         Some(Self {
             b,
             queue,
@@ -176,6 +182,7 @@ impl<'h> Scene<'h> {
         ] {
             all.push((self.job_in(state, job, NEAR).await, state));
         }
+
         all
     }
 
@@ -191,6 +198,7 @@ impl<'h> Scene<'h> {
         let last = format!("after {tag} {}", JobId::new());
         self.b.enqueue(Probe::succeeding(&*last)).await;
         self.b.records.started(&last, 1, self.b.patience()).await;
+
         let runs = self.b.records.of(tag).len();
         promise!(runs == 0, "no job `{tag}` runs because of the change"; "{runs} have run");
     }
@@ -211,7 +219,7 @@ fn with_waits(worker: WorkerBuilder) -> WorkerBuilder {
     worker.handle(wait)
 }
 
-/// Makes a change as requests would: it changes its jobs after each `most`, and every step continues at the position of the last one.
+/// Applies a change in parts, as a series of requests would. A part changes its jobs once it has chosen `most` of them, and the next part continues from its position.
 pub(super) async fn in_parts(change: impl Fn() -> Change, most: usize) -> Changed {
     let mut all = Changed::default();
     let mut position = change().position();
@@ -219,9 +227,11 @@ pub(super) async fn in_parts(change: impl Fn() -> Change, most: usize) -> Change
         let mut part = ok(change().after(&at));
         part.details.most = most;
         while ok(part.step().await) && part.is_choosing() {}
+
         all.done += part.changed().done;
         all.stopping += part.changed().stopping;
         position = part.position();
     }
+
     all
 }

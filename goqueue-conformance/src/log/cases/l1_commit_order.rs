@@ -18,27 +18,32 @@ pub(crate) async fn a_slow_transaction_loses_nothing(h: &dyn LogHarness) {
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let acked = b.next(&mut subscription).await.ack().await;
     promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
+
     let publisher = b.log.publisher();
     let request = publisher.prepare(TOPIC, [message("slow", "p")], Duration::ZERO);
     let held = h
         .hold(&b.store, request.expect("it can be published"))
         .await;
+
     // Others publish meanwhile: in another partition, or after the slow commit, but never before
     // it.
     let log = b.log.clone();
     let quick =
         tokio::spawn(async move { publish_contended(&log, vec![message("quick", "p")]).await });
+
     b.publish("other", &["x"]).await;
     let elsewhere = b.next(&mut subscription).await;
     let is_other = ["x", "quick"].contains(&id(&elsewhere));
     promise!(is_other, "other partitions are delivered"; "{elsewhere:?}");
     let acked = elsewhere.ack().await;
     promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
+
     b.elapse(b.lease() / 2).await;
     let committed = held.commit().await;
     promise!(committed.is_ok(), "the slow one is committed"; "{committed:?}");
     let quick = quick.await;
     promise!(quick.is_ok(), "so is the quick one"; "{quick:?}");
+
     let mut seen = Vec::new();
     while !(seen.contains(&"slow".to_owned()) && b.offsets("g", "p").await.lag() == 0) {
         let delivery = b.next(&mut subscription).await;
@@ -60,8 +65,10 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
         })
     });
     let publishers: Vec<_> = publishers.collect();
+
     let hand = b.hand("s", "g", "p").await;
     promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
+
     let mut last = 0;
     let mut count = 0;
     b.until("all 180 messages are read", async || {
@@ -71,12 +78,14 @@ pub(crate) async fn readers_never_see_a_lower_offset(h: &dyn LogHarness) {
             promise!(offset == last + 1, "offset {} is next", last + 1; "it is {offset}");
             last = offset;
             count += 1;
+
             let acked = hand.ack(&item).await;
             promise!(acked == Settled::Done, "an ack before the timeout succeeds"; "{acked:?}");
         }
         count == 180
     })
     .await;
+
     for publisher in publishers {
         publisher.await.expect("publisher task finishes");
     }

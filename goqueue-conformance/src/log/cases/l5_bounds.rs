@@ -17,9 +17,11 @@ pub(crate) async fn partitions_beyond_the_bound_take_turns(h: &dyn LogHarness) {
     for partition in ["a", "b", "c", "d", "e"] {
         b.publish_many(partition, 30).await;
     }
+
     let mut config = b.config("s", "g");
     config.max_partitions = 2;
     let mut subscription = b.subscribe(config).await;
+
     let mut last = BTreeMap::new();
     b.until("every partition has had a turn", async || {
         let delivery = b.next(&mut subscription).await;
@@ -27,11 +29,13 @@ pub(crate) async fn partitions_beyond_the_bound_take_turns(h: &dyn LogHarness) {
         let offset = delivery.message().offset;
         let before = last.insert(partition.clone(), offset).unwrap_or_default();
         promise!(offset == before + 1, "offset {} is next", before + 1; "{delivery:?}");
+
         // No partition is ever drained.
         b.publish(partition.as_str(), &[&format!("after {offset}")])
             .await;
         let leases: usize = b.shares("g").await.values().sum();
         promise!(leases <= 2, "at most 2 partitions are leased"; "{leases} are");
+
         ack(delivery).await;
         last.len() == 5
     })
@@ -44,9 +48,11 @@ pub(crate) async fn partitions_with_only_invisible_messages_make_room(h: &dyn Lo
     let published = b.log.publish_after(TOPIC, later, b.long() * 1_000).await;
     published.expect("publish succeeds");
     b.publish_keys(0..6).await;
+
     let mut config = b.config("s", "g");
     config.max_partitions = 2;
     let mut subscription = b.subscribe(config).await;
+
     // The program collects more deliveries than it has leases.
     for delivery in b.take(&mut subscription, 6).await {
         promise!(id(&delivery) != "later" && delivery.attempt() == 1, "a visible message is next"; "{delivery:?}");
@@ -55,6 +61,7 @@ pub(crate) async fn partitions_with_only_invisible_messages_make_room(h: &dyn Lo
             .await
             .expect("a nack succeeds");
     }
+
     for _ in 0..6 {
         let again = b.next(&mut subscription).await;
         promise!(again.attempt() == 2, "its retry is found"; "{again:?}");
@@ -70,10 +77,12 @@ pub(crate) async fn the_buffer_is_bounded_in_bytes(h: &dyn LogHarness) {
         .publish(TOPIC, messages)
         .await
         .expect("publish succeeds");
+
     let mut config = b.config("s", "g");
     config.max_buffered_bytes = 500_000;
     let mut subscription = b.subscribe(config).await;
     let mut at = b.hand("h", "g", "0").await.at;
+
     for _ in 0..60 {
         let delivery = b.next(&mut subscription).await;
         let n: u8 = id(&delivery).parse().expect("a number");
@@ -81,6 +90,7 @@ pub(crate) async fn the_buffer_is_bounded_in_bytes(h: &dyn LogHarness) {
             *delivery.message().payload == [n; 50_000] && delivery.metadata()["n"] == id(&delivery);
         promise!(is_whole, "the message is unchanged"; "{delivery:?}");
         ack(delivery).await;
+
         let mut fetched = 0;
         for offsets in b
             .backend
@@ -98,6 +108,7 @@ pub(crate) async fn the_buffer_is_bounded_in_bytes(h: &dyn LogHarness) {
         }
         promise!(fetched <= 10, "at most 10 messages are buffered"; "{fetched} are");
     }
+
     b.log
         .publish(TOPIC, [new(60, 600_000)])
         .await

@@ -23,6 +23,7 @@ pub(crate) async fn fetches_are_limited_to_the_free_buffer(h: &dyn LogHarness) {
     let mut config = b.config("s", "g");
     config.batch_size = 8;
     let mut subscription = b.subscribe(config).await;
+
     for taken in 0..6 {
         // The consumer is busy.
         b.elapse(b.lease() / 10).await;
@@ -34,6 +35,7 @@ pub(crate) async fn fetches_are_limited_to_the_free_buffer(h: &dyn LogHarness) {
             .unwrap_or_default();
         let unseen = open.len() - taken;
         promise!(unseen <= 8, "at most one batch is buffered"; "{unseen} are");
+
         let delivery = b.next(&mut subscription).await;
         let extended = delivery.extend(b.long() * 100).await;
         promise!(extended.is_ok(), "an extension before the timeout succeeds"; "{extended:?}");
@@ -47,6 +49,7 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
     config.batch_size = 8;
     config.visibility_timeout = b.lease();
     let mut subscription = b.subscribe(config).await;
+
     b.until("they are fetched", async || {
         b.backend
             .deliveries()
@@ -55,9 +58,11 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
             .is_ok_and(|open| open.len() == 8)
     })
     .await;
+
     // Whether a fetch counts as an attempt depends on the backend.
     let fetched = b.backend.deliveries().open(&at(), 1).await;
     let attempt = fetched.expect("deliveries are listed")[0].attempt;
+
     // Several visibility timeouts pass before the consumer polls.
     b.elapse(b.lease() * 2).await;
     b.until(
@@ -76,10 +81,12 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
         },
     )
     .await;
+
     // The rest requires that no extension is late.
     if !b.is_virtual() {
         return;
     }
+
     for n in 0..8 {
         let delivery = b.next(&mut subscription).await;
         promise!(
@@ -87,6 +94,7 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
             "message {n} is delivered, for the first time";
             "{delivery:?}"
         );
+
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "and can still be acked"; "{acked:?}");
     }

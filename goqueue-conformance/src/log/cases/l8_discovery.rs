@@ -38,10 +38,12 @@ pub(crate) async fn discovery_does_not_read_messages(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let few = fill(&b, "few", 1).await;
     let many = fill(&b, "many", MESSAGES).await;
+
     let mut alike = 0;
     for _ in 0..100 {
         alike += u32::from(list(&b, &many).await <= list(&b, &few).await * 4);
     }
+
     promise!(
         alike >= 10,
         "with {MESSAGES} times the messages a listing takes about as long";

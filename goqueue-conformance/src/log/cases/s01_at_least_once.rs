@@ -17,10 +17,12 @@ use crate::{
 pub(crate) async fn a_published_message_is_delivered(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
+
     let new = NewMessage::new("17/paid", vec![0, 159, 146, 150], "straße 7").metadata("a", "ü");
     let published = b.log.publish(TOPIC, [new]).await;
     let is_stored = matches!(published.as_deref(), Ok([Published::Stored { offset: 1 }]));
     promise!(is_stored, "the first message of a partition has offset 1"; "{published:?}");
+
     let delivery = b.next(&mut subscription).await;
     let message = delivery.message();
     promise!(
@@ -39,9 +41,11 @@ pub(crate) async fn a_published_message_is_delivered(h: &dyn LogHarness) {
         "{}",
         delivery.delivery_id()
     );
+
     let acked = delivery.ack().await;
     promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     b.drained("g", "straße 7").await;
+
     let report = subscription.close().await;
     promise!(report.delivered == 1 && report.acked == 1, "it is counted"; "{report:?}");
 }
@@ -51,6 +55,7 @@ pub(crate) async fn new_subscribers_get_earlier_messages(h: &dyn LogHarness) {
     b.publish("p", &["before"]).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let first = b.next(&mut subscription).await;
+
     b.publish("p", &["after"]).await;
     let second = b.next(&mut subscription).await;
     let ids = (id(&first), id(&second));
@@ -62,6 +67,7 @@ pub(crate) async fn all_of_many_partitions_are_read(h: &dyn LogHarness) {
     let all = |n: usize| message(&n.to_string(), &format!("p{}", n % 16));
     let published = b.log.publish(TOPIC, (0..64).map(all)).await;
     promise!(published.is_ok(), "messages of many partitions are published at once"; "{published:?}");
+
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 64 {
@@ -71,6 +77,7 @@ pub(crate) async fn all_of_many_partitions_are_read(h: &dyn LogHarness) {
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+
     for n in 0..16 {
         b.drained("g", &format!("p{n}")).await;
     }
@@ -79,6 +86,7 @@ pub(crate) async fn all_of_many_partitions_are_read(h: &dyn LogHarness) {
 pub(crate) async fn a_delayed_message_is_never_early(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
+
     let delay = b.lease() / 2;
     let before = Instant::now();
     let published = b
@@ -87,6 +95,7 @@ pub(crate) async fn a_delayed_message_is_never_early(h: &dyn LogHarness) {
         .await;
     promise!(published.is_ok(), "a delayed message is published"; "{published:?}");
     b.publish("p", &["now"]).await;
+
     for index in 0..2 {
         let delivery = b.next(&mut subscription).await;
         let is_delayed = id(&delivery) == "later";
@@ -101,15 +110,18 @@ pub(crate) async fn a_delayed_message_is_never_early(h: &dyn LogHarness) {
             "a message that is not visible yet delays no other";
             "{delivery:?}"
         );
+
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+
     b.drained("g", "p").await;
 }
 
 pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut subscription = b.subscribe(b.config("s", "g")).await;
+
     let publishers = (0..8).map(|publisher| {
         let log = b.log.clone();
         tokio::spawn(async move {
@@ -122,6 +134,7 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
     for publisher in join_all(publishers).await {
         promise!(publisher.is_ok(), "every publisher succeeds"; "{publisher:?}");
     }
+
     let mut seen = BTreeSet::new();
     while seen.len() < 80 {
         let delivery = b.next(&mut subscription).await;
@@ -129,6 +142,7 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+
     for partition in ["p0", "p1", "p2"] {
         b.drained("g", partition).await;
         let head = b.offsets("g", partition).await.head;
@@ -140,14 +154,17 @@ pub(crate) async fn concurrent_publishers_lose_nothing(h: &dyn LogHarness) {
 pub(crate) async fn a_crashed_subscriber_loses_nothing(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("p", 5).await;
+
     let mut dead = b.hand("dead", "g", "p").await;
     promise!(dead.acquire().await, "a free lease can be acquired"; "it cannot");
     dead.visibility = b.short();
     let lost = dead.take(3).await;
     let acked = dead.ack(&lost[0]).await;
     promise!(acked == goqueue_log::store::Settled::Done, "one is acked"; "{acked:?}");
-    // It is never heard of again.
+
+    // The subscriber shortens its lease, and then makes no more calls.
     dead.acquire_for(b.short()).await;
+
     let mut subscription = b.subscribe(b.config("s", "g")).await;
     let mut seen = BTreeSet::new();
     while seen.len() < 4 {
@@ -158,10 +175,12 @@ pub(crate) async fn a_crashed_subscriber_loses_nothing(h: &dyn LogHarness) {
             1
         };
         promise!(delivery.attempt() == attempt, "attempts count deliveries"; "{delivery:?}");
+
         seen.insert(id(&delivery).to_owned());
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+
     b.drained("g", "p").await;
     b.nothing(
         &mut subscription,
@@ -174,11 +193,13 @@ pub(crate) async fn a_crashed_subscriber_loses_nothing(h: &dyn LogHarness) {
 pub(crate) async fn a_restarted_backend_keeps_its_messages(h: &dyn LogHarness) {
     let b = Bench::on(h, h.store_to_restart().await).await;
     b.publish_many("p", 20).await;
+
     let mut config = b.config("s", "g");
     // The restart may lose the reply to a fetch, whose messages then have to time out.
     config.visibility_timeout = b.lease();
     config.retry.max_attempts = u32::MAX;
     let mut subscription = b.subscribe(config).await;
+
     let mut seen = BTreeSet::new();
     while seen.len() < 5 {
         let delivery = b.next(&mut subscription).await;
@@ -186,9 +207,11 @@ pub(crate) async fn a_restarted_backend_keeps_its_messages(h: &dyn LogHarness) {
         // If the ack fails, the message is delivered again.
         let _ = delivery.ack().await;
     }
+
     if h.restart_server(&b.store).await.is_err() {
         promise!(!b.log.capabilities().durable, "a durable backend can be restarted"; "it cannot");
     }
+
     b.until("all 20 messages are delivered and acked", async || {
         while let Some(Some(delivery)) = subscription.next().now_or_never() {
             seen.insert(id(&delivery).to_owned());
@@ -204,6 +227,7 @@ pub(crate) async fn publish_errors_name_the_invalid_value(h: &dyn LogHarness) {
     let limit = b.log.capabilities().max_payload;
     let long = "x".repeat(200);
     let reserved = message("1", "p").metadata("goqueue.failed_at", "1");
+
     for (topic, new, named) in [
         ("no topic", message("1", "p"), "`no topic`"),
         (TOPIC, message("", "p"), "message id"),
@@ -216,6 +240,7 @@ pub(crate) async fn publish_errors_name_the_invalid_value(h: &dyn LogHarness) {
         let is_named = text.as_ref().is_err_and(|text| text.contains(named));
         promise!(is_named, "the error names {named}"; "{text:?}");
     }
+
     if limit < 100_000_000 {
         let large = NewMessage::new("large", vec![0; limit + 1], "p");
         let refused = b.log.publish(TOPIC, [message("0", "p"), large]).await;
@@ -223,6 +248,7 @@ pub(crate) async fn publish_errors_name_the_invalid_value(h: &dyn LogHarness) {
         let is_named = text.as_ref().is_err_and(|t| t.contains(&limit.to_string()));
         promise!(is_named, "the error names the limit of {limit} bytes"; "{text:?}");
     }
+
     let topics = b.log.admin().topics().await;
     let is_empty = topics.as_ref().is_ok_and(Vec::is_empty);
     promise!(is_empty, "nothing was stored"; "{topics:?}");

@@ -53,6 +53,7 @@ async fn run(consumer: ConsumerBuilder, done: impl Future<Output = ()>) {
         done.await;
         drop(stop);
     };
+
     let (report, ()) = tokio::join!(running, watching);
     promise!(report.is_ok(), "the consumer stops without an error"; "{report:?}");
 }
@@ -65,6 +66,7 @@ pub(crate) async fn a_consumer_keeps_the_order_of_keys_with_slow_and_failing_mes
     for key in keys {
         b.publish_many(key, 25).await;
     }
+
     let effects = Effects::default();
     let snoozed = Effects::default();
     let own = effects.clone();
@@ -82,12 +84,15 @@ pub(crate) async fn a_consumer_keeps_the_order_of_keys_with_slow_and_failing_mes
         }
         own.add(&message)
     };
+
     let all = b.until("all messages take effect", async || effects.count() >= 72);
     run(consumer(&b).handle(handler), all).await;
+
     let expected = Vec::from_iter((0..25).filter(|n| *n != 12));
     for key in keys {
         promise!(effects.of(key) == expected, "the effects are in order"; "{:?}", effects.of(key));
     }
+
     let dead = b.stored(&letters()).await;
     let attempts = Vec::from_iter(
         dead.iter()
@@ -99,6 +104,7 @@ pub(crate) async fn a_consumer_keeps_the_order_of_keys_with_slow_and_failing_mes
 pub(crate) async fn a_failed_message_holds_its_key_for_the_next_consumer(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("held", 15).await;
+
     let effects = Effects::default();
     let own = effects.clone();
     let hour = Duration::from_secs(3600);
@@ -110,8 +116,10 @@ pub(crate) async fn a_failed_message_holds_its_key_for_the_next_consumer(h: &dyn
             Ok(())
         }
     };
+
     let failed = b.until("the second message fails", async || effects.count() >= 2);
     run(consumer(&b).handle(handler.clone()), failed).await;
+
     b.publish("held", &["later"]).await;
     b.publish_many("free", 30).await;
     let others = b.until("another key goes on", async || {
@@ -125,6 +133,7 @@ pub(crate) async fn a_failed_message_holds_its_key_for_the_next_consumer(h: &dyn
 pub(crate) async fn released_messages_are_not_overtaken_by_ones_that_timed_out(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("p", 6).await;
+
     let mut hand = b.hand("killed", "g", "p").await;
     hand.visibility = b.short();
     hand.acquire().await;
@@ -133,6 +142,7 @@ pub(crate) async fn released_messages_are_not_overtaken_by_ones_that_timed_out(h
         promise!(settled == Settled::Done, "a message can be released"; "{settled:?}");
     }
     hand.release().await;
+
     let effects = Effects::default();
     let own = effects.clone();
     let all = b.until("all messages take effect", async || effects.count() >= 6);
@@ -141,6 +151,7 @@ pub(crate) async fn released_messages_are_not_overtaken_by_ones_that_timed_out(h
         all,
     )
     .await;
+
     promise!(effects.of("p") == [0, 1, 2, 3, 4, 5], "the effects are in order"; "{:?}", effects.of("p"));
 }
 
@@ -149,6 +160,7 @@ pub(crate) async fn a_drain_ends_when_no_message_is_due(h: &dyn LogHarness) {
     for key in ["good", "failing"] {
         b.publish_many(key, 25).await;
     }
+
     let effects = Effects::default();
     for _ in 0..2 {
         let own = effects.clone();
@@ -156,10 +168,12 @@ pub(crate) async fn a_drain_ends_when_no_message_is_due(h: &dyn LogHarness) {
             "good" => own.add(&message),
             _ => Err(JobError::retry_in(Duration::from_secs(3600), "down")),
         };
+
         let consumer = consumer(&b).handle(handler).build();
         let drain = consumer.expect("the settings are valid").drain();
         let report = tokio::time::timeout(b.patience(), drain).await;
         promise!(matches!(report, Ok(Ok(_))), "the drain ends"; "{report:?}");
+
         let done = effects.of("good");
         promise!(done == Vec::from_iter(0..25), "each due message has run once"; "{done:?}");
     }
@@ -170,6 +184,7 @@ pub(crate) async fn retries_can_be_made_due_at_once(h: &dyn LogHarness) {
     for key in ["failing", "snoozing"] {
         b.publish_many(key, 3).await;
     }
+
     let effects = Effects::default();
     let drain = async || {
         let own = effects.clone();
@@ -183,19 +198,23 @@ pub(crate) async fn retries_can_be_made_due_at_once(h: &dyn LogHarness) {
             (_, 1, 1) => Err(JobError::retry_in(hour, "down")),
             _ => own.add(&message),
         };
+
         let consumer = consumer(&b).handle(handler).build();
         let report = consumer.expect("the settings are valid").drain().await;
         report.expect("the topic is drained")
     };
     drain().await;
+
     let admin = b.log.admin();
     let other = admin.retry_now(&topic(), &group("other")).await;
     if matches!(other, Err(Error::Unsupported { .. })) {
         return not_applicable("the backend cannot retry messages early");
     }
     promise!(matches!(other, Ok(0)), "another group has no retries"; "{other:?}");
+
     let due = admin.retry_now(&topic(), &group("g")).await;
     promise!(matches!(due, Ok(1)), "only the failed message becomes due"; "{due:?}");
+
     let report = drain().await;
     let done = effects.of("failing");
     promise!(done == [0, 1, 2] && report.delivered == 3, "its key goes on in order"; "{done:?}, {report:?}");

@@ -16,6 +16,7 @@ use crate::{
 async fn crash(b: &Bench<'_>, log: Log, subscription: Subscription) {
     log.close().await.expect("the handle closes");
     subscription.close().await;
+
     let leases = b.backend.leases();
     let heartbeats = b.backend.heartbeats();
     for lease in leases.list(None, None).await.expect("leases are listed") {
@@ -32,6 +33,7 @@ pub(crate) async fn only_the_message_that_crashes_its_consumer_spends_attempts(h
     b.publish_keys(0..40).await;
     let mut config = b.config("s", "g");
     config.visibility_timeout = b.lease();
+
     let mut acked = BTreeSet::new();
     for attempt in 1..=4 {
         let log = b.another().await;
@@ -43,14 +45,17 @@ pub(crate) async fn only_the_message_that_crashes_its_consumer_spends_attempts(h
             if id(&delivery) == "12" {
                 break;
             }
+
             acked.insert(id(&delivery).to_owned());
             ack(delivery).await;
         }
+
         if attempt == 4 {
             b.drained("g", "order-12").await;
         }
         crash(&b, log, subscription).await;
     }
+
     let dead = b.stored(&letters()).await;
     let facts = dead.iter().filter_map(|letter| letter.dead_letter());
     let facts: Vec<_> = facts
@@ -62,12 +67,14 @@ pub(crate) async fn only_the_message_that_crashes_its_consumer_spends_attempts(h
 pub(crate) async fn later_messages_wait_for_those_of_a_crashed_reader(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     b.publish_many("p", 30).await;
+
     let log = b.another().await;
     let mut config = b.config("s", "g");
     config.visibility_timeout = b.lease();
     let mut subscription = subscribe(&log, config).await;
     let _unsettled = b.next(&mut subscription).await;
     crash(&b, log, subscription).await;
+
     let mut config = b.config("next", "g");
     config.batch_size = 4;
     let mut next = b.subscribe(config).await;
@@ -89,6 +96,7 @@ pub(crate) async fn the_next_reader_waits_for_an_open_delivery(h: &dyn LogHarnes
     let mut first = b.subscribe(b.config("first", "g")).await;
     let open = b.next(&mut first).await;
     first.close().await;
+
     let mut second = b.subscribe(b.config("second", "g")).await;
     b.until("the lease has moved", async || {
         !b.shares("g").await.is_empty()
@@ -96,6 +104,7 @@ pub(crate) async fn the_next_reader_waits_for_an_open_delivery(h: &dyn LogHarnes
     .await;
     b.nothing(&mut second, b.short(), "message 0 is being handled")
         .await;
+
     ack(open).await;
     for expected in ["1", "2"] {
         let delivery = b.next(&mut second).await;
@@ -110,6 +119,7 @@ pub(crate) async fn a_consumer_that_hangs_loses_its_partitions(h: &dyn LogHarnes
     config.visibility_timeout = b.lease();
     let mut hanging = b.subscribe(config).await;
     let stuck = b.next(&mut hanging).await;
+
     let mut other = b.subscribe(b.config("works", "g")).await;
     for _ in 0..20 {
         let delivery = b.next(&mut other).await;
@@ -117,7 +127,8 @@ pub(crate) async fn a_consumer_that_hangs_loses_its_partitions(h: &dyn LogHarnes
         promise!(delivery.attempt() == attempt, "this is attempt {attempt}"; "{delivery:?}");
         ack(delivery).await;
     }
-    // It gets a share again when it asks for a message.
+
+    // The hanging subscriber gets a share of the partitions again when it asks for a message.
     b.publish_keys(20..60).await;
     ack(b.next(&mut hanging).await).await;
 }

@@ -27,6 +27,7 @@ pub(crate) async fn the_watermark_is_contiguous(h: &dyn LogHarness) {
     let hand = b.hand("s", "g", "p").await;
     promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
     let taken = hand.take(5).await;
+
     // The message to ack, and the resulting watermark.
     for (index, watermark) in [(1, 0), (3, 0), (0, 2), (2, 4), (4, 5)] {
         hand.ack(&taken[index]).await;
@@ -45,6 +46,7 @@ pub(crate) async fn what_every_group_has_acked_is_collected(h: &dyn LogHarness) 
     b.publish_many("p", 6).await;
     let unread = collect(&b).await;
     promise!(unread.acked == 0, "unread messages are kept"; "{unread:?}");
+
     let one = b.hand("s", "one", "p").await;
     let two = b.hand("s", "two", "p").await;
     for (hand, count) in [(&one, 5), (&two, 3)] {
@@ -53,15 +55,18 @@ pub(crate) async fn what_every_group_has_acked_is_collected(h: &dyn LogHarness) 
             hand.ack(&item).await;
         }
     }
+
     let collected = collect(&b).await;
     promise!(collected.acked == 3, "both have acked three"; "{collected:?}");
     let left = ids(&b.stored(&topic()).await);
     promise!(left == ["3", "4", "5"], "the others are kept"; "{left:?}");
+
     let (tail, head) = {
         let offsets = b.offsets("one", "p").await;
         (offsets.tail, offsets.head)
     };
     promise!((tail, head) == (3, 6), "the tail is 3 and the head 6"; "{tail} and {head}");
+
     let again = collect(&b).await;
     promise!(again.acked == 0, "there is nothing more to collect"; "{again:?}");
     let published = b.publish("p", &["6"]).await;
@@ -76,6 +81,7 @@ pub(crate) async fn a_subscription_collects_automatically(h: &dyn LogHarness) {
         let acked = delivery.ack().await;
         promise!(acked.is_ok(), "an ack before the timeout succeeds"; "{acked:?}");
     }
+
     b.until("the messages are collected", async || {
         b.stored(&topic()).await.is_empty()
     })
@@ -93,6 +99,7 @@ pub(crate) async fn a_gap_does_not_stop_the_watermark(h: &dyn LogHarness) {
             .await;
         promise!(matches!(deleted, Ok(true)), "offset {offset} is deleted"; "{deleted:?}");
     }
+
     let hand = b.hand("s", "g", "p").await;
     promise!(hand.acquire().await, "a free lease can be acquired"; "it cannot");
     let taken = hand.take(10).await;
@@ -100,6 +107,7 @@ pub(crate) async fn a_gap_does_not_stop_the_watermark(h: &dyn LogHarness) {
     for item in &taken {
         hand.ack(item).await;
     }
+
     let offsets = b.offsets("g", "p").await;
     promise!(offsets.lag() == 0, "the lag is 0 when no message is left"; "{offsets:?}");
 }

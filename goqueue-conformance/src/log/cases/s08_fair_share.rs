@@ -43,10 +43,12 @@ async fn join_for(b: &Bench<'_>, names: &[&str], lease: Duration) -> Vec<Subscri
 async fn settles(b: &Bench<'_>, expected: &[usize]) {
     let shares = async || -> Vec<usize> { b.shares("g").await.into_values().collect() };
     let what = format!("the shares are {expected:?} and stay so");
+
     b.until(&what, async || {
         if shares().await != expected {
             return false;
         }
+
         for _ in 0..5 {
             b.elapse(b.lease() / 10).await;
             let now = shares().await;
@@ -56,6 +58,7 @@ async fn settles(b: &Bench<'_>, expected: &[usize]) {
                 return false;
             }
         }
+
         true
     })
     .await;
@@ -66,6 +69,7 @@ pub(crate) async fn shares_settle_even(h: &dyn LogHarness) {
     fill(&b, 12).await;
     let first = join(&b, &["a"]).await;
     settles(&b, &[12]).await;
+
     let rest = join(&b, &["b", "c", "d"]).await;
     settles(&b, &[3, 3, 3, 3]).await;
     drop((first, rest));
@@ -92,6 +96,7 @@ pub(crate) async fn the_partitions_of_a_closed_subscriber_are_taken_over(h: &dyn
     fill(&b, 6).await;
     let mut all = join(&b, &["a", "b", "c"]).await;
     settles(&b, &[2, 2, 2]).await;
+
     all.remove(1).close().await;
     settles(&b, &[3, 3]).await;
     drop(all);
@@ -100,6 +105,7 @@ pub(crate) async fn the_partitions_of_a_closed_subscriber_are_taken_over(h: &dyn
 pub(crate) async fn the_partitions_of_a_crashed_subscriber_are_taken_over(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     fill(&b, 4).await;
+
     let dead = b.hand("dead", "g", "p00").await;
     dead.acquire_for(b.lease()).await;
     let heartbeats = b.backend.heartbeats();
@@ -107,6 +113,7 @@ pub(crate) async fn the_partitions_of_a_crashed_subscriber_are_taken_over(h: &dy
         .beat(&topic(), &dead.at.group, &dead.subscriber, b.lease())
         .await;
     promise!(beat.is_ok(), "a heartbeat is stored"; "{beat:?}");
+
     let all = join_for(&b, &["a", "b"], b.lease()).await;
     settles(&b, &[2, 2]).await;
     b.until("the dead subscriber is removed", async || {
@@ -120,12 +127,14 @@ pub(crate) async fn the_partitions_of_a_crashed_subscriber_are_taken_over(h: &dy
 pub(crate) async fn the_partitions_of_an_inactive_subscriber_are_taken_over(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     fill(&b, 4).await;
+
     let lazy = b.hand("lazy", "g", "p00").await;
     let heartbeats = b.backend.heartbeats();
     let beat = heartbeats
         .beat(&topic(), &lazy.at.group, &lazy.subscriber, b.long() * 100)
         .await;
     promise!(beat.is_ok(), "a subscriber with a heartbeat claims nothing"; "{beat:?}");
+
     let all = join_for(&b, &["a"], b.lease()).await;
     settles(&b, &[4]).await;
     drop(all);
@@ -136,7 +145,8 @@ pub(crate) async fn a_drained_partition_is_released(h: &dyn LogHarness) {
     fill(&b, 3).await;
     let mut all = join_for(&b, &["a"], b.lease()).await;
     let mut deliveries = b.take(&mut all[0], 3).await;
-    // One stays in flight.
+
+    // One delivery stays in flight, so its partition stays leased.
     let kept = deliveries.pop().expect("there are three");
     for delivery in deliveries {
         let acked = delivery.ack().await;
@@ -144,10 +154,12 @@ pub(crate) async fn a_drained_partition_is_released(h: &dyn LogHarness) {
     }
     let extended = kept.extend(b.long() * 20).await;
     promise!(extended.is_ok(), "an extension before the timeout succeeds"; "{extended:?}");
+
     b.elapse(b.lease()).await;
     let shares: Vec<_> = b.shares("g").await.into_values().collect();
     promise!(!b.is_virtual() || shares == [3], "after one lease duration all are kept"; "{shares:?}");
     settles(&b, &[1]).await;
+
     let partition = kept.message().partition.as_str().to_owned();
     let idle = if partition == "p00" { "p01" } else { "p00" };
     b.publish(idle, &["b"]).await;
@@ -162,6 +174,7 @@ pub(crate) async fn rebalancing_loses_nothing(h: &dyn LogHarness) {
     let mut seen = BTreeSet::new();
     let mut published = 0;
     let wait = Duration::from_millis(20);
+
     b.until(
         "all 120 messages were acked while subscribers came and went",
         async || {
@@ -176,6 +189,7 @@ pub(crate) async fn rebalancing_loses_nothing(h: &dyn LogHarness) {
                     _ => {}
                 }
             }
+
             for subscription in &mut subscriptions {
                 while let Ok(Some(delivery)) = timeout(wait, subscription.next()).await {
                     let name = id(&delivery).to_owned();
@@ -184,6 +198,7 @@ pub(crate) async fn rebalancing_loses_nothing(h: &dyn LogHarness) {
                     }
                 }
             }
+
             seen.len() == 120
         },
     )

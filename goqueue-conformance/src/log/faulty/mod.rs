@@ -69,6 +69,7 @@ impl FaultyLog {
             .lock()
             .late
             .remove(&(topic.clone(), group.clone()));
+
         if let Some(start_from) = late {
             self.inner
                 .offsets()

@@ -1,3 +1,5 @@
+//! The faults in offsets, deliveries, leases and heartbeats.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -50,6 +52,7 @@ impl OffsetStore for FaultyLog {
             let all = PageRequest::first(usize::MAX >> 1);
             self.inner.messages().list(topic, None, all).await?;
         }
+
         self.inner.offsets().partitions(topic, group).await
     }
 
@@ -82,6 +85,7 @@ impl DeliveryStateStore for FaultyLog {
         if self.fault == Fault::NeverExtends {
             return Ok(vec![Settled::Done; deliveries.len()]);
         }
+
         self.inner
             .deliveries()
             .extend(topic, group, deliveries, by)
@@ -130,6 +134,7 @@ impl PartitionLeaseStore for FaultyLog {
         if self.fault == Fault::KeepsLeases {
             return Ok(partitions.len() as u64);
         }
+
         self.inner
             .leases()
             .release(topic, group, subscriber, partitions)

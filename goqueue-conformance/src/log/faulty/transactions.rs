@@ -1,3 +1,5 @@
+//! The faults in publishing, fetching, settling, collecting and resetting.
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,6 +31,7 @@ impl FaultyLog {
                 verdict: verdict.clone(),
             })
             .collect();
+
         let GroupPartition { topic, group, .. } = &request.at;
         self.inner
             .transactions()
@@ -48,6 +51,7 @@ impl FaultyLog {
         let last = watermark + request.max as u64;
         let (seen, unseen): (Vec<_>, Vec<_>) =
             taken.into_iter().partition(|d| d.message.offset <= last);
+
         self.settle_quietly(request, &unseen, &Verdict::Release)
             .await?;
         Ok(seen)
@@ -63,6 +67,7 @@ impl FaultyLog {
         let (gone, seen): (Vec<_>, Vec<_>) = taken
             .into_iter()
             .partition(|d| hidden.contains(&(request.at.partition.clone(), d.message.offset)));
+
         self.settle_quietly(request, &gone, &Verdict::Ack).await?;
         Ok(seen)
     }
@@ -76,15 +81,18 @@ impl FaultyLog {
             Fault::ForgetsVisibility => request.visibility = Duration::ZERO,
             _ => {}
         }
+
         let GroupPartition { topic, group, .. } = &request.at;
         let offsets = self.inner.offsets().partitions(topic, group).await?;
         let standing = offsets
             .into_iter()
             .find(|o| o.partition == request.at.partition);
+
         let fetched = self.inner.transactions().fetch(&request).await?;
         let Fetch::Taken(mut taken) = fetched else {
             return Ok(fetched);
         };
+
         match self.fault {
             Fault::FiltersAfterTheLimit => {
                 let watermark = standing.map(|o| o.watermark).unwrap_or_default();
@@ -96,15 +104,18 @@ impl FaultyLog {
             Fault::LosesAMessage => taken.truncate(taken.len() - usize::from(taken.len() > 2)),
             _ => {}
         }
+
         let mut memory = self.memory.lock();
         for delivered in &taken {
             let key = (request.at.clone(), delivered.message.offset);
             memory.receipts.insert(key, request.receipt);
         }
         drop(memory);
+
         Ok(Fetch::Taken(taken))
     }
 
+    /// Returns the settlement as the fault changes it.
     fn spoiled(&self, topic: &TopicName, group: &GroupName, item: &Settlement) -> Settlement {
         let mut item = item.clone();
         match (self.fault, &mut item.verdict) {
@@ -127,6 +138,7 @@ impl FaultyLog {
             (Fault::ForgetsTheReason, Verdict::Dead(dead)) => dead.error.clear(),
             _ => {}
         }
+
         item
     }
 }
@@ -142,6 +154,7 @@ impl LogTransactions for FaultyLog {
                 };
             }
         }
+
         Ok(published)
     }
 
@@ -162,6 +175,7 @@ impl LogTransactions for FaultyLog {
             let leases = leases.list(Some(&request.topic), Some(&request.group));
             return Ok(leases.await?.into_iter().map(|l| l.at.partition).collect());
         }
+
         let mut request = request.clone();
         request.is_serial &= self.fault != Fault::IgnoresSerial;
         self.inner.transactions().ready(&request).await
@@ -177,8 +191,10 @@ impl LogTransactions for FaultyLog {
             .iter()
             .map(|item| self.spoiled(topic, group, item));
         let spoiled: Vec<_> = spoiled.collect();
+
         let transactions = self.inner.transactions();
         let settled = transactions.settle(topic, group, &spoiled).await?;
+
         if self.fault == Fault::MovesDeadLetters {
             for item in settlements {
                 if matches!(item.verdict, Verdict::Dead(_)) {
@@ -188,6 +204,7 @@ impl LogTransactions for FaultyLog {
                 }
             }
         }
+
         Ok(settled)
     }
 
@@ -198,6 +215,7 @@ impl LogTransactions for FaultyLog {
             Fault::CollectsNothing => return Ok(Collected::default()),
             _ => {}
         }
+
         self.inner.transactions().collect(&request).await
     }
 

@@ -10,13 +10,13 @@ use crate::tools::{FAR, parts::Notes};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Kind {
-    /// A worker has reserved it, and has not started it. The case holds the lease, since a worker would soon release the job.
+    /// A worker has reserved the job, and has not started it. The case holds the lease, since a worker would soon release the job.
     ReservedAhead,
-    /// Likewise, and a later call with `replace` has taken its key.
+    /// Like `ReservedAhead`, and a later call with `replace` has taken its key.
     Replaced,
-    /// It has run, and waits for a signal.
+    /// The job has run, and waits for a signal.
     InStep,
-    /// Likewise, with `unique_until_started`. So it has given up its key.
+    /// Like `InStep`, with `unique_until_started`, so the job has given up its key.
     Started,
     Plain,
     Unique,
@@ -27,9 +27,9 @@ pub(super) enum Kind {
     Extra,
     Ordered,
     Grouped,
-    /// It was enqueued in another queue.
+    /// The job was enqueued in another queue.
     Moved,
-    /// A job of a workflow has added it.
+    /// The job was added by a job of a workflow.
     FanOut,
 }
 
@@ -49,7 +49,7 @@ impl Kind {
         Self::FanOut,
     ];
 
-    /// Returns its option that `cancel_in` refuses.
+    /// Returns the option of this kind that `cancel_in` refuses.
     pub(super) fn option_outside_transactions(self) -> Option<&'static str> {
         match self {
             Self::Ordered => Some("ordering key"),
@@ -58,7 +58,7 @@ impl Kind {
         }
     }
 
-    /// Returns its option that batches and workflows refuse.
+    /// Returns the option of this kind that batches and workflows refuse.
     pub(super) fn option_outside_batches(self) -> Option<&'static str> {
         match self {
             Self::Replaced | Self::Debounced => Some("replace"),
@@ -68,7 +68,7 @@ impl Kind {
     }
 }
 
-/// The job of a cell, which must not get to its end.
+/// The job that a cell of the table ends. Its handler must never finish.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Subject {
     pub(super) kind: Kind,
@@ -114,6 +114,7 @@ impl Subject {
         if self.is_unique {
             job = job.unique_key(&self.key);
         }
+
         match self.kind {
             Kind::Started | Kind::UntilStarted | Kind::Extra => job.unique_until_started(),
             Kind::Ordered => job.ordering_key(&self.key),
@@ -136,6 +137,7 @@ impl Subject {
         if Kind::SUSPENDED.contains(&self.kind) {
             cx.wait_for::<()>(self.key.as_str(), FAR).await?;
         }
+
         cx.state::<Notes>()?.add(self.ran());
         Ok(())
     }
@@ -171,6 +173,7 @@ impl Adder {
     pub(super) async fn run(self, cx: JobContext) -> JobResult {
         let batch = cx.batch()?;
         let added = batch.enqueue(self.0.enqueue(cx.queue_handle())).await;
+
         let ids = added.map(|added| (added.id(), batch.id()));
         cx.state::<Added>()?.lock().insert(self.0.kind, ids);
         Ok(())

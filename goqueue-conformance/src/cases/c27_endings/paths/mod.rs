@@ -1,7 +1,7 @@
 //! Each way to end a job has the same result for each kind of job.
 //!
 //! The rows of the table are the [ways](Way), and its columns the [kinds](Kind). In each cell the job is found, its status is
-//! `Cancelled`, its keys are free, and it does not start. A backend refuses by name what it cannot do.
+//! `Cancelled`, its keys are free, and it does not start. A backend that lacks a capability returns an error that names it.
 
 mod kinds;
 mod row;
@@ -64,7 +64,7 @@ impl Way {
         matches!(self, Self::Batch | Self::Workflow)
     }
 
-    /// `replace` only ends the job that holds its key, and a reserved job only if that has the option too.
+    /// `replace` only ends the job that holds its key, and a reserved job only if that job was also enqueued with `replace`.
     fn applies_to(self, kind: Kind) -> bool {
         self != Self::Replace || !matches!(kind, Kind::Extra | Kind::Started | Kind::ReservedAhead)
     }
@@ -74,11 +74,12 @@ impl Way {
 type Failures = Vec<(Kind, &'static str)>;
 
 impl Row<'_> {
-    /// Ends all jobs of the row. Returns those that it has found, if this way tells them.
+    /// Ends all jobs of the row. Returns the jobs that were found, if this way reports them.
     async fn end(&self) -> Result<Option<Vec<JobId>>> {
         let queue = &self.p.queue;
         let cells = self.cells.iter();
         let jobs = queue.jobs().queue(&self.queue);
+
         match self.way {
             Way::Reference => return self.cancel_by_reference().await.map(Some),
             Way::Transaction => return self.cancel_in_transactions().await.map(Some),
@@ -108,16 +109,18 @@ impl Row<'_> {
             Way::Erase => {
                 let erased = queue.erase(&self.tag).await?;
                 self.cancel_by_reference().await?;
+
                 let mut live = erased.live_jobs;
                 live.retain(|(name, _)| name.as_str() == self.queue);
                 let ids = Vec::from_iter(live.iter().map(|(_, id)| *id));
                 return Ok(erased.has_searched_queues.then_some(ids));
             }
         }
+
         Ok(None)
     }
 
-    /// Returns the jobs that each call of their references has found.
+    /// Cancels each job through its `JobRef`, and returns the jobs that every call has found.
     async fn cancel_by_reference(&self) -> Result<Vec<JobId>> {
         let mut found = Vec::new();
         for Cell { subject, job, .. } in &self.cells {
@@ -125,12 +128,14 @@ impl Row<'_> {
             if (self.way, subject.kind) == (Way::Reference, Kind::Moved) {
                 is_found &= job.run_now().await?;
             }
+
             is_found &= matches!(
                 job.cancel().await?,
                 Cancelled::Cancelled | Cancelled::Stopping
             );
             found.extend(is_found.then_some(job.id()));
         }
+
         Ok(found)
     }
 
@@ -159,6 +164,7 @@ impl Row<'_> {
                 job.cancel().await?;
             }
         }
+
         Ok(found)
     }
 
@@ -183,12 +189,14 @@ impl Row<'_> {
     async fn eventually(&self, mut holds: impl AsyncFnMut() -> bool) -> bool {
         let bench = &self.p.b;
         let since = Instant::now();
+
         while !holds().await {
             if since.elapsed() > bench.patience() {
                 return false;
             }
             bench.elapse(bench.timing.tolerance / 20).await;
         }
+
         true
     }
 
@@ -197,6 +205,7 @@ impl Row<'_> {
             Err(error) if self.is_refusal(&error) => return Vec::new(),
             found => found.unwrap_or_else(|error| panic!("{:?} failed: {error}", self.way)),
         };
+
         let mut failures = Failures::new();
         for cell in &self.cells {
             if found
@@ -209,10 +218,12 @@ impl Row<'_> {
                 self.client().release(lease, Duration::ZERO).await;
             }
         }
+
         if self.way == Way::Purge {
             // A purge leaves reserved jobs, so the guide pauses the queue first. Workers then release them.
             self.end().await.expect("the queue is purged");
         }
+
         let followed = self.check_without_worker(&mut failures).await;
         let _worker = self.worker(&self.queue);
         for cell in &self.cells {
@@ -220,6 +231,7 @@ impl Row<'_> {
             self.check_with_worker(cell, is_followed, &mut failures)
                 .await;
         }
+
         for Cell { subject, .. } in &self.cells {
             if self.p.notes.count(&subject.ran()) > 0 {
                 failures.push((subject.kind, "starts"));
@@ -228,6 +240,7 @@ impl Row<'_> {
         if self.way == Way::Erase {
             self.check_erased(&mut failures).await;
         }
+
         failures
     }
 
@@ -236,12 +249,13 @@ impl Row<'_> {
         let mut followed = Vec::new();
         for cell in self.cells.iter().filter(|cell| self.ends_at_once(cell)) {
             let kind = cell.subject.kind;
-            // These record the end later, and only promise that their keys can be taken.
+            // These ways record the end later, and only promise that the keys of the jobs can be taken.
             let is_lazy =
                 matches!(self.way, Way::CancelNamed | Way::Transaction) || self.way.is_of_batch();
             if !is_lazy && !Self::is_cancelled(cell).await {
                 failures.push((kind, "is not cancelled at once"));
             }
+
             // After `replace`, the new job has the key until it has run.
             if self.way == Way::Replace {
                 continue;
@@ -252,6 +266,7 @@ impl Row<'_> {
                 failures.push((kind, "does not free its unique key at once"))
             }
         }
+
         followed
     }
 
@@ -262,12 +277,14 @@ impl Row<'_> {
             let signal = self.p.queue.signal(&subject.key, ()).await;
             signal.expect("the signal is sent");
         }
+
         if !self
             .eventually(async || Self::is_cancelled(cell).await)
             .await
         {
             failures.push((subject.kind, "does not end as cancelled"));
         }
+
         let has_followed = async || notes.count(&subject.followed()) > 0;
         if !is_followed && !self.eventually(async || self.follow(cell).await).await {
             failures.push((subject.kind, "keeps its unique key"));
@@ -277,16 +294,18 @@ impl Row<'_> {
     }
 
     async fn check_erased(&self, failures: &mut Failures) {
-        // Without a listing of all records, erasing cannot find those of jobs that have ended.
+        // Without a listing of all records, erasing cannot find the records of jobs that have ended.
         let store = self.p.queue.state_store().expect("there is a store");
         if store.scan(PageRequest::first(1)).await.is_err() {
             return;
         }
+
         let is_all_erased = async || {
             let erased = self.p.queue.erase(&self.tag).await;
             !erased.expect("the tag is erased").has_live()
         };
         let is_all_erased = self.eventually(is_all_erased).await;
+
         for cell in &self.cells {
             let status = cell.job.status().await;
             if !is_all_erased || !matches!(status, Ok(JobStatus::Gone | JobStatus::Unknown)) {
@@ -296,13 +315,14 @@ impl Row<'_> {
     }
 }
 
-/// Cancels the jobs of a selection, and returns those that it has listed before.
+/// Cancels the jobs of a selection, and returns the jobs that the selection listed beforehand.
 async fn cancel(jobs: JobSelection) -> Result<Option<Vec<JobId>>> {
     let mut list = jobs.list();
     let mut found = Vec::new();
     while let Some(job) = list.next().await {
         found.push(job?.id());
     }
+
     jobs.cancel().await?;
     Ok(Some(found))
 }
@@ -312,10 +332,12 @@ pub(crate) async fn every_way_to_end_a_job_has_one_result_for_every_kind(h: &dyn
     if p.queue.inspect().is_err() {
         return not_applicable("no inspection");
     }
+
     let check = async |way: Way| {
         let failures = Row::new(&p, way).await.check().await.into_iter();
         Vec::from_iter(failures.map(|(kind, what)| format!("{way:?} × {kind:?}: the job {what}")))
     };
+
     let is_possible = |way: &Way| *way != Way::Transaction || p.b.can().transactional_enqueue;
     let failures = join_all(Way::ALL.into_iter().filter(is_possible).map(check))
         .await

@@ -26,9 +26,9 @@ pub(super) struct Row<'a> {
 
 pub(super) struct Cell {
     pub(super) subject: Subject,
-    /// As its producer has it, so with the former queue of a moved job.
+    /// The reference that the producer has. For a moved job, it names the former queue.
     pub(super) job: JobRef,
-    /// Its batch or workflow, in the rows that cancel those.
+    /// The job's batch or workflow, in the rows that cancel batches or workflows.
     pub(super) owner: Option<BatchId>,
     pub(super) lease: Option<Lease>,
 }
@@ -39,11 +39,12 @@ impl<'a> Row<'a> {
             p,
             way,
             queue: format!("{way:?}").to_lowercase(),
-            // The stores of a harness may share their records.
+            // The tag is unique, since the stores of a harness may share their records.
             tag: format!("campaign:{}", JobId::new()),
             cells: Vec::new(),
             added: Added::default(),
         };
+
         let _adding = row.worker(&row.side_queue());
         for kind in Kind::RESERVED {
             row.add(kind).await;
@@ -55,12 +56,14 @@ impl<'a> Row<'a> {
         for kind in Kind::NEW {
             row.add(kind).await;
         }
+
         for cell in &row.cells {
             if cell.subject.kind == Kind::Replaced {
                 let successor = cell.subject.successor(&p.queue).await;
                 successor.expect("the job is stored");
             }
         }
+
         row
     }
 
@@ -82,7 +85,7 @@ impl<'a> Row<'a> {
         })
     }
 
-    /// Returns whether a backend that lacks some feature has refused a call with its name.
+    /// Returns whether the backend lacks some feature, and `error` is `Unsupported` with the name of its driver.
     pub(super) fn is_refusal(&self, error: &Error) -> bool {
         let driver = &self.p.b.driver;
         let can = self.p.b.can();
@@ -101,6 +104,7 @@ impl<'a> Row<'a> {
         for kind in Kind::SUSPENDED {
             self.add(kind).await;
         }
+
         let worker = self.worker(&self.queue);
         let is_suspended = |cell: &Cell| {
             let mut runs = worker.metrics().into_iter();
@@ -115,6 +119,7 @@ impl<'a> Row<'a> {
         if !self.way.applies_to(kind) {
             return;
         }
+
         let is_unique = match kind {
             _ if matches!(self.way, Way::Keys | Way::Replace) => true,
             Kind::Plain | Kind::InStep | Kind::Ordered | Kind::Grouped | Kind::FanOut => false,
@@ -128,6 +133,7 @@ impl<'a> Row<'a> {
             key: format!("{}/{kind:?}", self.tag),
             is_unique,
         };
+
         let mut cell = match self.store(subject).await {
             Ok(Some(cell)) => cell,
             Ok(None) => return,
@@ -140,6 +146,7 @@ impl<'a> Row<'a> {
                 return;
             }
         };
+
         if Kind::RESERVED.contains(&kind) {
             cell.lease = Some(self.client().take_one().await.lease);
         }
@@ -153,6 +160,7 @@ impl<'a> Row<'a> {
         if subject.kind == Kind::Moved {
             first.queue = format!("{}-former", self.queue);
         }
+
         let (id, owner) = match subject.kind {
             kind if kind == Kind::FanOut || self.way.is_of_batch() => {
                 let (id, owner) = self.store_in_batch(&first).await?;
@@ -167,17 +175,19 @@ impl<'a> Row<'a> {
             }
             _ => (first.enqueue(queue).await?.id(), None),
         };
+
         let job = queue.job(&first.queue, id);
         if subject.kind == Kind::Moved {
             let selected = queue.jobs().queue(&first.queue).ids([id]);
             match selected.move_to_queue(&self.queue).await {
-                // A cluster has all other features.
+                // `is_refusal` would not accept this error from a Redis cluster, which has all other features.
                 Err(Error::Unsupported { .. }) => return job.cancel().await.map(|_| None),
                 moved => {
                     promise!(matches!(moved, Ok(moved) if moved.done == 1), "the job moves"; "{moved:?}");
                 }
             }
         }
+
         Ok(Some(Cell {
             subject,
             job,
@@ -186,11 +196,12 @@ impl<'a> Row<'a> {
         }))
     }
 
-    /// Returns the id of the job, and that of its workflow in the row of workflows, or else that of its batch.
+    /// Returns the ids of the job and its owner. The owner is the job's workflow for `Way::Workflow`, and its batch otherwise.
     async fn store_in_batch(&self, subject: &Subject) -> Result<(JobId, BatchId)> {
         let queue = &self.p.queue;
         let adder = queue.enqueue(Adder(subject.clone()));
         let adder = adder.queue(self.side_queue());
+
         let mut workflow = None;
         if subject.kind == Kind::FanOut {
             let mut flow = queue.workflow("fans out");
@@ -204,12 +215,14 @@ impl<'a> Row<'a> {
         } else {
             queue.batch("grows").enqueue_all([adder]).await?;
         }
+
         let mut added = None;
         let is_added = async || {
             added = self.added.lock().remove(&subject.kind);
             added.is_some()
         };
         self.p.b.until("the job is added", is_added).await;
+
         let (id, batch) = added.expect("it was added")?;
         let workflow = workflow.filter(|_| self.way == Way::Workflow);
         Ok((id, workflow.unwrap_or(batch)))
