@@ -41,7 +41,7 @@
 //!
 //! The driver uses tokio's clock (`tokio::time::Instant`), so tests can control it with
 //! `tokio::time::pause` and `advance`. [`MemoryDriver::advance`] moves the clock of one store without them.
-//! Delays, leases and holds of unique keys are rounded up to whole milliseconds. An expired lease stays valid until its job is claimed again.
+//! An expired lease stays valid until its job is claimed again.
 //!
 //! An idle driver does nothing: it does not poll, and a waiting `reserve` sleeps until a job arrives or
 //! becomes due. Waiting needs a tokio runtime with its timer enabled.

@@ -75,7 +75,7 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// | page | reads |
 /// | --- | --- |
 /// | Queues | the counts at most every 1.5 seconds, however many people watch. Except right after an action, reading takes at most 5 % of the time |
-/// | Queues, for its problems | what Failures reads, when the page is loaded and then every 30 seconds. If jobs wait, also the reports of the workers and up to 250 running jobs of a queue. The topics and groups of the log at most every 30 seconds |
+/// | Queues, for its problems | what Failures reads, when the page is loaded and then every 30 seconds. If jobs wait, also the reports of the workers and up to 250 running jobs of a queue. The topics and groups of the log at most every 5 seconds |
 /// | Failures | as often, up to 2,000 dead letters of each queue, newest jobs first, and its next 2,000 scheduled jobs |
 /// | Search, Retries, a queue | up to 5,000 jobs or 8 MiB, or until it has 50 rows. It has a link for each list with more. An id is looked up directly |
 /// | Search, for finished jobs | all of them for an exact id, tag or name, and the latest 500 for any other text |

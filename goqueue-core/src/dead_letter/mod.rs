@@ -37,7 +37,7 @@ pub enum DeadLetterMode {
     /// Store them in the backend, or in the worker's own sink.
     #[default]
     Store,
-    /// Discard them and log a warning.
+    /// Discard them and log an error.
     Discard,
 }
 

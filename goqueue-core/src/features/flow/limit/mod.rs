@@ -59,7 +59,7 @@
 // Take a limit of 10 running jobs and 90 starts in 10 seconds.
 //
 // 1. The limit is one record, with an entry for each worker and the recent starts (`usage.rs`).
-// 2. Before a worker claims jobs, it takes *permits* and starts with a conditional write (`pool.rs`). It then claims at most that
+// 2. Before a worker claims jobs, it takes *permits* and starts with a conditional write (`exchange.rs`). It then claims at most that
 //    many jobs (`reserve.rs`). So a job over the limit stays in its queue, in its place. From a queue that may be empty, it claims
 //    one job first, so that idle workers write nothing.
 // 3. Each job gets a permit as an attachment (`permit.rs`). When the job ends, the worker uses the permit for the next one without a
