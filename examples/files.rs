@@ -4,8 +4,8 @@
 //! cargo run -p goqueue-examples --example files [DIRECTORY]
 //! ```
 //!
-//! Without a directory it reads the included sample. Some jobs fail at first and are retried. A file that
-//! is no UTF-8 text becomes a dead letter.
+//! Without a directory it reads the included sample. Some jobs fail at first and are retried. A
+//! file that is no UTF-8 text becomes a dead letter.
 
 use std::{
     env, fs,

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The second command needs a database on MySQL or MariaDB, in which it purges the topic `orders`.
-//! `cargo xtask with mariadb` starts a temporary server and sets `GOQUEUE_TEST_MYSQL_URL` to its URL:
+//! `cargo xtask with mariadb` starts a temporary server and sets `GOQUEUE_TEST_MYSQL_URL` to its
+//! URL:
 //!
 //! ```text
 //! cargo xtask with mariadb -- sh -c 'cargo run -p goqueue-examples --features mysql \
@@ -177,13 +178,14 @@ async fn consume(url: &str, group: &str, name: &str) -> Result<()> {
         () = killed.notified() => println!("{name} is killed"),
     }
 
-    // As in a crash, the consumer gives back neither its messages nor its partitions before its runtime ends.
+    // As in a crash, the consumer gives back neither its messages nor its partitions before its
+    // runtime ends.
     std::mem::forget(running);
     Ok(())
 }
 
-/// A consumer stores an attempt shortly after its handler has begun. If it were killed before that, the
-/// message would come again as a first attempt, and the next consumer would not print it.
+/// A consumer stores an attempt shortly after its handler has begun. If it were killed before that,
+/// the message would come again as a first attempt, and the next consumer would not print it.
 async fn until_attempt_is_stored(log: &Log, cx: &MessageContext) -> Result<()> {
     loop {
         let found = log.admin().message(cx.topic(), &cx.message().id).await?;

@@ -4,9 +4,9 @@
 //! GOQUEUE_DRIVER=sqlite://jobs.db cargo run -p goqueue-examples --features sqlite --example quickstart
 //! ```
 //!
-//! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. Without the variable, they are
-//! in memory. A service sets the URL in a file `goqueue.toml` in its directory (`docs/src/settings.md` has every
-//! key).
+//! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. Without the
+//! variable, they are in memory. A service sets the URL in a file `goqueue.toml` in its directory
+//! (`docs/src/settings.md` has every key).
 
 use std::{
     io::{self, IsTerminal},

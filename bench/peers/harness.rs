@@ -1,5 +1,5 @@
-//! Measures one queue in a process of its own. `goqueue-bench` and the programs in this directory all include
-//! this file, so goqueue and its peers run under the same clocks.
+//! Measures one queue in a process of its own. `goqueue-bench` and the programs in this directory
+//! all include this file, so goqueue and its peers run under the same clocks.
 
 use std::{
     io, process,
@@ -22,7 +22,8 @@ use tokio::{
 pub(crate) const CONCURRENCY: usize = 100;
 /// Ends the name of a queue whose worker may lease more jobs than it runs.
 pub(crate) const WITH_PREFETCH: &str = " with prefetch";
-/// Ends the name of a queue whose worker keeps the defaults of its library, which suit a light load.
+/// Ends the name of a queue whose worker keeps the defaults of its library, which suit a light
+/// load.
 #[allow(dead_code, reason = "some workers have no such settings")]
 pub(crate) const WITH_DEFAULTS: &str = " with defaults";
 /// Ends the name of a queue whose jobs run the [`STEPS`], and then call [`ran`].
@@ -43,12 +44,14 @@ pub(crate) const REST: Duration = Duration::from_secs(1);
 
 pub(crate) type Outcome<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// A job queue. Its jobs have the payload `{"text":"…"}`, and its handler calls [`ran`] or [`work`].
+/// A job queue. Its jobs have the payload `{"text":"…"}`, and its handler calls [`ran`] or
+/// [`work`].
 pub(crate) trait Contender: Clone + Send + 'static {
     /// Connects a producer, and creates the schema if it is missing.
     async fn open(task: &Task) -> Outcome<Self>;
 
-    /// Starts a worker that runs until the process exits. It shares no connection with the producer.
+    /// Starts a worker that runs until the process exits. It shares no connection with the
+    /// producer.
     async fn start(&self, task: &Task) -> Outcome;
 
     fn enqueue(&mut self, text: String) -> impl Future<Output = Outcome> + Send;
@@ -80,7 +83,8 @@ impl Task {
         }
     }
 
-    /// Returns how many jobs a worker fetches at a time: `most` if it may prefetch, and otherwise as many as it runs.
+    /// Returns how many jobs a worker fetches at a time: `most` if it may prefetch, and otherwise
+    /// as many as it runs.
     #[allow(dead_code, reason = "some workers have no such setting")]
     pub(crate) fn fetch_size(&self, most: usize) -> usize {
         if self.queue.ends_with(WITH_PREFETCH) {
@@ -93,21 +97,22 @@ impl Task {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Measure {
-    /// Reports the rate of callers that await each of their calls. Each stores one more job before the clock
-    /// starts.
+    /// Reports the rate of callers that await each of their calls. Each stores one more job before
+    /// the clock starts.
     Enqueue { callers: usize, each: usize },
     /// Reports the rate of bulk calls. One more job is stored before the clock starts.
     Bulk { jobs: usize },
-    /// Drains a backlog, and reports the rate of `jobs` in its middle. Then reports the median pick-up time in
-    /// milliseconds of `pick_ups` jobs, and of `transactions` jobs in transactions, unless the number is 0.
+    /// Drains a backlog, and reports the rate of `jobs` in its middle. Then reports the median
+    /// pick-up time in milliseconds of `pick_ups` jobs, and of `transactions` jobs in transactions,
+    /// unless the number is 0.
     Work {
         backlog: usize,
         jobs: usize,
         pick_ups: usize,
         transactions: usize,
     },
-    /// Reports the rate of a whole backlog, from the start of a connected worker. A part of it would not do, since
-    /// all parents may start before the first one ends.
+    /// Reports the rate of a whole backlog, from the start of a connected worker. A part of it
+    /// would not do, since all parents may start before the first one ends.
     Backlog { jobs: usize },
     /// Enqueues `rate` jobs per second beside a worker, and reports every second how many have run.
     Steady { rate: usize },
@@ -118,8 +123,8 @@ pub(crate) enum Measure {
         slots: usize,
         millis: u64,
     },
-    /// Enqueues `rate` single jobs per second beside several workers. Reports 0 after a second, and after `jobs` more jobs the
-    /// 99th percentile of their time until the handler, in milliseconds.
+    /// Enqueues `rate` single jobs per second beside several workers. Reports 0 after a second, and
+    /// after `jobs` more jobs the 99th percentile of their time until the handler, in milliseconds.
     Singles {
         rate: u32,
         jobs: usize,
@@ -143,7 +148,8 @@ static MARKS: OnceLock<([usize; 3], UnboundedSender<Instant>)> = OnceLock::new()
 
 /// How long each job sleeps.
 static SLEEP: OnceLock<Duration> = OnceLock::new();
-/// If this is set, the text of a job is the number of microseconds from that time to its enqueue call. The handler sends how long the job has waited.
+/// If this is set, the text of a job is the number of microseconds from that time to its enqueue
+/// call. The handler sends how long the job has waited.
 static WAITS: OnceLock<(Instant, UnboundedSender<Duration>)> = OnceLock::new();
 
 /// Does the work of a job with this text, and counts it.
@@ -202,7 +208,8 @@ pub(crate) fn stopped(reason: impl std::fmt::Debug) {
     process::exit(1)
 }
 
-/// Runs a task on a queue. The timed loops are spawned, so that they share threads with their connections.
+/// Runs a task on a queue. The timed loops are spawned, so that they share threads with their
+/// connections.
 pub(crate) async fn measure<Q: Contender>(task: &Task) -> Outcome {
     let mut queue = Q::open(task).await?;
     let text = "x".repeat(task.payload.saturating_sub(r#"{"text":""}"#.len()));

@@ -1,4 +1,5 @@
-//! The benchmark of one backend: its contest with other queues, and the resources that jobs and workers take.
+//! The benchmark of one backend: its contest with other queues, and the resources that jobs and
+//! workers take.
 
 use std::fs;
 
@@ -26,7 +27,8 @@ enum Part {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// The number of jobs in the first round; it grows until a round is long enough. `memory` drains ten times as many
+    /// The number of jobs in the first round; it grows until a round is long enough. `memory`
+    /// drains ten times as many
     #[arg(long, default_value_t = 40_000)]
     jobs: usize,
     /// The parts to measure; all by default

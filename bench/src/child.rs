@@ -30,8 +30,8 @@ struct Told {
     resident_mb: Vec<f64>,
 }
 
-/// Runs a worker process: connects, prints `ready`, waits for a line, drains the queue, and prints the
-/// result.
+/// Runs a worker process: connects, prints `ready`, waits for a line, drains the queue, and prints
+/// the result.
 pub(crate) async fn work(url: &str, concurrency: usize) -> Result<(), Failure> {
     let queue = Queue::connect_url(url).await?;
     println!("ready");

@@ -68,7 +68,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the size of an encrypted payload: its label, and the base64 of the ciphertext, the tag and the nonce.
+/// Returns the size of an encrypted payload: its label, and the base64 of the ciphertext, the tag
+/// and the nonce.
 fn stored_size(payload: usize) -> usize {
     r#""key.2026-12.00000000:""#.len() + ((payload + 40) * 4).div_ceil(3)
 }

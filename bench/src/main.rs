@@ -1,5 +1,6 @@
 //! Benchmarks of goqueue, compared with other queues on private servers.
-//! `cargo run --release -p goqueue-bench -- compare` measures the benchmark page, and `--help` lists the other subcommands.
+//! `cargo run --release -p goqueue-bench -- compare` measures the benchmark page, and `--help`
+//! lists the other subcommands.
 
 mod backend;
 mod batches;
@@ -49,7 +50,8 @@ enum What {
     },
     /// Compare the SQLite driver with other queues
     Sqlite(backend::Options),
-    /// Compare jobs that take time, and single jobs, with other queues on a server that is 1 ms away
+    /// Compare jobs that take time, and single jobs, with other queues on a server that is 1 ms
+    /// away
     Network(contest::network::Options),
     /// Measure the processor time of a steady load under an open PostgreSQL transaction
     OpenTransaction(contest::open_transaction::Options),
@@ -57,7 +59,8 @@ enum What {
     Batches(batches::Options),
     /// Compare jobs with steps or a child with plain jobs and with DBOS, on PostgreSQL and Redis
     Steps(contest::steps::Options),
-    /// Benchmark PostgreSQL with finished jobs kept: the drain beside River, searches, and the size of the tables
+    /// Benchmark PostgreSQL with finished jobs kept: the drain beside River, searches, and the size
+    /// of the tables
     Finished(contest::finished::Options),
     /// Compare encrypted jobs of 1 KB with plain ones, on PostgreSQL and Redis
     Encryption(encryption::Options),

@@ -30,7 +30,8 @@ pub(crate) async fn bulk(queue: &Queue, jobs: usize, payload: usize) -> Result<S
     Ok(meter.stop(jobs))
 }
 
-/// Drains the queue with one worker. It reserves nothing ahead, so that jobs with and without an option get claims of one size.
+/// Drains the queue with one worker. It reserves nothing ahead, so that jobs with and without an
+/// option get claims of one size.
 pub(crate) async fn drain(queue: &Queue, concurrency: usize) -> Result<Sample, Failure> {
     let worker = Worker::builder(queue).concurrency(concurrency);
     let worker = worker.reserve_ahead(false).build()?;

@@ -21,8 +21,8 @@ pub(crate) fn cpu_time_of_families(parents: &[u32]) -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * 1000 / TICKS_PER_SECOND)
 }
 
-/// Returns the parent of a process, and the ticks of the process and its ended children: fields 4 and 14 to 17 of
-/// proc(5).
+/// Returns the parent of a process, and the ticks of the process and its ended children: fields 4
+/// and 14 to 17 of proc(5).
 fn family(pid: u32) -> Option<(u32, u64)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
@@ -77,8 +77,8 @@ pub(crate) fn machine() -> String {
     format!("{name}, {cores} cores")
 }
 
-/// Runs a server on other processors than this process, as if it had a separate machine, until this is
-/// dropped. Has no effect with only one processor or without `taskset`.
+/// Runs a server on other processors than this process, as if it had a separate machine, until this
+/// is dropped. Has no effect with only one processor or without `taskset`.
 #[derive(Debug)]
 pub(crate) struct Apart {
     server: u32,

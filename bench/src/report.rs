@@ -14,7 +14,8 @@ use crate::{
     sample::{Sample, percentile},
 };
 
-/// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its name.
+/// If this variable is set, each [`Record`] is printed as JSON, on a line that starts with its
+/// name.
 pub(crate) const RECORDS: &str = "GOQUEUE_BENCH_RECORDS";
 
 static PRINTED: Mutex<Printed> = Mutex::new(Printed {
@@ -122,7 +123,8 @@ impl Figure {
         }
     }
 
-    /// Splits a name such as `redis: plain jobs` into the backend and the rest. Most names have no backend.
+    /// Splits a name such as `redis: plain jobs` into the backend and the rest. Most names have no
+    /// backend.
     pub(crate) fn backend_and_name(&self) -> (Option<&str>, &str) {
         match self.name.split_once(": ") {
             Some((backend @ ("redis" | "postgres" | "mysql" | "mariadb" | "sqlite"), name)) => {

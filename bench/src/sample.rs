@@ -25,7 +25,8 @@ impl RoundSize {
         self.0
     }
 
-    /// Returns whether the round was long enough at this rate. If not, it has to be repeated with more jobs.
+    /// Returns whether the round was long enough at this rate. If not, it has to be repeated with
+    /// more jobs.
     pub(crate) fn was_enough(&mut self, rate: f64) -> bool {
         let needed = rate * ROUND.as_secs_f64();
         let is_enough = self.0 as f64 >= needed;

@@ -37,7 +37,8 @@ impl ServerKind {
     }
 }
 
-/// Replaces this process with `cargo xtask with SERVICES`, which runs it again, unless that has happened.
+/// Replaces this process with `cargo xtask with SERVICES`, which runs it again, unless that has
+/// happened.
 pub(crate) fn start(services: &[&str]) -> Result<(), Failure> {
     if services.is_empty() || env::var_os(STARTED).is_some() {
         return Ok(());
@@ -60,8 +61,8 @@ pub(crate) fn start(services: &[&str]) -> Result<(), Failure> {
     Err(command.exec().into())
 }
 
-/// Returns the URL of an empty Redis server and its process id. Turns its persistence off, so that the disk does
-/// not affect the results.
+/// Returns the URL of an empty Redis server and its process id. Turns its persistence off, so that
+/// the disk does not affect the results.
 pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     let url = env::var(REDIS_URL)?;
     let client = redis::Client::open(&*url)?;
@@ -80,8 +81,8 @@ pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     Ok((url, id))
 }
 
-/// Returns the URL of an empty database. Its server flushes the log at every commit, which is the default,
-/// and its tables fit into memory.
+/// Returns the URL of an empty database. Its server flushes the log at every commit, which is the
+/// default, and its tables fit into memory.
 pub(crate) async fn mysql(kind: ServerKind) -> Result<String, Failure> {
     mysql_named(kind, "bench").await
 }
@@ -102,8 +103,8 @@ pub(crate) async fn mysql_named(kind: ServerKind, name: &str) -> Result<String, 
     Ok(format!("{server}/{name}"))
 }
 
-/// Returns the URL of an empty PostgreSQL database. Each commit is on the disk when it returns, which is the
-/// default.
+/// Returns the URL of an empty PostgreSQL database. Each commit is on the disk when it returns,
+/// which is the default.
 pub(crate) async fn postgres() -> Result<String, Failure> {
     postgres_named("bench").await
 }

@@ -11,7 +11,8 @@ use crate::{
     failure::{Failure, Result},
 };
 
-/// Loads the settings: the given file or else `goqueue.toml`, then the variables, then the command line.
+/// Loads the settings: the given file or else `goqueue.toml`, then the variables, then the command
+/// line.
 pub(crate) fn config(global: &Global) -> Result<Config> {
     let config = match (global.loaded.get(), &global.config) {
         (Some(loaded), _) => loaded.clone(),
@@ -36,7 +37,8 @@ pub(crate) fn others(config: &Config) -> impl Iterator<Item = (&'static str, Con
         .filter_map(|(key, other)| Some((key, other?)))
 }
 
-/// Fails if connecting would create a database, as happens in the wrong directory. Prints a note instead if the command may create the database, or if the backend is one of the [`others`].
+/// Fails if connecting would create a database, as happens in the wrong directory. Prints a note
+/// instead if the command may create the database, or if the backend is one of the [`others`].
 pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
     let config = config(global)?;
     let others = others(&config).map(|(_, other)| (other, true));

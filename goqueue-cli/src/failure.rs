@@ -102,7 +102,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Standard output cannot be written. A closed pipe is not a failure: `head` closes it, for example.
+/// Standard output cannot be written. A closed pipe is not a failure: `head` closes it, for
+/// example.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {

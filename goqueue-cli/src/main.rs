@@ -1,7 +1,7 @@
 //! The `goqueue` command: inspects and manages queues on any backend.
 
-/// Writes a line to standard error, with control characters escaped. Unlike `eprintln!` it does not panic
-/// when standard error is closed.
+/// Writes a line to standard error, with control characters escaped. Unlike `eprintln!` it does not
+/// panic when standard error is closed.
 macro_rules! say {
     ($($text:tt)*) => {{
         use std::io::Write as _;

@@ -15,8 +15,8 @@ use crate::output::human::count;
 /// How often the progress line changes.
 const REDRAW: Duration = Duration::from_millis(100);
 
-/// A progress line on standard error, removed at the end. Short operations show none, and neither does
-/// anything that is not a terminal, where it would be noise in a log.
+/// A progress line on standard error, removed at the end. Short operations show none, and neither
+/// does anything that is not a terminal, where it would be noise in a log.
 pub(crate) struct Progress {
     doing: String,
     is_terminal: bool,
@@ -89,7 +89,8 @@ pub(crate) async fn follow<T>(
     }
 }
 
-/// Ctrl-C or SIGTERM. The first one ends a long operation between two steps, the second one the process.
+/// Ctrl-C or SIGTERM. The first one ends a long operation between two steps, the second one the
+/// process.
 #[derive(Clone)]
 pub(crate) struct Interrupt(watch::Receiver<bool>);
 

@@ -1,7 +1,7 @@
 //! The assertion of the cases.
 
-/// Fails the case unless the condition holds: `promise!(condition, expected…; happened…)`. Both texts
-/// take arguments as [`format!`] does.
+/// Fails the case unless the condition holds: `promise!(condition, expected…; happened…)`. Both
+/// texts take arguments as [`format!`] does.
 macro_rules! promise {
     ($kept:expr, $expected:literal $(, $about:expr)* ; $($happened:tt)+) => {
         if !$kept {

@@ -43,8 +43,9 @@ pub enum Clause {
     C18,
     /// One outcome.
     C19,
-    /// The store for state that processes share, which C17 to C19 are built on. Also has the cases of batches (C20),
-    /// workflows (C21), limits (C22), waits (C26) and finished jobs, since a new variant would break programs that match on this type.
+    /// The store for state that processes share, which C17 to C19 are built on. Also has the cases
+    /// of batches (C20), workflows (C21), limits (C22), waits (C26) and finished jobs, since a new
+    /// variant would break programs that match on this type.
     State,
 }
 

@@ -103,8 +103,8 @@ pub async fn claim<Kind>(
 
 /// Checks that an effect is due until its transaction commits, and never again for that job.
 ///
-/// `transact` begins a transaction and calls [`claim`], whose answer it returns. It commits if its second argument is true,
-/// and otherwise rolls back.
+/// `transact` begins a transaction and calls [`claim`], whose answer it returns. It commits if its
+/// second argument is true, and otherwise rolls back.
 ///
 /// # Errors
 /// If a call fails.

@@ -1,4 +1,5 @@
-//! Checks a driver and a SQL client together: enqueueing and signalling in the client's transaction.
+//! Checks a driver and a SQL client together: enqueueing and signalling in the client's
+//! transaction.
 
 use std::{
     sync::{Arc, Mutex},
@@ -183,8 +184,8 @@ pub async fn enqueue<Kind>(queue: &Queue, tx: &mut impl Transaction<Kind>) -> Re
 
 /// Checks that a rollback leaves no job and no key, and that a commit leaves each job once.
 ///
-/// `transact` begins a transaction and calls [`enqueue`]. It then commits if its argument is true, and otherwise rolls
-/// back.
+/// `transact` begins a transaction and calls [`enqueue`]. It then commits if its argument is true,
+/// and otherwise rolls back.
 ///
 /// # Errors
 /// If a call fails.

@@ -1,8 +1,8 @@
 //! Awaits many futures at once, with little machine code.
 //!
-//! The combinators of `futures_util` compile a whole task queue again for each type of future. The functions here box the futures and
-//! keep their results outside, so that all callers share one queue and this crate compiles faster. Each returns the results in the
-//! order of the futures.
+//! The combinators of `futures_util` compile a whole task queue again for each type of future. The
+//! functions here box the futures and keep their results outside, so that all callers share one
+//! queue and this crate compiles faster. Each returns the results in the order of the futures.
 
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -32,7 +32,8 @@ pub(crate) async fn try_join_all<T: Send>(
     Ok(filled(results))
 }
 
-/// Runs up to `limit` futures at a time. The first error in their order ends the call, so all earlier futures have then ended.
+/// Runs up to `limit` futures at a time. The first error in their order ends the call, so all
+/// earlier futures have then ended.
 pub(crate) async fn try_buffered<T: Send>(
     limit: usize,
     futures: Vec<impl Future<Output = Result<T>> + Send>,
@@ -43,7 +44,8 @@ pub(crate) async fn try_buffered<T: Send>(
     Ok(filled(results))
 }
 
-/// Runs up to `limit` futures at a time, so that a slow one holds back no other. The first error in time ends the call.
+/// Runs up to `limit` futures at a time, so that a slow one holds back no other. The first error in
+/// time ends the call.
 pub(crate) async fn try_unordered<T: Send>(
     limit: usize,
     futures: Vec<impl Future<Output = Result<T>> + Send>,

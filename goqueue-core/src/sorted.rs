@@ -1,7 +1,8 @@
 //! Sorts slices and fills B-trees with little machine code.
 //!
-//! The standard library compiles its whole sort again for each element type and each closure, and once more for each B-tree that is
-//! built with `from_iter`. The functions here share one sort, so that this crate compiles faster.
+//! The standard library compiles its whole sort again for each element type and each closure, and
+//! once more for each B-tree that is built with `from_iter`. The functions here share one sort, so
+//! that this crate compiles faster.
 
 use std::{
     cmp::Ordering,

@@ -1,6 +1,8 @@
-//! Connects the features to the worker, and to the ends of jobs outside it. This is the only file that names all of them.
+//! Connects the features to the worker, and to the ends of jobs outside it. This is the only file
+//! that names all of them.
 //!
-//! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and list it here with its kinds of records.
+//! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and
+//! list it here with its kinds of records.
 
 use std::sync::Arc;
 
@@ -44,7 +46,8 @@ use crate::{
 };
 
 impl RecordKind {
-    /// All kinds of records. A move, `erase` and `key_usage` treat any other as one of a newer release.
+    /// All kinds of records. A move, `erase` and `key_usage` treat any other as one of a newer
+    /// release.
     pub(crate) const ALL: &[Self] = &[
         crate::attempts::KIND,
         crate::batch::records::kinds::COPY,
@@ -106,7 +109,8 @@ impl RecordKind {
 }
 
 impl Queue {
-    /// Returns those who are told when a job ends outside a worker. A job has its outcome before its batch or its parent goes on.
+    /// Returns those who are told when a job ends outside a worker. A job has its outcome before
+    /// its batch or its parent goes on.
     pub(crate) fn end_listeners(&self) -> impl Iterator<Item = &'static dyn OnEnd> + use<> {
         const ALL: [&dyn OnEnd; 6] = [
             &CancelledJobs,
@@ -124,28 +128,31 @@ impl Queue {
 }
 
 impl WorkerBuilder {
-    /// Validates the settings and builds the worker. Logs a warning for each option that would have no effect.
+    /// Validates the settings and builds the worker. Logs a warning for each option that would have
+    /// no effect.
     ///
     /// # Errors
-    /// [`Error::DuplicateJob`](crate::Error::DuplicateJob), [`Error::EmptyRegistry`](crate::Error::EmptyRegistry),
-    /// [`Error::Invalid`](crate::Error::Invalid) for a name, and [`Error::InvalidSetting`](crate::Error::InvalidSetting)
-    /// for a value out of range.
+    /// [`Error::DuplicateJob`](crate::Error::DuplicateJob),
+    /// [`Error::EmptyRegistry`](crate::Error::EmptyRegistry),
+    /// [`Error::Invalid`](crate::Error::Invalid) for a name, and
+    /// [`Error::InvalidSetting`](crate::Error::InvalidSetting) for a value out of range.
     pub fn build(mut self) -> Result<Worker> {
         let registry = Arc::new(self.validate()?);
         let service = self.service(&registry);
         self.wire(registry, service)
     }
 
-    /// Builds a worker whose drain leaves the jobs that the rate of their group holds back, so that a test can move the clock for them.
-    /// For `goqueue::testing`; not part of the public API.
+    /// Builds a worker whose drain leaves the jobs that the rate of their group holds back, so that
+    /// a test can move the clock for them. For `goqueue::testing`; not part of the public API.
     #[doc(hidden)]
     pub fn build_for_test(mut self) -> Result<Worker> {
         self.settings.test_mode = TestMode::LeavesGroups;
         self.build()
     }
 
-    /// Returns a function that builds the worker again and again, with the same state and layers. Their drains do not wait
-    /// for limits. For `TestQueue`, which moves the clock between the drains; not part of the public API.
+    /// Returns a function that builds the worker again and again, with the same state and layers.
+    /// Their drains do not wait for limits. For `TestQueue`, which moves the clock between the
+    /// drains; not part of the public API.
     #[doc(hidden)]
     pub fn into_factory(mut self) -> Result<impl FnMut() -> Result<Worker>> {
         self.settings.test_mode = TestMode::SkipsTime;
@@ -157,7 +164,8 @@ impl WorkerBuilder {
         Ok(move || self.wire(Arc::clone(&registry), service.clone()))
     }
 
-    /// Creates the features of one worker, and lists their hooks in the order in which they are called.
+    /// Creates the features of one worker, and lists their hooks in the order in which they are
+    /// called.
     fn wire(&mut self, registry: Arc<Registry>, service: JobService) -> Result<Worker> {
         let scheduler = Arc::new(Scheduler::new(self, &registry)?);
         let limits = Arc::new(Limits::new(&self.queue, &self.settings)?);
@@ -180,8 +188,8 @@ impl WorkerBuilder {
 
         let mut hooks = Hooks {
             before_claim: vec![controls.clone(), limits.clone()],
-            // Tracking is first, so that the outcome of a job that does not run is stored as well. Likewise a member joins
-            // its batch before it can turn out to be cancelled.
+            // Tracking is first, so that the outcome of a job that does not run is stored as well.
+            // Likewise a member joins its batch before it can turn out to be cancelled.
             before_any_run: vec![
                 outcomes.clone(),
                 children.clone(),
@@ -210,7 +218,8 @@ impl WorkerBuilder {
                 Arc::new(ReceiptKeeper),
                 outcomes.clone(),
             ],
-            // A job keeps to an outcome that another worker has stored, so its batch has to record that one.
+            // A job keeps to an outcome that another worker has stored, so its batch has to record
+            // that one.
             recorders: vec![outcomes, Arc::new(MemberEnds), children, key_starts],
             watches: vec![
                 limits.clone(),

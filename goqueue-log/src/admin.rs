@@ -204,7 +204,8 @@ impl LogAdmin {
     }
 
     async fn requeue_all(&self, letters: &TopicName) -> Result<u64> {
-        // Stop at the current heads. Requeued messages may fail again meanwhile, so the call might otherwise never return.
+        // Stop at the current heads. Requeued messages may fail again meanwhile, so the call might
+        // otherwise never return.
         let ends = self.heads(letters).await?;
 
         let mut moved = 0;
@@ -310,8 +311,8 @@ impl LogAdmin {
     }
 
     /// Returns how many messages a group has not acked in each of these partitions, which are from
-    /// [`lag`](LogAdmin::lag). Unlike the distance between offsets, this leaves out delayed messages and the
-    /// acked ones behind them.
+    /// [`lag`](LogAdmin::lag). Unlike the distance between offsets, this leaves out delayed
+    /// messages and the acked ones behind them.
     pub async fn unacked(
         &self,
         topic: &TopicName,
@@ -334,8 +335,8 @@ impl LogAdmin {
         Ok(set)
     }
 
-    /// Ends the pauses of the messages that wait for a retry in a group, for example after an outage. Returns their number. They keep
-    /// their attempts, and each key keeps its order.
+    /// Ends the pauses of the messages that wait for a retry in a group, for example after an
+    /// outage. Returns their number. They keep their attempts, and each key keeps its order.
     pub async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
         let call = self.0.inner.deliveries().retry_now(topic, group);
         self.0

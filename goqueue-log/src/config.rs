@@ -74,8 +74,8 @@ pub struct SubscriptionConfig {
     pub key_retention: Option<Duration>,
 }
 
-/// When and how often a failed message is redelivered. The defaults are those of a stream; a [`Consumer`](crate::Consumer) retries like a
-/// job unless one of these fields is set.
+/// When and how often a failed message is redelivered. The defaults are those of a stream; a
+/// [`Consumer`](crate::Consumer) retries like a job unless one of these fields is set.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RetryConfig {
     /// The most deliveries of a message. Default: 3.
@@ -280,7 +280,8 @@ pub(crate) struct Checked {
     pub(crate) order: Order,
     /// The delays before retries. `config` has the number of attempts.
     pub(crate) backoff: RetryPolicy,
-    /// How often a consumer may vanish while it has a message, for example in a crash. The message then becomes a dead letter, even if it has attempts left.
+    /// How often a consumer may vanish while it has a message, for example in a crash. The message
+    /// then becomes a dead letter, even if it has attempts left.
     pub(crate) max_losses: u32,
 }
 
@@ -325,8 +326,9 @@ impl Checked {
         })
     }
 
-    /// Returns whether these are the settings [for a dead-letter topic](SubscriptionConfig::for_dead_letters), where giving up a
-    /// message would delete its last copy.
+    /// Returns whether these are the settings
+    /// [for a dead-letter topic](SubscriptionConfig::for_dead_letters), where giving up a message
+    /// would delete its last copy.
     pub(crate) fn never_gives_up(&self) -> bool {
         self.dead_letters.is_none() && self.config.retry.max_attempts == u32::MAX
     }

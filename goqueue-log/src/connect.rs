@@ -14,8 +14,8 @@ use super::store::LogBackend;
 /// The future of a connecting backend.
 pub type LogConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<dyn LogBackend>>> + Send>>;
 
-/// A log backend compiled into the program. Each backend registers itself through `inventory`. Register
-/// your own the same way, or pass it to [`Log::new`](super::Log::new).
+/// A log backend compiled into the program. Each backend registers itself through `inventory`.
+/// Register your own the same way, or pass it to [`Log::new`](super::Log::new).
 pub struct LogEntry {
     schemes: &'static [&'static str],
     connect: fn(Config) -> LogConnectFuture,
@@ -39,7 +39,8 @@ impl LogEntry {
         }
     }
 
-    /// Sets the function that creates a log on the connections of a driver. For the MySQL driver; not part of the public API.
+    /// Sets the function that creates a log on the connections of a driver. For the MySQL driver;
+    /// not part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub const fn with_beside(mut self, beside: Beside) -> Self {
@@ -69,7 +70,8 @@ pub(super) async fn connect(config: &Config) -> Result<Arc<dyn LogBackend>> {
     connected.map_err(|error| config.located(error))
 }
 
-/// Returns the log on the backend of a queue. A queue on the program's own pool has no URL, so its driver is asked first.
+/// Returns the log on the backend of a queue. A queue on the program's own pool has no URL, so its
+/// driver is asked first.
 pub(super) async fn of_queue(queue: &Queue) -> Result<Arc<dyn LogBackend>> {
     let mut entries = inventory::iter::<LogEntry>.into_iter();
     let driver = queue.capabilities().driver;

@@ -54,7 +54,8 @@ impl Inner {
         self.backend.inner.capabilities().driver
     }
 
-    /// Warns once if the configuration encrypts. It is not an error, since a queue and a log usually share their configuration.
+    /// Warns once if the configuration encrypts. It is not an error, since a queue and a log
+    /// usually share their configuration.
     pub(crate) fn warn_of_encryption(&self) {
         let encrypts =
             |setting: &Setting| setting.key == "encryption.write" && setting.value != "none";
@@ -78,8 +79,9 @@ impl Log {
         Ok(Self::on(backend, config.clone()))
     }
 
-    /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*` variables, and logs one warning
-    /// if they have a setting. To apply them, pass `Config::load()?.with_driver(url)` to [`connect`](Log::connect).
+    /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*`
+    /// variables, and logs one warning if they have a setting. To apply them, pass
+    /// `Config::load()?.with_driver(url)` to [`connect`](Log::connect).
     ///
     /// # Errors
     /// As for [`connect`](Log::connect).
@@ -89,7 +91,8 @@ impl Log {
         Self::connect(&config).await
     }
 
-    /// Returns the log on the backend of a queue, for reading. For the dashboard; not part of the public API.
+    /// Returns the log on the backend of a queue, for reading. For the dashboard; not part of the
+    /// public API.
     ///
     /// # Errors
     /// As for [`connect`](Log::connect).
@@ -101,7 +104,8 @@ impl Log {
         ))
     }
 
-    /// Creates a log on any backend, goqueue's or your own, with the [configuration](LogBackend::config) of that backend.
+    /// Creates a log on any backend, goqueue's or your own, with the
+    /// [configuration](LogBackend::config) of that backend.
     pub fn new(backend: impl LogBackend) -> Self {
         Self::from_shared(Arc::new(backend))
     }
@@ -127,8 +131,9 @@ impl Log {
         }))
     }
 
-    /// Returns a handle to the same backend with other settings. It keeps its connections, so it does not apply `driver` and the
-    /// driver's table, and logs a warning if they differ from those of this handle.
+    /// Returns a handle to the same backend with other settings. It keeps its connections, so it
+    /// does not apply `driver` and the driver's table, and logs a warning if they differ from those
+    /// of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
         config.warn_of_connection_settings(&self.0.config, self.0.driver(), &[]);
@@ -145,8 +150,8 @@ impl Log {
         self.changed(|log| log.backend.observers = log.backend.observers.with(observer))
     }
 
-    /// Returns a handle to the same backend with one more hook. The hook sees only the messages that
-    /// are published through that handle and everything created from it.
+    /// Returns a handle to the same backend with one more hook. The hook sees only the messages
+    /// that are published through that handle and everything created from it.
     #[must_use]
     pub fn with_hook(&self, hook: impl PublishHook) -> Self {
         self.changed(|log| log.hooks.push(Arc::new(hook)))

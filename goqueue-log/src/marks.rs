@@ -1,7 +1,8 @@
 //! The log's own metadata entries, which mark dead letters and requeued messages.
 //!
-//! A requeued dead letter is a new message for one group. It names that group, and the other groups ack it
-//! automatically. It is stored under a new id, since the log may still have the original, but is delivered with the original id.
+//! A requeued dead letter is a new message for one group. It names that group, and the other groups
+//! ack it automatically. It is stored under a new id, since the log may still have the original,
+//! but is delivered with the original id.
 
 use super::{
     message::{Message, Metadata},
@@ -154,8 +155,8 @@ impl DeadLetterFacts {
 }
 
 impl Message {
-    /// Returns the id with which the message was published. A dead letter has an id of its own, and so has a requeued message in
-    /// listings.
+    /// Returns the id with which the message was published. A dead letter has an id of its own, and
+    /// so has a requeued message in listings.
     #[must_use]
     pub fn original_id(&self) -> MessageId {
         match self.metadata.get(ORIGINAL_ID) {

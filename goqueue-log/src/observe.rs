@@ -20,13 +20,14 @@ pub trait LogObserver: fmt::Debug + Send + Sync + 'static {
     /// no longer does.
     fn stands(&self, figures: &PartitionFigures<'_>);
 
-    /// Called periodically in one subscriber of each group, and once with zeros when that subscriber
-    /// stops reporting.
+    /// Called periodically in one subscriber of each group, and once with zeros when that
+    /// subscriber stops reporting.
     fn group_lag(&self, topic: &TopicName, group: &GroupName, lag: &GroupLag) {
         let _ = (topic, group, lag);
     }
 
-    /// Called when a handler of a [`Consumer`](crate::Consumer) has ended, before its result is stored.
+    /// Called when a handler of a [`Consumer`](crate::Consumer) has ended, before its result is
+    /// stored.
     fn handled(&self, run: &HandlerRun<'_>) {
         let _ = run;
     }

@@ -15,7 +15,8 @@ use super::{
 use crate::telemetry::{span, target};
 use goqueue_core::error::{Error, Result};
 
-/// Adds metadata to messages, such as the context of a trace. See [`Log::with_hook`](crate::Log::with_hook).
+/// Adds metadata to messages, such as the context of a trace. See
+/// [`Log::with_hook`](crate::Log::with_hook).
 pub trait PublishHook: fmt::Debug + Send + Sync + 'static {
     /// Called in the publisher's task for each message, before the message is validated.
     fn before(&self, topic: &TopicName, metadata: &mut Metadata);

@@ -24,7 +24,8 @@ use crate::{
 
 /// The shortest pause between two polls of a tail.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The pause after a poll is at least this many times as long as the poll took. A poll takes longer the more keys are stored.
+/// The pause after a poll is at least this many times as long as the poll took. A poll takes longer
+/// the more keys are stored.
 const REST: u32 = 4;
 /// The most messages that a tail reads with one call.
 const TAIL_PAGE: usize = 100;
@@ -45,13 +46,15 @@ struct Rewind {
 }
 
 impl LogAdmin {
-    /// Delivers the messages that were published at or after a time to a group again, in all partitions.
-    /// Returns the approximate number of these messages. The time is compared with the backend's clock.
+    /// Delivers the messages that were published at or after a time to a group again, in all
+    /// partitions. Returns the approximate number of these messages. The time is compared with the
+    /// backend's clock.
     ///
     /// Only messages that the log still has can come again; see
-    /// [`set_keep_acked`](LogAdmin::set_keep_acked). No message is skipped: a partition with an earlier
-    /// message that the group has not acked is replayed from that one. Subscribers may be running, and
-    /// lose their deliveries in these partitions. Repeat the call if it was interrupted.
+    /// [`set_keep_acked`](LogAdmin::set_keep_acked). No message is skipped: a partition with an
+    /// earlier message that the group has not acked is replayed from that one. Subscribers may be
+    /// running, and lose their deliveries in these partitions. Repeat the call if it was
+    /// interrupted.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the group does not read the topic; otherwise the backend's error.
@@ -80,7 +83,8 @@ impl LogAdmin {
         Ok(messages)
     }
 
-    /// Returns about how many messages [`replay_since`](LogAdmin::replay_since) would deliver again. Changes nothing.
+    /// Returns about how many messages [`replay_since`](LogAdmin::replay_since) would deliver
+    /// again. Changes nothing.
     ///
     /// # Errors
     /// As for [`replay_since`](LogAdmin::replay_since).
@@ -94,7 +98,8 @@ impl LogAdmin {
         Ok(rewinds.iter().map(|rewind| rewind.from - rewind.to).sum())
     }
 
-    /// Returns the partitions in which a group has read a message that was published at or after a time.
+    /// Returns the partitions in which a group has read a message that was published at or after a
+    /// time.
     async fn rewinds(
         &self,
         topic: &TopicName,
@@ -140,8 +145,9 @@ impl LogAdmin {
     /// Returns the messages of a topic in the order in which they are published. The stream starts
     /// with the stored messages from `since` on, or without that time at the end of the topic.
     ///
-    /// The stream belongs to no group, so it changes nothing. It can miss a message that is collected within
-    /// moments, and it returns delayed messages at once. After an error it can be polled again.
+    /// The stream belongs to no group, so it changes nothing. It can miss a message that is
+    /// collected within moments, and it returns delayed messages at once. After an error it can be
+    /// polled again.
     ///
     /// # Errors
     /// Fails if the backend cannot be reached.
@@ -188,11 +194,12 @@ struct Tail {
     topic: TopicName,
     /// The first offset that no poll has found yet, for each partition with messages.
     next: HashMap<PartitionKey, u64>,
-    /// The partitions of which no message is in memory, each with the new offsets that are left to read. The oldest message may be
-    /// in any of them, so all are read before a message is returned.
+    /// The partitions of which no message is in memory, each with the new offsets that are left to
+    /// read. The oldest message may be in any of them, so all are read before a message is
+    /// returned.
     to_read: Ranges,
-    /// The other partitions, ordered by the time of their next message. Each has the messages that are in memory, and the offsets that
-    /// are left to read after them.
+    /// The other partitions, ordered by the time of their next message. Each has the messages that
+    /// are in memory, and the offsets that are left to read after them.
     read: BTreeMap<(u64, PartitionKey), (VecDeque<Message>, Range<u64>)>,
     /// The size of the largest message so far.
     largest: Option<usize>,

@@ -27,7 +27,8 @@ fn may_be_short(id: &str) -> bool {
 }
 
 impl LogAdmin {
-    /// Returns the messages with this id, or else the dead letters with this short id, by partition.
+    /// Returns the messages with this id, or else the dead letters with this short id, by
+    /// partition.
     pub(crate) async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {
         let call = self.0.inner.messages().find(topic, id);
         let mut found = self.0.timed(StoreKind::Messages, "find", call).await?;

@@ -62,6 +62,7 @@ pub mod metric {
     pub const STORE_LABEL: &str = "store";
     /// Label: the operation of a store.
     pub const OPERATION_LABEL: &str = "operation";
-    /// Label: `ok` or `error` for a call to a store, and for a handler the event that follows from its result.
+    /// Label: `ok` or `error` for a call to a store, and for a handler the event that follows from
+    /// its result.
     pub const OUTCOME_LABEL: &str = "outcome";
 }

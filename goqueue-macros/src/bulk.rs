@@ -40,7 +40,8 @@ impl Bulk {
 
         let mut generics = generics.clone();
         if !is_registered {
-            // `for<'any>` makes the compiler accept a bound that does not hold, as in a program that only enqueues.
+            // `for<'any>` makes the compiler accept a bound that does not hold, as in a program
+            // that only enqueues.
             let bound = parse_quote!(for<'any> Self: #krate::BulkHandler);
             generics.make_where_clause().predicates.push(bound);
         }

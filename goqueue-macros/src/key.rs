@@ -52,7 +52,8 @@ impl KeyExpression {
 
 /// Parses the expression in a string, such that its `self` is that of the generated method.
 ///
-/// If the string was passed to a `macro_rules!` that has the derive, hygiene would otherwise treat the two as different variables.
+/// If the string was passed to a `macro_rules!` that has the derive, hygiene would otherwise treat
+/// the two as different variables.
 pub(crate) fn parse_expression(source: &LitStr) -> Result<Expr> {
     syn::parse2(with_own_self(source.parse()?))
 }

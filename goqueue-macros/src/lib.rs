@@ -58,20 +58,24 @@ use syn::{DeriveInput, parse_macro_input};
 /// Durations have a unit, such as `"500ms"`, `"30s"`, `"5m"` or `"1h 30m"`, and must be whole
 /// milliseconds.
 ///
-/// The five retry attributes form one `RetryPolicy`. Without any of them, the policy of the worker applies. With at least
-/// one, the others have the defaults of this table, whatever the worker's settings are. `multiplier` and `max_delay` only
-/// apply to exponential backoff. `jitter` applies to retries, not to the times of `cron`.
+/// The five retry attributes form one `RetryPolicy`. Without any of them, the policy of the worker
+/// applies. With at least one, the others have the defaults of this table, whatever the worker's
+/// settings are. `multiplier` and `max_delay` only apply to exponential backoff. `jitter` applies
+/// to retries, not to the times of `cron`.
 ///
 /// A key is a Rust expression in quotes. `self` is the job, and the value can be any type that
-/// implements `ToString`, or a tuple of those: `"self.user_id"`, `"(self.shop, self.order)"`, `"format!(\"{}/{}\", self.country, self.city)"`.
+/// implements `ToString`, or a tuple of those: `"self.user_id"`, `"(self.shop, self.order)"`,
+/// `"format!(\"{}/{}\", self.country, self.city)"`.
 ///
-/// Generic types need `register = false`, since they cannot be registered automatically. Register each instance with
-/// `Worker::builder(..).register::<T>()`, and give each a name of its own, as in `name = "traced.{T::NAME}"`. Instances that
-/// share a name get a warning from the compiler, and a program that uses two of them logs an error. When you rename them,
-/// keep the old name in the `aliases` of one instance until its jobs are done.
+/// Generic types need `register = false`, since they cannot be registered automatically. Register
+/// each instance with `Worker::builder(..).register::<T>()`, and give each a name of its own, as in
+/// `name = "traced.{T::NAME}"`. Instances that share a name get a warning from the compiler, and a
+/// program that uses two of them logs an error. When you rename them, keep the old name in the
+/// `aliases` of one instance until its jobs are done.
 ///
-/// With `name = "account.{variant}"`, each variant of an enum is stored under its own name, in `snake_case`. Jobs that are
-/// stored as `account` still run. A worker leaves a variant that it does not know to newer workers.
+/// With `name = "account.{variant}"`, each variant of an enum is stored under its own name, in
+/// `snake_case`. Jobs that are stored as `account` still run. A worker leaves a variant that it
+/// does not know to newer workers.
 #[proc_macro_derive(Job, attributes(job))]
 pub fn derive_job(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);

@@ -1,4 +1,5 @@
-//! The attributes `name` and `queue`, which may be constants. A name may also have constants, or the variant, in braces.
+//! The attributes `name` and `queue`, which may be constants. A name may also have constants, or
+//! the variant, in braces.
 
 use heck::ToSnakeCase as _;
 use proc_macro2::{Span, TokenStream};
@@ -14,7 +15,8 @@ const VARIANT: &str = "{variant}";
 pub(crate) struct Name {
     /// Texts and constants.
     parts: Vec<TokenStream>,
-    /// Whether the macro knows the whole name, which is then the same for all instances of a generic type.
+    /// Whether the macro knows the whole name, which is then the same for all instances of a
+    /// generic type.
     is_text: bool,
     /// What stands before the name of the variant, if the name ends with that.
     separator: Option<char>,

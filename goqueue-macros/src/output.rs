@@ -29,15 +29,17 @@ pub(crate) fn items(
         .is_registered()
         .then(|| quote!(impl #ident where #ident: #krate::OutputHandler {}));
 
-    // Without the check, a leftover `impl Handler` would make the compiler ask for type annotations.
-    // With this other name for `Self`, it reports the conflict. Generic types cannot use that name.
+    // Without the check, a leftover `impl Handler` would make the compiler ask for type
+    // annotations. With this other name for `Self`, it reports the conflict. Generic types cannot
+    // use that name.
     let own = if check.is_none() && generics.params.is_empty() {
         quote!(<::core::option::Option<Self> as ::core::iter::IntoIterator>::Item)
     } else {
         quote!(Self)
     };
 
-    // `for<'any>` makes the compiler accept a bound that does not hold, as in a program that only enqueues.
+    // `for<'any>` makes the compiler accept a bound that does not hold, as in a program that only
+    // enqueues.
     let mut handled = generics.clone();
     let if_handled = handled.make_where_clause();
     if_handled

@@ -24,7 +24,8 @@ impl Tag {
             )
         };
 
-        // Accept a whole expression, as for keys. Read as plain text, it would give all jobs the same tag.
+        // Accept a whole expression, as for keys. Read as plain text, it would give all jobs the
+        // same tag.
         if text.starts_with("self.") || text.starts_with("format!") {
             let expressions =
                 vec![parse_expression(source).map_err(|_| invalid("expected a Rust expression"))?];

@@ -29,7 +29,8 @@ impl Queue {
         jobs.map(|job| &**job)
     }
 
-    /// Returns the blocked jobs of a group. Skips the deleted jobs that are still in the group's list.
+    /// Returns the blocked jobs of a group. Skips the deleted jobs that are still in the group's
+    /// list.
     fn blocked_in(&self, group: GroupId) -> impl Iterator<Item = &Job> {
         let ranks = self.groups.get(&group).into_iter();
         let ranks = ranks.flat_map(|group| &group.blocked);

@@ -33,8 +33,8 @@ const ALLOWED_URL: &str = "`memory://` or `memory://NAME`, with a name of 1 to 6
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct MemoryConfig {
-    /// How many jobs and dead letters all queues together may hold: 1 to 2,147,483,648. Beyond that, enqueueing fails
-    /// with a transient error. Default: `1000000`.
+    /// How many jobs and dead letters all queues together may hold: 1 to 2,147,483,648. Beyond
+    /// that, enqueueing fails with a transient error. Default: `1000000`.
     pub capacity: usize,
 }
 
@@ -97,7 +97,8 @@ pub fn connect(config: Config) -> ConnectFuture {
 }
 
 pub(crate) fn name_in(url: &DriverUrl) -> Result<Option<QueueName>, ConfigError> {
-    // The message names the given URL first, since redaction would otherwise hide the text between the first `://` and the `@`.
+    // The message names the given URL first, since redaction would otherwise hide the text between
+    // the first `://` and the `@`.
     let refused = || ConfigError::new("driver", format!("got `{url}`, expected {ALLOWED_URL}"));
     if url.scheme() != NAME {
         return Err(refused());

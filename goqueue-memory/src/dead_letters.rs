@@ -11,14 +11,15 @@ use crate::{
     store::Store,
 };
 
-/// Keeps the dead letters of any driver in the memory of this process, for tests and short-lived programs:
-/// they are lost when the process ends. Pass it to
+/// Keeps the dead letters of any driver in the memory of this process, for tests and short-lived
+/// programs: they are lost when the process ends. Pass it to
 /// [`WorkerBuilder::dead_letters`](goqueue_core::WorkerBuilder::dead_letters).
 ///
-/// Dead letters are stored under the queue of their job, together with those of the store's own jobs. The
-/// underlying [driver](MemoryDeadLetters::driver) lists and requeues them; a requeued dead letter becomes a job of
-/// that store. Storing the same dead letter twice keeps one. A full store removes expired dead letters. If that does
-/// not help, it accepts no more, and the worker retries until there is room.
+/// Dead letters are stored under the queue of their job, together with those of the store's own
+/// jobs. The underlying [driver](MemoryDeadLetters::driver) lists and requeues them; a requeued
+/// dead letter becomes a job of that store. Storing the same dead letter twice keeps one. A full
+/// store removes expired dead letters. If that does not help, it accepts no more, and the worker
+/// retries until there is room.
 ///
 /// ```
 /// # use goqueue_core::{Queue, Result, Worker};
@@ -40,8 +41,8 @@ use crate::{
 pub struct MemoryDeadLetters(MemoryDriver);
 
 impl MemoryDeadLetters {
-    /// Opens the store of a URL, `memory://NAME`, with the other settings of a configuration for another
-    /// driver.
+    /// Opens the store of a URL, `memory://NAME`, with the other settings of a configuration for
+    /// another driver.
     ///
     /// # Errors
     /// See [`MemoryDriver::connect`].

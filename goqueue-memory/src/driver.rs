@@ -66,8 +66,8 @@ static CAPABILITIES: Capabilities = Capabilities {
 
 /// A driver that keeps jobs in the memory of this process.
 ///
-/// Clones share one connection, and [`close`](Driver::close) closes it for all of them. The store and its
-/// jobs are dropped with the last connection.
+/// Clones share one connection, and [`close`](Driver::close) closes it for all of them. The store
+/// and its jobs are dropped with the last connection.
 #[derive(Clone)]
 pub struct MemoryDriver {
     shared: Arc<Shared>,
@@ -86,7 +86,8 @@ pub(crate) struct Shared {
     store: Mutex<(Store, Instant)>,
     dispatcher: Dispatcher,
     channel: Channel,
-    /// Whether the queues on this store read the time from the store's clock, as a `TestQueue` does.
+    /// Whether the queues on this store read the time from the store's clock, as a `TestQueue`
+    /// does.
     is_for_test: bool,
 }
 
@@ -135,15 +136,17 @@ impl MemoryDriver {
         }
     }
 
-    /// Connects to the store of `config.driver`: `memory://` creates a new one, `memory://NAME` is shared by
-    /// all connections of this process with that name, and exists as long as there is one.
+    /// Connects to the store of `config.driver`: `memory://` creates a new one, `memory://NAME` is
+    /// shared by all connections of this process with that name, and exists as long as there is
+    /// one.
     ///
-    /// Reads the table `[memory]` ([`MemoryConfig`](crate::MemoryConfig)) and `dead_letter.retention`.
-    /// These must be the same for all connections with the same name.
+    /// Reads the table `[memory]` ([`MemoryConfig`](crate::MemoryConfig)) and
+    /// `dead_letter.retention`. These must be the same for all connections with the same name.
     ///
     /// # Errors
-    /// Returns [`Error::Config`] if a setting is invalid, or if `state.url` or `finished.url` names a backend outside this process.
-    /// Connecting to those has to be awaited, so use [`Queue::connect`](goqueue_core::Queue::connect).
+    /// Returns [`Error::Config`] if a setting is invalid, or if `state.url` or `finished.url` names
+    /// a backend outside this process. Connecting to those has to be awaited, so use
+    /// [`Queue::connect`](goqueue_core::Queue::connect).
     pub fn connect(config: &Config) -> Result<Self> {
         for (key, url) in [
             ("state.url", &config.state),
@@ -174,8 +177,8 @@ impl MemoryDriver {
         }
     }
 
-    /// Moves the store's clock forward, in addition to tokio's: jobs become due, leases and retention
-    /// expire, and waiting workers are woken. For tests; under `tokio::time::pause`, use
+    /// Moves the store's clock forward, in addition to tokio's: jobs become due, leases and
+    /// retention expire, and waiting workers are woken. For tests; under `tokio::time::pause`, use
     /// `tokio::time::advance` to advance tokio's timers as well.
     pub fn advance(&self, by: Duration) {
         self.shared.lock().advance(by);
@@ -197,8 +200,8 @@ impl MemoryDriver {
         Ok(store)
     }
 
-    /// Locks the store for a change that may make jobs of these queues ready. Wakes the workers that wait
-    /// for them, which can claim jobs when the store is unlocked.
+    /// Locks the store for a change that may make jobs of these queues ready. Wakes the workers
+    /// that wait for them, which can claim jobs when the store is unlocked.
     pub(crate) fn change<'a>(
         &self,
         queues: impl IntoIterator<Item = &'a QueueName>,
@@ -277,7 +280,8 @@ impl Driver for MemoryDriver {
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let mut store = self.change(jobs.iter().map(|job| &job.queue))?;
 
-        // `collect` would reuse and shrink the allocation of `jobs`, which is slower than a new allocation.
+        // `collect` would reuse and shrink the allocation of `jobs`, which is slower than a new
+        // allocation.
         let mut outcomes = Vec::with_capacity(jobs.len());
         outcomes.extend(jobs.into_iter().map(|job| store.push(job)));
         Ok(outcomes)

@@ -1,4 +1,5 @@
-//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a
+//! job with a place may run.
 
 use std::{collections::BTreeSet, mem, time::Duration};
 
@@ -22,7 +23,8 @@ impl Job {
 }
 
 impl Queue {
-    /// Gives a due job a place in its group if it needs one, and returns the job. If no place is free, blocks the job and returns `None`.
+    /// Gives a due job a place in its group if it needs one, and returns the job. If no place is
+    /// free, blocks the job and returns `None`.
     pub(crate) fn join_group(&mut self, rank: Rank, mut job: Box<Job>) -> Option<Box<Job>> {
         let Some(route) = job.group().filter(|_| !job.has_place) else {
             return Some(job);

@@ -165,7 +165,8 @@ impl Queue {
             self.waiting.remove(&rank)
         } else if let Some(rank) = self.blocked.rank_of(id) {
             let mut job = self.blocked.remove(&rank);
-            // A blocked job blocks no other job. Take its ordering key, so that `free_keys` does not unblock the next job.
+            // A blocked job blocks no other job. Take its ordering key, so that `free_keys` does
+            // not unblock the next job.
             if let Some(key) = job.as_mut().and_then(|job| job.ordering_key.take())
                 && let Some(blocked) = self.ordering_keys.get_mut(&key)
                 && let Ok(at) = blocked.binary_search_by_key(&rank.1, |(_, number)| *number)

@@ -16,7 +16,8 @@ pub(crate) struct Jobs {
     by_rank: BTreeMap<Rank, Box<Job>>,
     /// Built by the first lookup, so that programs without lookups do not pay for it.
     ids: OnceLock<BTreeSet<(JobId, Rank)>>,
-    /// Built when the first job with a high or low priority is inserted, and maintained from then on.
+    /// Built when the first job with a high or low priority is inserted, and maintained from then
+    /// on.
     by_priority: Option<BTreeMap<(u8, Rank), JobId>>,
 }
 

@@ -1,12 +1,12 @@
 //! The in-memory driver of goqueue.
 //!
-//! [`MemoryDriver`] implements the whole contract in the memory of one process. Use it in tests, and in
-//! applications that need no server. Its jobs are lost when the process ends:
+//! [`MemoryDriver`] implements the whole contract in the memory of one process. Use it in tests,
+//! and in applications that need no server. Its jobs are lost when the process ends:
 //! [`Capabilities::durable`](goqueue_core::driver::Capabilities::durable) is false.
 //!
-//! The URL `memory://` creates a new store, which is dropped with its last handle. `memory://NAME` is one
-//! store for everything in the process that connects to that name. Other processes cannot see either, so
-//! use `Queue::inspect` instead of the command.
+//! The URL `memory://` creates a new store, which is dropped with its last handle. `memory://NAME`
+//! is one store for everything in the process that connects to that name. Other processes cannot
+//! see either, so use `Queue::inspect` instead of the command.
 //!
 //! ```
 //! # use goqueue_core::{Config, Queue};
@@ -33,23 +33,23 @@
 //!
 //! # Order
 //!
-//! Jobs run in the order in which they became due. A released job returns to its previous position, and so
-//! does a job that was blocked by its ordering key. A retried job and a job whose lease expired go to the
-//! end of the queue.
+//! Jobs run in the order in which they became due. A released job returns to its previous position,
+//! and so does a job that was blocked by its ordering key. A retried job and a job whose lease
+//! expired go to the end of the queue.
 //!
 //! # Time
 //!
 //! The driver uses tokio's clock (`tokio::time::Instant`), so tests can control it with
-//! `tokio::time::pause` and `advance`. [`MemoryDriver::advance`] moves the clock of one store without them.
-//! An expired lease stays valid until its job is claimed again.
+//! `tokio::time::pause` and `advance`. [`MemoryDriver::advance`] moves the clock of one store
+//! without them. An expired lease stays valid until its job is claimed again.
 //!
-//! An idle driver does nothing: it does not poll, and a waiting `reserve` sleeps until a job arrives or
-//! becomes due. Waiting needs a tokio runtime with its timer enabled.
+//! An idle driver does nothing: it does not poll, and a waiting `reserve` sleeps until a job
+//! arrives or becomes due. Waiting needs a tokio runtime with its timer enabled.
 //!
 //! # Memory
 //!
-//! A job takes its encoded bytes, which are not copied, plus the following, measured with a counting
-//! allocator over 2^20 jobs with keys of ten bytes:
+//! A job takes its encoded bytes, which are not copied, plus the following, measured with a
+//! counting allocator over 2^20 jobs with keys of ten bytes:
 //!
 //! | job | bytes |
 //! | --- | ---: |
@@ -59,9 +59,10 @@
 //! | with an ordering or a unique key | 200 to 310 |
 //! | dead letter | 305 plus its last error |
 //!
-//! Right after a container has grown, it is up to twice as much. `[memory] capacity` limits the number of
-//! live jobs and dead letters, of up to 64 MiB each; further jobs are refused with
-//! [`Error::QueueFull`](goqueue_core::Error::QueueFull). Maintenance frees unused memory after a burst.
+//! Right after a container has grown, it is up to twice as much. `[memory] capacity` limits the
+//! number of live jobs and dead letters, of up to 64 MiB each; further jobs are refused with
+//! [`Error::QueueFull`](goqueue_core::Error::QueueFull). Maintenance frees unused memory after a
+//! burst.
 
 mod announcements;
 mod blocking;

@@ -44,7 +44,8 @@ impl Store {
 }
 
 impl Queue {
-    /// Returns the jobs as they are added to the target, in order. Returns `None` if one of them has to stay.
+    /// Returns the jobs as they are added to the target, in order. Returns `None` if one of them
+    /// has to stay.
     fn copies_for(&self, to: &QueueName, jobs: &[MovedJob]) -> Option<Vec<Moving>> {
         let mut all = Vec::new();
         let mut by_key = BTreeMap::<&str, usize>::new();

@@ -17,7 +17,8 @@ use crate::{groups::Group, jobs::Jobs};
 
 /// The sort key of a job: a time, and a number that is unique within the queue.
 ///
-/// The time is when the job is due or its lease ends, in nanoseconds since the Unix epoch. Maps with a `Duration` in their keys take twice as long.
+/// The time is when the job is due or its lease ends, in nanoseconds since the Unix epoch. Maps
+/// with a `Duration` in their keys take twice as long.
 pub(crate) type Rank = (u64, u64);
 
 /// The number that is added to a token to replace it. The numbers of ranks stay far below this.
@@ -143,8 +144,8 @@ impl Queue {
         self.add(Box::new(job), new.delay, self.after(hold));
     }
 
-    /// Adds a job behind the others with its ordering key. No live job may have its unique key, which stays
-    /// taken at least until `held_until`.
+    /// Adds a job behind the others with its ordering key. No live job may have its unique key,
+    /// which stays taken at least until `held_until`.
     pub(crate) fn add(&mut self, job: Box<Job>, delay: Duration, held_until: Duration) {
         if let Some(key) = &job.unique_key {
             let before = self.unique_keys.get(key).map(|holder| holder.until);
@@ -284,7 +285,8 @@ impl Queue {
         Some(reserved)
     }
 
-    /// Returns whether a lease is valid. An expired lease stays valid until its job is claimed again.
+    /// Returns whether a lease is valid. An expired lease stays valid until its job is claimed
+    /// again.
     #[must_use]
     pub fn is_valid(&self, lease: &Lease) -> bool {
         self.leased(lease).is_some()
@@ -419,7 +421,8 @@ impl Queue {
         }
     }
 
-    /// Removes expired dead letters and expired holds of unique keys. Returns how many dead letters.
+    /// Removes expired dead letters and expired holds of unique keys. Returns how many dead
+    /// letters.
     pub(crate) fn clean_up(&mut self, retention: Duration) -> u64 {
         let now = self.now;
         let before = self.dead.len();

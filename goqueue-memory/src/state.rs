@@ -81,7 +81,8 @@ impl Store {
         Some(stored.record.clone())
     }
 
-    /// Returns the time of the first timer that is later than `after`. With `or_expiry`, the expiry of a record counts as a timer.
+    /// Returns the time of the first timer that is later than `after`. With `or_expiry`, the expiry
+    /// of a record counts as a timer.
     pub(crate) fn next_timer(&self, after: Duration, or_expiry: bool) -> Option<Duration> {
         let times = |stored: &Stored| [stored.wakes_at, stored.expires_at.filter(|_| or_expiry)];
         let timers = self.records.values().flat_map(times).flatten();

@@ -9,8 +9,9 @@ use goqueue_core::{
 
 use crate::{config::Settings, queue::Queue, state::Records};
 
-/// The queues of a [`MemoryDriver`](crate::MemoryDriver), without its lock and its clock: time passes when
-/// [`advance`](Store::advance) is called. The conformance suite compares other drivers with it.
+/// The queues of a [`MemoryDriver`](crate::MemoryDriver), without its lock and its clock: time
+/// passes when [`advance`](Store::advance) is called. The conformance suite compares other drivers
+/// with it.
 #[derive(Debug, Default)]
 pub struct Store {
     pub(crate) settings: Settings,

@@ -9,9 +9,12 @@ const LONGEST: Duration = Duration::from_secs(3600);
 /// How late a snoozed job may return and still belong to the same backlog.
 const LATE: Duration = Duration::from_secs(5);
 
-/// The period during which a key has had snoozed jobs: when it began, and when the last snoozed job returns.
+/// The period during which a key has had snoozed jobs: when it began, and when the last snoozed job
+/// returns.
 ///
-/// The limit for a snooze grows with the age of the backlog. A fixed limit would make the number of snoozes per job proportional to the backlog, and no limit would let one wrong estimate delay jobs for hours.
+/// The limit for a snooze grows with the age of the backlog. A fixed limit would make the number of
+/// snoozes per job proportional to the backlog, and no limit would let one wrong estimate delay
+/// jobs for hours.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog(Option<(Instant, Instant)>);
 

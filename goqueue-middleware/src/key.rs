@@ -117,11 +117,11 @@ macro_rules! keyed {
                 self
             }
 
-            /// Counts jobs with the same key together, instead of per job name. A job without a key is
-            /// not limited.
+            /// Counts jobs with the same key together, instead of per job name. A job without a key
+            /// is not limited.
             ///
-            /// The function is called once per run. It must be fast, since it blocks the other jobs of
-            /// the worker.
+            /// The function is called once per run. It must be fast, since it blocks the other jobs
+            /// of the worker.
             #[must_use]
             pub fn by(
                 mut self,

@@ -1,11 +1,11 @@
 //! Middleware for goqueue: layers around every job of a worker, and hooks for enqueued jobs.
 //!
 //! Each has a module and a Cargo feature. All features but `metrics` and `opentelemetry` are on by
-//! default. Layers wrap every job of a worker in the order of the calls of `WorkerBuilder::layer`: the
-//! first one is the outermost. They are tower layers over
-//! `Service<JobRequest, Response = (), Error: Into<JobError>>`, preserve the result of the handler, and
-//! compose with those of the `tower` crate. The table lists them in the recommended order, outermost
-//! first:
+//! default. Layers wrap every job of a worker in the order of the calls of `WorkerBuilder::layer`:
+//! the first one is the outermost. They are tower layers over
+//! `Service<JobRequest, Response = (), Error: Into<JobError>>`, preserve the result of the handler,
+//! and compose with those of the `tower` crate. The table lists them in the recommended order,
+//! outermost first:
 //!
 //! | layer | feature | what it does |
 //! | --- | --- | --- |
@@ -20,8 +20,8 @@
 //! | `TimeoutLayer` | `timeout` | limits how long the inner layers and the handler may take |
 //! | `CatchPanicLayer` | `catch-panic` | turns panics into failures with location and backtrace |
 //!
-//! In this order, the layers that observe see every final result, a rejected job uses up no limit, and
-//! waiting for a limit does not count towards the timeout.
+//! In this order, the layers that observe see every final result, a rejected job uses up no limit,
+//! and waiting for a limit does not count towards the timeout.
 //!
 //! Limits apply per worker: three workers together run three times as many jobs.
 //!

@@ -17,8 +17,8 @@ pub(crate) fn refuse(error: JobError) -> Answer {
     Box::pin(std::future::ready(Err(error.into_boxed())))
 }
 
-/// Makes `$layer` a tower layer whose service passes each job to `$layer::around`, with a function that
-/// calls the inner service.
+/// Makes `$layer` a tower layer whose service passes each job to `$layer::around`, with a function
+/// that calls the inner service.
 macro_rules! service {
     ($layer:ident makes $service:ident) => {
         #[doc = concat!("The service of [`", stringify!($layer), "`].")]

@@ -35,11 +35,12 @@ pub(crate) struct Delivery {
     pub(crate) seq: u64,
     /// The number of the delivery.
     pub(crate) number: u32,
-    /// Whether the job has an ordering key, unique key or group, so that settling it changes more than its
-    /// row.
+    /// Whether the job has an ordering key, unique key or group, so that settling it changes more
+    /// than its row.
     pub(crate) is_keyed: bool,
     pub(crate) group: Option<GroupRoute>,
-    /// The job's id. After a failover or a restored backup, another job may have the same row number.
+    /// The job's id. After a failover or a restored backup, another job may have the same row
+    /// number.
     pub(crate) id: JobId,
 }
 
@@ -108,7 +109,8 @@ pub(crate) struct FoundJob {
 }
 
 impl Found {
-    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether the size was reached.
+    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether the
+    /// size was reached.
     fn cut_at(&mut self, mut bytes: usize) -> bool {
         self.jobs.retain(|job| {
             let fits = bytes > 0;
@@ -125,7 +127,8 @@ impl Shared {
     pub(crate) async fn claim(&self, request: &ClaimRequest) -> Result<Vec<Claim>, Fault> {
         let claims = self.transact(|| self.claim_once(request)).await;
         if claims.is_err() {
-            // The scans may have moved past jobs that were not claimed, so start from the front again.
+            // The scans may have moved past jobs that were not claimed, so start from the front
+            // again.
             self.scan_starts
                 .reset(request.queues.iter().map(|share| &share.queue));
         }
@@ -215,7 +218,8 @@ impl Shared {
         Ok(found.into_iter().map(claim).collect())
     }
 
-    /// Opens the transaction, and scans all queues. If many workers claim from one of the queues, the scans take turns under a named lock; see `crowds.rs`.
+    /// Opens the transaction, and scans all queues. If many workers claim from one of the queues,
+    /// the scans take turns under a named lock; see `crowds.rs`.
     async fn begin_and_scan<'a>(
         &self,
         session: &mut Session<'_>,
@@ -422,7 +426,8 @@ impl Shared {
             Ok(Claim {
                 jobs: Vec::new(),
                 has_more: found.has_more,
-                // If a job is visible but was not found, another claim has locked it. Ask again soon.
+                // If a job is visible but was not found, another claim has locked it. Ask again
+                // soon.
                 next: Some(
                     if due_in.is_zero() {
                         SHORTEST_PAUSE

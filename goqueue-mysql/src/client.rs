@@ -1,14 +1,16 @@
-//! Statements for the program's own SQL client. Such clients prepare and cache each distinct statement text.
+//! Statements for the program's own SQL client. Such clients prepare and cache each distinct
+//! statement text.
 //!
-//! The server has one limit on the prepared statements of all its clients. So there are only a few texts: all values
-//! are bound, and a statement has one of three numbers of rows.
+//! The server has one limit on the prepared statements of all its clients. So there are only a few
+//! texts: all values are bound, and a statement has one of three numbers of rows.
 
 use goqueue_core::transaction::Statement;
 
 /// The numbers of rows per statement.
 pub(crate) const ROWS: [usize; 3] = [64, 8, 1];
 
-/// Splits rows into chunks whose lengths are in `ROWS`. If the statement is not prepared, all rows form one chunk.
+/// Splits rows into chunks whose lengths are in `ROWS`. If the statement is not prepared, all rows
+/// form one chunk.
 pub(crate) fn fixed<T>(mut rows: &[T], is_prepared: bool) -> impl Iterator<Item = &[T]> {
     std::iter::from_fn(move || {
         let length = ROWS.into_iter().find(|length| *length <= rows.len())?;
@@ -16,8 +18,8 @@ pub(crate) fn fixed<T>(mut rows: &[T], is_prepared: bool) -> impl Iterator<Item 
     })
 }
 
-/// Turns the values in a text into placeholders: hexadecimal literals, the queue at the start of a row or after `=`,
-/// and numbers after `+`. No literal contains a quote.
+/// Turns the values in a text into placeholders: hexadecimal literals, the queue at the start of a
+/// row or after `=`, and numbers after `+`. No literal contains a quote.
 pub(crate) fn with_placeholders(text: &str) -> Statement {
     let mut sql = String::new();
     let mut values = Vec::new();

@@ -27,21 +27,23 @@ const MIN_POLL: Duration = Duration::from_millis(5);
 pub struct MysqlConfig {
     /// The start of each table's name: 1 to 32 ASCII letters, digits or `_`. Default: `"goqueue"`.
     pub prefix: String,
-    /// Creates and updates the tables when a program connects. If it is off, connecting to outdated tables fails until
-    /// you run `goqueue migrate` or call [`migrate`](crate::migrate()). Default: `true`.
+    /// Creates and updates the tables when a program connects. If it is off, connecting to outdated
+    /// tables fails until you run `goqueue migrate` or call [`migrate`](crate::migrate()). Default:
+    /// `true`.
     pub auto_migrate: bool,
     /// The size of the connection pool: 1 to 10,000. Default: `10`.
     pub max_connections: u32,
-    /// How often an idle worker polls: at least 5 ms. MySQL has no notifications, so a job from another process waits
-    /// half this time on average. A worker polls sooner after it has found jobs, and when a job becomes due.
-    /// Default: `"125ms"`.
+    /// How often an idle worker polls: at least 5 ms. MySQL has no notifications, so a job from
+    /// another process waits half this time on average. A worker polls sooner after it has found
+    /// jobs, and when a job becomes due. Default: `"125ms"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
-    /// How long a call waits for a free connection, or for a new one to open: at least 100 ms. Default: `"5s"`.
+    /// How long a call waits for a free connection, or for a new one to open: at least 100 ms.
+    /// Default: `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub acquire_timeout: Duration,
-    /// How long a call waits for the server's response before it drops the connection: at least 100 ms.
-    /// Default: `"20s"`.
+    /// How long a call waits for the server's response before it drops the connection: at least 100
+    /// ms. Default: `"20s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub answer_timeout: Duration,
     /// How long an unused connection stays open: at least 100 ms. Default: `"1m"`.
@@ -50,7 +52,8 @@ pub struct MysqlConfig {
     /// How long a connection is used before it is replaced: at least 100 ms. Default: `"30m"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_lifetime: Duration,
-    /// A file with the password, which replaces that of the URL. It is read for each new connection. Default: none.
+    /// A file with the password, which replaces that of the URL. It is read for each new
+    /// connection. Default: none.
     pub password_file: Option<PathBuf>,
 }
 

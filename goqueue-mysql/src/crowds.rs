@@ -1,10 +1,12 @@
 //! Notices the queues that many workers claim from.
 //!
-//! Their scans all read the same page of the index, and a server that runs a hundred at once spends its time waiting for that page.
-//! So they take turns, under a named lock that lasts for one message (`begin_turn.sql`).
+//! Their scans all read the same page of the index, and a server that runs a hundred at once spends
+//! its time waiting for that page. So they take turns, under a named lock that lasts for one
+//! message (`begin_turn.sql`).
 //!
-//! A turn has to be short. But between two claims of one worker, the others leave a deleted index entry for each of their jobs,
-//! and a locking scan looks up the row of each entry. So a cheaper read first finds where the scan has to begin (`first_entry.sql`).
+//! A turn has to be short. But between two claims of one worker, the others leave a deleted index
+//! entry for each of their jobs, and a locking scan looks up the row of each entry. So a cheaper
+//! read first finds where the scan has to begin (`first_entry.sql`).
 
 use std::{
     collections::HashMap,
@@ -15,19 +17,21 @@ use std::{
 use goqueue_core::QueueName;
 use parking_lot::Mutex;
 
-/// A queue is crowded if a scan begins this many rows after the end of the last one. Passing fewer deleted entries costs less
-/// than taking a turn.
+/// A queue is crowded if a scan begins this many rows after the end of the last one. Passing fewer
+/// deleted entries costs less than taking a turn.
 const MANY: u64 = 150;
 
 #[derive(Debug, Default)]
 pub(crate) struct Crowds {
-    /// For each queue, the row number at which its last scan ended, and whether that scan found the queue crowded.
+    /// For each queue, the row number at which its last scan ended, and whether that scan found the
+    /// queue crowded.
     queues: Mutex<HashMap<QueueName, (u64, bool)>>,
     /// Whether the server has refused the statements of a turn. Claims then go on without turns.
     pub(crate) is_refused: AtomicBool,
 }
 
-/// Returns the name of the lock of a queue, as an SQL expression. MySQL accepts at most 64 characters.
+/// Returns the name of the lock of a queue, as an SQL expression. MySQL accepts at most 64
+/// characters.
 pub(crate) fn lock_name(prefix: &str, queue: &QueueName) -> String {
     let mut hasher = DefaultHasher::new();
     (prefix, queue).hash(&mut hasher);

@@ -32,7 +32,8 @@ impl MysqlDeadLetters {
     /// As for [`MysqlDriver::with_pool`].
     pub async fn with_pool(pool: MySqlPool, config: &Config) -> Result<Self> {
         let config = config.without_other_backends();
-        // A sink is usually another backend than `config.driver`, which `MysqlDriver::with_pool` would warn of.
+        // A sink is usually another backend than `config.driver`, which `MysqlDriver::with_pool`
+        // would warn of.
         let config = if config.driver.scheme() == crate::driver::NAME {
             config
         } else {

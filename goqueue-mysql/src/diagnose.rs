@@ -168,8 +168,8 @@ fn unreachable(fault: Fault) -> Finding {
     Finding::problem(Finding::REACHABLE, error.to_string(), fix)
 }
 
-/// Compares the lease with the response timeout. Leases are extended after a quarter of their duration. One slow response must not cost the
-/// lease.
+/// Compares the lease with the response timeout. Leases are extended after a quarter of their
+/// duration. One slow response must not cost the lease.
 fn lease(config: &Config, settings: &MysqlConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
 
@@ -207,7 +207,8 @@ fn unix_millis() -> u64 {
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Warns about `verify_ca`: sqlx trusts the public authorities in addition to the authority in the CA file.
+/// Warns about `verify_ca`: sqlx trusts the public authorities in addition to the authority in the
+/// CA file.
 fn unverified_name() -> Finding {
     Finding::warning(
         "TLS",

@@ -47,7 +47,8 @@ impl Target {
             return Self::new(config, settings, Some(pool));
         }
 
-        // `config.driver` names another backend, so its credentials callback must not be used for this pool.
+        // `config.driver` names another backend, so its credentials callback must not be used for
+        // this pool.
         Self::new(&Config::default(), settings, Some(pool))
     }
 
@@ -99,7 +100,8 @@ impl Target {
             options = options.username(user);
         }
 
-        // The password may be a token, which a server cannot check by its hash. So allow clear text if TLS is required.
+        // The password may be a token, which a server cannot check by its hash. So allow clear text
+        // if TLS is required.
         if !matches!(options.get_ssl_mode(), Disabled | Preferred) {
             options = options.enable_cleartext_plugin(true);
         }
@@ -123,7 +125,8 @@ async fn set_up(
 
         let session = sqlx::AssertSqlSafe(format!("{}{more}", sql!("session", "").trim_end()));
         if let Err(error) = sqlx::raw_sql(session).execute(&mut connection).await {
-            // An unsupported server may lack a setting. An error that names the server helps more than the SQL error.
+            // An unsupported server may lack a setting. An error that names the server helps more
+            // than the SQL error.
             return match requirements::check_server(&mut connection).await {
                 Err(refusal @ Fault::Unusable(_)) => Err(refusal),
                 _ => Err(error.into()),

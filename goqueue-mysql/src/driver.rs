@@ -55,9 +55,9 @@ const PACKET_OVERHEAD: usize = 16 * 1024;
 const MAX_JOBS: usize = 1_000;
 /// The largest total size of a push, in bytes.
 const MAX_BYTES: usize = 4 * 1024 * 1024;
-/// Once this many single pushes are in progress, further pushes are sent together. With 64 callers on a
-/// local MariaDB, the values 1 to 4 store about eight times as many jobs per second as sending each job alone, and 8
-/// about four times as many.
+/// Once this many single pushes are in progress, further pushes are sent together. With 64 callers
+/// on a local MariaDB, the values 1 to 4 store about eight times as many jobs per second as sending
+/// each job alone, and 8 about four times as many.
 const SINGLE_PUSHES: usize = 4;
 
 /// The MySQL and MariaDB driver.
@@ -87,11 +87,12 @@ impl MysqlDriver {
         Self::connect_with(target, settings, config).await
     }
 
-    /// Connects to the server and database of an existing pool, with the same options. The driver opens its own connections, up to
-    /// `mysql.max_connections`, each with the options that the pool has then.
+    /// Connects to the server and database of an existing pool, with the same options. The driver
+    /// opens its own connections, up to `mysql.max_connections`, each with the options that the
+    /// pool has then.
     ///
-    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place of `config.driver`, and a warning is logged
-    /// if that names another database.
+    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place
+    /// of `config.driver`, and a warning is logged if that names another database.
     ///
     /// # Errors
     /// As for [`connect`](MysqlDriver::connect).
@@ -304,7 +305,8 @@ impl fmt::Debug for MysqlDriver {
 pub(crate) struct Shared {
     pub(crate) capabilities: Capabilities,
     pub(crate) server: Server,
-    /// The `SET STATEMENT … FOR` prefix of the driver's statements in the caller's transaction. Empty on MySQL.
+    /// The `SET STATEMENT … FOR` prefix of the driver's statements in the caller's transaction.
+    /// Empty on MySQL.
     pub(crate) set_statement: String,
     pub(crate) settings: MysqlConfig,
     /// How long dead letters are kept.
@@ -316,7 +318,8 @@ pub(crate) struct Shared {
     pub(crate) crowds: Crowds,
     pub(crate) priorities: Priorities,
     key_permits: Arc<KeyPermits>,
-    /// Has one permit, for the task that recreates the lock rows of unique keys. That task closes the semaphore if the user lacks the privilege.
+    /// Has one permit, for the task that recreates the lock rows of unique keys. That task closes
+    /// the semaphore if the user lacks the privilege.
     pub(crate) key_lock_repair: Arc<Semaphore>,
     /// Queues that are in the table of queues.
     pub(crate) known_queues: Mutex<HashSet<QueueName>>,
@@ -340,7 +343,8 @@ impl Shared {
         call.await.map_err(|fault| fault.during(operation))
     }
 
-    /// Runs a transaction. Retries if the server rolled it back because of contention, and once if it needs a new login.
+    /// Runs a transaction. Retries if the server rolled it back because of contention, and once if
+    /// it needs a new login.
     pub(crate) async fn transact<T, F>(
         &self,
         mut transaction: impl FnMut() -> F,
@@ -362,8 +366,8 @@ impl Shared {
         self.with_timeout(transaction()).await
     }
 
-    /// Sends statements that leave no transaction open. Retries if the server rolled them back because
-    /// of contention.
+    /// Sends statements that leave no transaction open. Retries if the server rolled them back
+    /// because of contention.
     pub(crate) async fn ask(&self, question: impl Fn() -> Message) -> Result<Vec<Answer>, Fault> {
         self.transact(|| async {
             let mut session = self.pool.session().await?;

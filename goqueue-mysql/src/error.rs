@@ -94,8 +94,8 @@ mod code {
     pub(super) const GROUP_CONFLICT: u16 = 3101;
     pub(super) const SESSION_KILLED: u16 = 3169;
     pub(super) const UNKNOWN: u16 = 1105;
-    /// A proxy cannot reach its server. Some proxies pass on the numbers of the client library, as MySQL Router does. 9001 to 9004
-    /// are from `ProxySQL`, and 9501 is from RDS Proxy.
+    /// A proxy cannot reach its server. Some proxies pass on the numbers of the client library, as
+    /// MySQL Router does. 9001 to 9004 are from `ProxySQL`, and 9501 is from RDS Proxy.
     pub(super) const NO_BACKEND: [u16; 6] = [2002, 2003, 9001, 9002, 9004, 9501];
 }
 
@@ -218,8 +218,8 @@ impl Fault {
         matches!(self, Self::Sql(sqlx::Error::Database(_)))
     }
 
-    /// Returns whether the server has become a replica or left its cluster. A new connection may lead
-    /// to the primary.
+    /// Returns whether the server has become a replica or left its cluster. A new connection may
+    /// lead to the primary.
     pub(crate) fn is_read_only(&self) -> bool {
         matches!(
             self.number(),

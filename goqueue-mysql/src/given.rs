@@ -1,4 +1,5 @@
-//! Runs statements in the caller's transaction, whose isolation level the driver does not know. Names in this crate call it the *given* transaction.
+//! Runs statements in the caller's transaction, whose isolation level the driver does not know.
+//! Names in this crate call it the *given* transaction.
 
 use std::{collections::BTreeSet, fmt::Write, sync::Arc, time::Duration};
 
@@ -17,17 +18,20 @@ use crate::{
 
 /// The settings of MariaDB for the driver's statements. The caller's own statements keep theirs.
 const SETTINGS: [(&str, &str); 3] = [
-    // With snapshot isolation, the server rolls a transaction back if it locks a row that has changed since its first read. Workers
-    // change keys and partitions all the time, and the driver wants their latest state.
+    // With snapshot isolation, the server rolls a transaction back if it locks a row that has
+    // changed since its first read. Workers change keys and partitions all the time, and the driver
+    // wants their latest state.
     ("innodb_snapshot_isolation", "OFF"),
-    // As in `session.sql`, these keep a long list of keys from becoming a scan. That would lock other keys and the gaps between them.
+    // As in `session.sql`, these keep a long list of keys from becoming a scan. That would lock
+    // other keys and the gaps between them.
     ("in_predicate_conversion_threshold", "0"),
     ("optimizer_scan_setup_cost", "100000000"),
 ];
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Creates the rows that [`Shared::busy_keys`] locks, and returns the start of a statement with those [`SETTINGS`] that the server has.
+/// Creates the rows that [`Shared::busy_keys`] locks, and returns the start of a statement with
+/// those [`SETTINGS`] that the server has.
 pub(crate) async fn prepare(
     connection: &mut MySqlConnection,
     prefix: &str,
@@ -76,9 +80,11 @@ async fn make_key_locks(connection: &mut MySqlConnection, prefix: &str) -> Resul
     Ok(())
 }
 
-/// Returns the number of the lock row for a job with `unique_until_started`. All releases have to choose the same row.
+/// Returns the number of the lock row for a job with `unique_until_started`. All releases have to
+/// choose the same row.
 ///
-/// The last row is never chosen. Skipping a locked row locks the gap after it, and the locks of groups go into the gap after the last row.
+/// The last row is never chosen. Skipping a locked row locks the gap after it, and the locks of
+/// groups go into the gap after the last row.
 fn lock_of(job: &NewJob) -> Option<u8> {
     let key = &job
         .unique
@@ -91,7 +97,8 @@ fn lock_of(job: &NewJob) -> Option<u8> {
     Some(hash % u8::MAX)
 }
 
-/// Returns a message with queries that also see the uncommitted rows of the caller's transaction. The answers to the queries begin at index 2.
+/// Returns a message with queries that also see the uncommitted rows of the caller's transaction.
+/// The answers to the queries begin at index 2.
 pub(crate) fn uncommitted(queries: &[String]) -> Message {
     let mut message = Message::of("SET TRANSACTION ISOLATION LEVEL READ UNCOMMITTED;\n");
     message.add(BEGIN);
@@ -103,10 +110,12 @@ pub(crate) fn uncommitted(queries: &[String]) -> Message {
 }
 
 impl Shared {
-    /// Returns for each job whether it has `unique_until_started`, and taking its key might wait for another transaction.
+    /// Returns for each job whether it has `unique_until_started`, and taking its key might wait
+    /// for another transaction.
     ///
-    /// No statement can skip an uncommitted key without locking the gap around it. So a transaction announces its key by locking one of 255 rows
-    /// that exist beforehand. If the table was emptied, no key is busy until the driver has created those rows again.
+    /// No statement can skip an uncommitted key without locking the gap around it. So a transaction
+    /// announces its key by locking one of 255 rows that exist beforehand. If the table was
+    /// emptied, no key is busy until the driver has created those rows again.
     pub(crate) async fn busy_keys(
         self: &Arc<Self>,
         connection: &mut Connection<'_>,
@@ -119,15 +128,17 @@ impl Shared {
         }
 
         let prefix = &self.settings.prefix;
-        // Check the last row first, so that a row that is still being created does not count as locked by another transaction.
+        // Check the last row first, so that a row that is still being created does not count as
+        // locked by another transaction.
         let mut message = Message::of(&sql!("share_last_key_lock", prefix));
         for bucket in buckets {
             message.add(sql!("try_key_lock", prefix, bucket = bucket));
         }
 
         let taken = match self.run_in(connection, message).await {
-            // The caller's user may lack access to this table, which earlier releases did not use in its transaction. Each key then
-            // counts as busy. A `SqlClient` reports no error codes.
+            // The caller's user may lack access to this table, which earlier releases did not use
+            // in its transaction. Each key then counts as busy. A `SqlClient` reports no error
+            // codes.
             Err(error) if error.is_denial() || error.to_string().contains("command denied") => {
                 tracing::debug!(%error, "failed to take the locks of unique keys");
                 Vec::new()
@@ -143,8 +154,8 @@ impl Shared {
         Ok(locks.into_iter().map(is_busy).collect())
     }
 
-    /// Creates the missing rows of the locks in a task, since the caller's transaction may have locked the gap in which they belong.
-    /// Returns false if the driver's user may not create them.
+    /// Creates the missing rows of the locks in a task, since the caller's transaction may have
+    /// locked the gap in which they belong. Returns false if the driver's user may not create them.
     fn restore_key_locks(self: &Arc<Self>) -> bool {
         if let Ok(permit) = Arc::clone(&self.key_lock_repair).try_acquire_owned() {
             let shared = Arc::clone(self);
@@ -220,8 +231,9 @@ impl Shared {
 
     /// Runs statements on a connection of the driver if one is free, and never fails the caller.
     ///
-    /// Above READ COMMITTED, a transaction can only read the latest state of a row by locking it, or the gap in which it would be.
-    /// A read on another connection saves such locks. Each caller also has to work without its result.
+    /// Above READ COMMITTED, a transaction can only read the latest state of a row by locking it,
+    /// or the gap in which it would be. A read on another connection saves such locks. Each caller
+    /// also has to work without its result.
     pub(crate) async fn beside(&self, message: Message) -> Option<Vec<Answer>> {
         let run = async {
             let answers = self.pool.spare_session().await?.finish(message).await;

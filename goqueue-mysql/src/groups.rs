@@ -1,9 +1,12 @@
-//! Limits how many jobs of a group run at once. A group has as many *places* as its concurrency, and only a job with a place may run.
+//! Limits how many jobs of a group run at once. A group has as many *places* as its concurrency,
+//! and only a job with a place may run.
 //!
-//! A job is stored like any other, and joins its group when it is due: after its push, or when a claim finds it. It is
-//! then blocked until it gets a place. A transaction locks its jobs first, and then their groups.
+//! A job is stored like any other, and joins its group when it is due: after its push, or when a
+//! claim finds it. It is then blocked until it gets a place. A transaction locks its jobs first,
+//! and then their groups.
 //!
-//! Since claims check the place, any code may make a job ready, and the limit of the group still holds.
+//! Since claims check the place, any code may make a job ready, and the limit of the group still
+//! holds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,7 +49,8 @@ fn seqs_in(rows: &[MySqlRow]) -> Result<Vec<u64>, Fault> {
     rows.iter().map(|row| row::get(row, "seq")).collect()
 }
 
-/// Adds the statements that find up to a number of blocked jobs per group. Returns the positions of their results.
+/// Adds the statements that find up to a number of blocked jobs per group. Returns the positions of
+/// their results.
 fn put_first_jobs(
     message: &mut Message,
     prefix: &str,
@@ -122,7 +126,8 @@ impl Shared {
         let found = self
             .without_place(format!("job.seq IN ({})", list(seqs.clone())))
             .await;
-        // If the query failed, all claimed jobs with a group are released, since none is known to have a place.
+        // If the query failed, all claimed jobs with a group are released, since none is known to
+        // have a place.
         if let Ok(found) = &found {
             seqs.clone_from(found);
         }
@@ -167,7 +172,8 @@ impl Shared {
         seqs_in(&self.ask(|| Message::of(&find)).await?[0].rows)
     }
 
-    /// Adds the jobs among `seqs` that are ready and have no place to their groups. Each job gets a place or is blocked.
+    /// Adds the jobs among `seqs` that are ready and have no place to their groups. Each job gets a
+    /// place or is blocked.
     async fn join_groups(&self, seqs: &[u64]) -> Result<(), Fault> {
         if seqs.is_empty() {
             return Ok(());
@@ -231,8 +237,8 @@ impl Shared {
         session.finish(message).await.map(drop)
     }
 
-    /// Removes locked jobs from their groups. Adds the statements to `message` with which the next jobs join the end of
-    /// the queue.
+    /// Removes locked jobs from their groups. Adds the statements to `message` with which the next
+    /// jobs join the end of the queue.
     pub(crate) async fn leave_groups(
         &self,
         session: &mut Session<'_>,
@@ -250,7 +256,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Like [`leave_groups`](Self::leave_groups), for jobs whose groups are not known. Returns whether any job was in a group.
+    /// Like [`leave_groups`](Self::leave_groups), for jobs whose groups are not known. Returns
+    /// whether any job was in a group.
     pub(crate) async fn leave_any_groups(
         &self,
         session: &mut Session<'_>,
@@ -267,8 +274,8 @@ impl Shared {
         Ok(!jobs.is_empty())
     }
 
-    /// Locks the groups of `jobs` and runs `change`. Returns the blocked jobs that now get a place, by the offset of
-    /// their priority.
+    /// Locks the groups of `jobs` and runs `change`. Returns the blocked jobs that now get a place,
+    /// by the offset of their priority.
     async fn next_jobs(
         &self,
         session: &mut Session<'_>,
@@ -278,7 +285,8 @@ impl Shared {
         let prefix = &self.settings.prefix;
         let mut question = Message::new();
 
-        // Per group, read one blocked job more than have joined or left, so that a group grows to a raised concurrency.
+        // Per group, read one blocked job more than have joined or left, so that a group grows to a
+        // raised concurrency.
         let mut limits = BTreeMap::new();
         for (group, _) in jobs {
             *limits.entry(group).or_insert(1) += 1;
@@ -331,7 +339,8 @@ impl Shared {
         )
     }
 
-    /// Frees some places of jobs that were deleted by hand or by an older program. Returns whether there were any.
+    /// Frees some places of jobs that were deleted by hand or by an older program. Returns whether
+    /// there were any.
     pub(crate) async fn free_lost_places(
         &self,
         session: &mut Session<'_>,

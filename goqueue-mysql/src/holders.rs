@@ -1,4 +1,6 @@
-//! Reads the holders of unique keys, and raises their priorities. The *holder* is the job that has a key, so that other jobs with this key are duplicates. An *extra job* was stored without its key, since a transaction could not get that key at once (`NewJob::to_extra`).
+//! Reads the holders of unique keys, and raises their priorities. The *holder* is the job that has
+//! a key, so that other jobs with this key are duplicates. An *extra job* was stored without its
+//! key, since a transaction could not get that key at once (`NewJob::to_extra`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +38,8 @@ pub(crate) struct Urgent {
 impl Urgent {
     /// Notes the unique key of a pushed job, if the key's holder may need that job's priority.
     ///
-    /// A job with `unique_until_started` may wait behind the holder of its key and behind extra jobs. So such a job with high priority raises the jobs ahead of it even if it was stored.
+    /// A job with `unique_until_started` may wait behind the holder of its key and behind extra
+    /// jobs. So such a job with high priority raises the jobs ahead of it even if it was stored.
     pub(crate) fn add(&mut self, job: &NewJob, outcome: &PushOutcome) {
         let priority = Route::of(&job.body).priority;
         let may_wait = priority == Priority::High && job.is_unique_until_started();
@@ -75,9 +78,12 @@ impl Shared {
         )
     }
 
-    /// Returns the unique keys of `jobs`, each with its holder if that is known. Also returns the keys whose holders the caller's transaction has to pin. That transaction locks all keys without a known holder, which delays the end of a running job until the commit.
+    /// Returns the unique keys of `jobs`, each with its holder if that is known. Also returns the
+    /// keys whose holders the caller's transaction has to pin. That transaction locks all keys
+    /// without a known holder, which delays the end of a running job until the commit.
     ///
-    /// A job with `unique_until_started` gives up its key before it runs, so that key needs no such read.
+    /// A job with `unique_until_started` gives up its key before it runs, so that key needs no such
+    /// read.
     pub(crate) async fn committed_holders(
         &self,
         jobs: &[NewJob],
@@ -112,8 +118,9 @@ impl Shared {
             }
         }
 
-        // The read above does not see a `cancel_in` of the caller's transaction. That transaction reads
-        // the keys in `waiting` again, so the keys that it may have freed have to be among them.
+        // The read above does not see a `cancel_in` of the caller's transaction. That transaction
+        // reads the keys in `waiting` again, so the keys that it may have freed have to be among
+        // them.
         let unpinned = holders
             .iter()
             .filter(|(key, holder)| holder.is_some() && !waiting.contains(*key));
@@ -138,8 +145,10 @@ impl Shared {
         Ok(latest.into_keys().collect())
     }
 
-    /// Raises the priorities of committed jobs, on a connection of the driver. An update in the caller's transaction would lock the
-    /// job, and so block the call that acknowledges its predecessor. Returns the statements that raise the uncommitted jobs of the caller's transaction.
+    /// Raises the priorities of committed jobs, on a connection of the driver. An update in the
+    /// caller's transaction would lock the job, and so block the call that acknowledges its
+    /// predecessor. Returns the statements that raise the uncommitted jobs of the caller's
+    /// transaction.
     ///
     /// A failure is only logged, since the jobs of the call are stored.
     pub(crate) async fn raise(&self, urgent: &Urgent, in_given: bool) -> Message {
@@ -158,7 +167,8 @@ impl Shared {
             })
     }
 
-    /// Returns the queries for the holders and the extra jobs. For the caller's transaction, they also see its uncommitted jobs.
+    /// Returns the queries for the holders and the extra jobs. For the caller's transaction, they
+    /// also see its uncommitted jobs.
     fn jobs_to_raise(&self, urgent: &Urgent, in_given: bool) -> Message {
         let mut queries = vec![self.holder_jobs(urgent.priorities.keys(), urgent.has_high())];
         for ((queue, unique_key), ordering_key) in &urgent.ordering_keys {

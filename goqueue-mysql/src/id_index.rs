@@ -1,9 +1,10 @@
 //! Builds the index that finds jobs by id.
 //!
-//! Every statement works without it, so it is no numbered migration, and no program has to wait for it. The
-//! server undoes an interrupted build, and the next program that connects starts another.
+//! Every statement works without it, so it is no numbered migration, and no program has to wait for
+//! it. The server undoes an interrupted build, and the next program that connects starts another.
 //!
-//! Galera stops the writes of the whole cluster during a build, so on Galera the index of a large table is left to `goqueue migrate`.
+//! Galera stops the writes of the whole cluster during a build, so on Galera the index of a large
+//! table is left to `goqueue migrate`.
 
 use sqlx::{Connection, MySqlConnection};
 

@@ -32,7 +32,8 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Jobs in both states share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Jobs in both states
+/// share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]

@@ -1,9 +1,10 @@
 //! The MySQL and MariaDB driver of goqueue, for MySQL 8.0 and later, and MariaDB 10.11 and later.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
-//! `mysql://user:password@host:3306/database`. It can enqueue in your own [transaction](goqueue_core::transaction);
-//! [`MysqlDriver::with_pool`] connects to the database of your pool; [`MysqlDeadLetters`] stores the dead letters of any
-//! driver. The module `log` stores the message log.
+//! `mysql://user:password@host:3306/database`. It can enqueue in your own
+//! [transaction](goqueue_core::transaction); [`MysqlDriver::with_pool`] connects to the database of
+//! your pool; [`MysqlDeadLetters`] stores the dead letters of any driver. The module `log` stores
+//! the message log.
 //!
 //! ```no_run
 //! # use goqueue_core::{Config, Queue, Result};

@@ -1,7 +1,7 @@
 //! The index `pending`, which finds the partitions of the log that need work.
 //!
-//! Migration 12 builds it. But Galera stops the writes of the whole cluster during a build, so on Galera the index of a large table is left to
-//! `goqueue migrate`. The log works without the index.
+//! Migration 12 builds it. But Galera stops the writes of the whole cluster during a build, so on
+//! Galera the index of a large table is left to `goqueue migrate`. The log works without the index.
 
 use sqlx::MySqlConnection;
 

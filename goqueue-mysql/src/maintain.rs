@@ -20,7 +20,8 @@ const MOST: u64 = 500;
 /// The interval of maintenance.
 const INTERVAL: Duration = Duration::from_secs(30);
 
-/// A table, the two columns of its primary key, and the column with the time at which a row expires.
+/// A table, the two columns of its primary key, and the column with the time at which a row
+/// expires.
 type Expiring = [&'static str; 4];
 const RECORDS: Expiring = ["records", "kind", "id", "expires_at"];
 const KEYS: Expiring = ["unique_keys", "queue", "unique_key", "taken_until"];
@@ -95,8 +96,8 @@ impl Shared {
         Ok(done)
     }
 
-    /// Deletes expired rows, and returns how many. It skips those that an open transaction uses again: a `DELETE` would wait for that
-    /// transaction, and keep the other keys locked meanwhile.
+    /// Deletes expired rows, and returns how many. It skips those that an open transaction uses
+    /// again: a `DELETE` would wait for that transaction, and keep the other keys locked meanwhile.
     async fn drop_expired(
         &self,
         session: &mut Session<'_>,

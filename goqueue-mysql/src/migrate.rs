@@ -214,10 +214,12 @@ pub(crate) async fn state(connection: &mut MySqlConnection, prefix: &str) -> Res
     }
 }
 
-/// Waits up to this many seconds for a named lock, and returns whether this connection may alter tables.
+/// Waits up to this many seconds for a named lock, and returns whether this connection may alter
+/// tables.
 ///
-/// Percona XtraDB Cluster and some versions of Galera refuse named locks. There each program goes ahead: the cluster runs
-/// one change of a table at a time, and each statement is safe to run twice.
+/// Percona XtraDB Cluster and some versions of Galera refuse named locks. There each program goes
+/// ahead: the cluster runs one change of a table at a time, and each statement is safe to run
+/// twice.
 pub(crate) async fn take_turn(
     connection: &mut MySqlConnection,
     lock: &str,

@@ -1,18 +1,19 @@
 //! Ordering keys: jobs with the same key run one at a time, in the order of their pushes.
 //!
-//! Each ordering key in use has a row in the table `lanes`, which names its current job: the one that
-//! may run. The others are blocked, that is, invisible. A push only appends to the key's jobs in
-//! `lane_jobs` and takes no lock, so producers never wait for each other or for workers.
+//! Each ordering key in use has a row in the table `lanes`, which names its current job: the one
+//! that may run. The others are blocked, that is, invisible. A push only appends to the key's jobs
+//! in `lane_jobs` and takes no lock, so producers never wait for each other or for workers.
 //!
 //! - A push stores a job as blocked if the same transaction stores an earlier one with its key.
 //! - A claim that finds a job with an ordering key takes the job if it is current, and otherwise
-//!   blocks the job. Blocking needs the lock of the key's row, because the next job is chosen under that
-//!   lock. The claim never waits for the lock: if the row is locked, it skips the jobs, which stay visible
-//!   for the next claim.
+//!   blocks the job. Blocking needs the lock of the key's row, because the next job is chosen under
+//!   that lock. The claim never waits for the lock: if the row is locked, it skips the jobs, which
+//!   stay visible for the next claim.
 //! - Acking or dead-lettering the current job locks the row, makes the oldest remaining job the
 //!   current one, and makes it visible. If there is none, the row is deleted.
 //!
-//! A claim that blocks jobs continues its scan in the same transaction, until it has filled the share of the queue.
+//! A claim that blocks jobs continues its scan in the same transaction, until it has filled the
+//! share of the queue.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -145,8 +146,9 @@ pub(crate) async fn choose(
     })
 }
 
-/// Decides about jobs whose rows the open transaction has locked. Jobs in neither set are skipped for
-/// now. Changes of the ordering keys are added to `message`, to be sent before the transaction ends.
+/// Decides about jobs whose rows the open transaction has locked. Jobs in neither set are skipped
+/// for now. Changes of the ordering keys are added to `message`, to be sent before the transaction
+/// ends.
 async fn decide(
     session: &mut Session<'_>,
     prefix: &str,

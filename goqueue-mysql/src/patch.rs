@@ -24,7 +24,8 @@ impl Shared {
             )
         });
 
-        // The new value alternates between unchanged parts and new bytes. `SUBSTRING` counts from 1.
+        // The new value alternates between unchanged parts and new bytes. `SUBSTRING` counts
+        // from 1.
         let starts = patch.changes.iter().map(|(at, bytes)| at + bytes.len());
         let changes = [0].into_iter().chain(starts).zip(&patch.changes);
         let changes = joined(changes, "", |text, (start, (at, bytes))| {

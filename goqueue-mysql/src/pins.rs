@@ -1,6 +1,7 @@
 //! Starts and removes jobs with unique keys.
 //!
-//! A transaction *pins* such a job by locking the row of its key. A pinned job must not start or be removed. It can still be claimed, since a claim does not lock that row.
+//! A transaction *pins* such a job by locking the row of its key. A pinned job must not start or be
+//! removed. It can still be claimed, since a claim does not lock that row.
 
 use goqueue_core::{JobId, QueueName, driver::KeyHolder};
 use sqlx::mysql::MySqlRow;
@@ -30,8 +31,8 @@ impl Shared {
         }
     }
 
-    /// Locks the unique keys of jobs, and returns the jobs that no transaction has pinned. Waiting for a pin would keep the other
-    /// keys locked, and occupy a connection.
+    /// Locks the unique keys of jobs, and returns the jobs that no transaction has pinned. Waiting
+    /// for a pin would keep the other keys locked, and occupy a connection.
     pub(crate) async fn unpinned<'a>(
         &self,
         session: &mut Session<'_>,

@@ -437,7 +437,8 @@ async fn every_statement_uses_its_index(variable: &str) {
         "expired",
     );
 
-    // The open reservation has locked only the rows it returned: the next reservation gets other rows.
+    // The open reservation has locked only the rows it returned: the next reservation gets other
+    // rows.
     let before = rows_read(&mut tables.connection).await;
     let mut open = Message::new();
     open.add(BEGIN);

@@ -43,7 +43,8 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(target: Target, settings: &MysqlConfig) -> Self {
-        // With its default `wait_timeout`, the server would keep the locks of a frozen or unreachable process for eight hours.
+        // With its default `wait_timeout`, the server would keep the locks of a frozen or
+        // unreachable process for eight hours.
         let silence = settings
             .idle_timeout
             .saturating_add(settings.answer_timeout);
@@ -99,7 +100,8 @@ impl Pool {
         Some(Session::new(connection, self))
     }
 
-    /// Returns whether `fault` is a denial that a new connection may avoid, because the credentials can change.
+    /// Returns whether `fault` is a denial that a new connection may avoid, because the credentials
+    /// can change.
     pub(crate) fn needs_new_login(&self, fault: &Fault) -> bool {
         self.login_may_change && fault.is_denial()
     }

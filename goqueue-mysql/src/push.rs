@@ -1,12 +1,12 @@
 //! Stores jobs.
 //!
-//! Jobs are inserted with prepared statements, one for each number of rows, because the server takes longer to parse a
-//! long text than to store its rows.
+//! Jobs are inserted with prepared statements, one for each number of rows, because the server
+//! takes longer to parse a long text than to store its rows.
 //!
-//! A job for a worker that waits in this process is stored under that worker's lease. That takes one statement and one
-//! commit, where a push and a claim take two. Such a job must not overtake other jobs, so any other push through this driver
-//! withdraws the worker's offer. Queues with jobs from `enqueue_in` have no such pushes, since the driver does not see
-//! those commits.
+//! A job for a worker that waits in this process is stored under that worker's lease. That takes
+//! one statement and one commit, where a push and a claim take two. Such a job must not overtake
+//! other jobs, so any other push through this driver withdraws the worker's offer. Queues with jobs
+//! from `enqueue_in` have no such pushes, since the driver does not see those commits.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -40,8 +40,8 @@ use crate::{
 /// How long a push retries connecting. Nothing has been sent yet, so no job can be stored twice.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The most jobs per statement. Each connection prepares a statement for every number of jobs that it
-/// has stored at once, and keeps 100 of them.
+/// The most jobs per statement. Each connection prepares a statement for every number of jobs that
+/// it has stored at once, and keeps 100 of them.
 const MOST_ROWS: usize = 100;
 
 impl Shared {
@@ -229,7 +229,8 @@ async fn store_all(
     Ok(outcomes)
 }
 
-/// Stores jobs in the transaction that is open after `message`. Also returns the statements that are left to send.
+/// Stores jobs in the transaction that is open after `message`. Also returns the statements that
+/// are left to send.
 pub(crate) async fn store_in(
     connection: &mut MySqlConnection,
     prefix: &str,
@@ -281,7 +282,8 @@ pub(crate) async fn store_in(
     Ok((outcomes, message))
 }
 
-/// Returns whether a job is stored or is a duplicate. `taken` contains the keys of earlier jobs in the batch.
+/// Returns whether a job is stored or is a duplicate. `taken` contains the keys of earlier jobs in
+/// the batch.
 fn outcome<'a>(
     job: &'a NewJob,
     holders: &Holders,
@@ -299,7 +301,8 @@ fn outcome<'a>(
     }
 }
 
-/// Inserts jobs with one statement. `ordering_keys` has the keys of earlier jobs in the transaction; a job with such a key is stored as blocked.
+/// Inserts jobs with one statement. `ordering_keys` has the keys of earlier jobs in the
+/// transaction; a job with such a key is stored as blocked.
 async fn insert<'a>(
     connection: &mut MySqlConnection,
     prefix: &str,

@@ -1,4 +1,5 @@
-//! Refuses servers and tables on which the driver's statements would succeed, and still lose jobs or run them twice.
+//! Refuses servers and tables on which the driver's statements would succeed, and still lose jobs
+//! or run them twice.
 
 use sqlx::MySqlConnection;
 
@@ -19,7 +20,8 @@ const OLDEST_MYSQL: (u32, u32) = (8, 0);
 
 const NOT_INNODB: &str = "goqueue relies on the row locks and transactions of InnoDB";
 
-/// Servers with the protocol of MySQL, which name themselves in their version or its comment, and why they are refused.
+/// Servers with the protocol of MySQL, which name themselves in their version or its comment, and
+/// why they are refused.
 const IMITATIONS: [(&str, &str); 4] = [
     (
         "TiDB",
@@ -34,10 +36,12 @@ const IMITATIONS: [(&str, &str); 4] = [
 ];
 const UNORDERED: &str =
     "its AUTO_INCREMENT is not consecutive, so ordering keys would point to other jobs";
-/// Other servers with the protocol of MySQL, which are not known to be unsafe. The first two may have shards.
+/// Other servers with the protocol of MySQL, which are not known to be unsafe. The first two may
+/// have shards.
 const UNTESTED: [&str; 5] = ["Vitess", "PlanetScale", "OceanBase", "StarRocks", "Doris"];
 
-/// Refuses servers on which jobs are unsafe. Returns a warning for others that are neither MySQL nor MariaDB.
+/// Refuses servers on which jobs are unsafe. Returns a warning for others that are neither MySQL
+/// nor MariaDB.
 pub(crate) async fn check_name(connection: &mut MySqlConnection) -> Result<Option<String>, Fault> {
     let answers = ask(connection, NAME).await?;
     let Some(answer) = answers.first().and_then(|answer| answer.rows.first()) else {

@@ -1,8 +1,10 @@
 //! Priorities, and the calls for debouncing.
 //!
-//! While a job with low priority is ready, its `visible_after` is one [`STEP`] lower, and with high priority two. So each
-//! priority has its own range of the index `ready`. The server has no partial index that would find such jobs when they
-//! become due. Instead, workers read each job that becomes due, in the queues that have ever had a priority, and *sort* it: they move it into the range of its priority.
+//! While a job with low priority is ready, its `visible_after` is one [`STEP`] lower, and with high
+//! priority two. So each priority has its own range of the index `ready`. The server has no partial
+//! index that would find such jobs when they become due. Instead, workers read each job that
+//! becomes due, in the queues that have ever had a priority, and *sort* it: they move it into the
+//! range of its priority.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -79,14 +81,16 @@ impl Shared {
         })
     }
 
-    /// Records that a queue uses priorities, if this job has one. Both pushes and claims call this, in case one of the writes fails.
+    /// Records that a queue uses priorities, if this job has one. Both pushes and claims call this,
+    /// in case one of the writes fails.
     pub(crate) async fn note_priority(&self, queue: &QueueName, body: &[u8]) {
         if self.is_first_priority(queue, body) {
             self.note_queue(queue).await;
         }
     }
 
-    /// Like `note_priority`, but in a task, so that the caller's transaction waits for no connection.
+    /// Like `note_priority`, but in a task, so that the caller's transaction waits for no
+    /// connection.
     pub(crate) fn note_priority_soon(self: &Arc<Self>, job: &NewJob) {
         if self.is_first_priority(&job.queue, &job.body) {
             let shared = Arc::clone(self);

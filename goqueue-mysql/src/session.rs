@@ -1,7 +1,8 @@
 //! The connection of a call, and the messages sent on it.
 //!
-//! A call in the program's transaction may be dropped halfway. Nothing can be sent while a future is dropped, and sqlx
-//! can only commit the whole transaction. So [`send_in_given`] makes the next statement fail in that case.
+//! A call in the program's transaction may be dropped halfway. Nothing can be sent while a future
+//! is dropped, and sqlx can only commit the whole transaction. So [`send_in_given`] makes the next
+//! statement fail in that case.
 
 use std::{
     sync::{
@@ -54,8 +55,10 @@ pub(crate) async fn send(
 /// halfway.
 ///
 /// Every message ends with an error that is read and ignored here. If the call was cancelled,
-/// nothing reads it, and the next statement in the transaction fails with it, even a commit. Each message uses another error number, so that the error of an earlier call is not mistaken for its own. Only text may be sent: sqlx loses track of the results if a
-/// prepared statement is cancelled.
+/// nothing reads it, and the next statement in the transaction fails with it, even a commit. Each
+/// message uses another error number, so that the error of an earlier call is not mistaken for its
+/// own. Only text may be sent: sqlx loses track of the results if a prepared statement is
+/// cancelled.
 pub(crate) async fn send_in_given(
     connection: &mut MySqlConnection,
     message: Message,
@@ -126,14 +129,15 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Returns whether this session may wait for rows that the program's own transactions have locked.
+    /// Returns whether this session may wait for rows that the program's own transactions have
+    /// locked.
     pub(crate) fn may_wait(&mut self) -> bool {
         self.permit_to_wait = self.pool.connections.permit_to_wait();
         self.permit_to_wait.is_some()
     }
 
-    /// Holds keys until the server has finished the statements of this session. If it may not wait for their rows, runs `try_lock`,
-    /// which fails at once if one of them is locked.
+    /// Holds keys until the server has finished the statements of this session. If it may not wait
+    /// for their rows, runs `try_lock`, which fails at once if one of them is locked.
     pub(crate) async fn keep_keys(
         &mut self,
         keys: &Arc<KeysHeld>,

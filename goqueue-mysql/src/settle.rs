@@ -29,7 +29,8 @@ use crate::{
 /// Longest error text in bytes: the limit of a `TEXT` column.
 const MAX_ERROR: usize = 65_535;
 
-/// How much a replaced token grows. Each claim adds only one, so no later delivery gets the same token.
+/// How much a replaced token grows. Each claim adds only one, so no later delivery gets the same
+/// token.
 const TOKEN_STEP: u32 = 1_000_003;
 
 /// The deliveries whose leases were valid, by row, number and job.

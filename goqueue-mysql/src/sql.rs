@@ -17,7 +17,8 @@ macro_rules! sql {
     ($name:literal, $prefix:expr $(, $slot:ident = $value:expr)* $(,)?) => {
         $crate::sql::without_comments(format!(
             concat!(
-                // Prints nothing. `format!` refuses unused arguments, and not every statement uses `now` and `prefix`.
+                // Prints nothing. `format!` refuses unused arguments, and not every statement uses
+                // `now` and `prefix`.
                 "{now:.0}{prefix:.0}",
                 include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/", $name, ".sql")),
             ),
@@ -39,7 +40,8 @@ pub(crate) const MARK: &str =
     "SAVEPOINT goqueue_enqueue;\nROLLBACK TO SAVEPOINT goqueue_enqueue;\n";
 pub(crate) const BACK_TO_MARK: &str = "ROLLBACK TO SAVEPOINT goqueue_enqueue;\n";
 
-/// Removes the comment lines at the beginning of a file, and the carriage returns of a checkout with CRLF.
+/// Removes the comment lines at the beginning of a file, and the carriage returns of a checkout
+/// with CRLF.
 pub(crate) fn without_comments(mut text: String) -> String {
     if text.contains('\r') {
         text = text.replace('\r', "");

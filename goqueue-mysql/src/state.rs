@@ -129,7 +129,8 @@ impl Shared {
             Ok((row::get::<u64>(row, "version")?, is_live))
         })?;
 
-        // Compare the stored versions. The number of changed rows does not show success, since a repeated write changes nothing.
+        // Compare the stored versions. The number of changed rows does not show success, since a
+        // repeated write changes nothing.
         let outcome = |write: &RecordWrite| {
             let stored = stored.get(&bytes(&write.key));
             let is_done = match (&write.record, write.condition) {

@@ -82,7 +82,8 @@ impl Shared {
         Ok(outcomes)
     }
 
-    /// Inserts a record in the caller's transaction. Has no timeout, since it waits for another transaction with the key for as long as the server lets it.
+    /// Inserts a record in the caller's transaction. Has no timeout, since it waits for another
+    /// transaction with the key for as long as the server lets it.
     pub(crate) async fn insert_record_in(
         &self,
         connection: &mut Connection<'_>,
@@ -95,7 +96,8 @@ impl Shared {
         let [expires_at, wakes_at] = lifetime.times().map(crate::state::time);
 
         let mut message = Message::new();
-        // `MARK` fails if the server has rolled the transaction back. Without this check, the record would be committed by itself.
+        // `MARK` fails if the server has rolled the transaction back. Without this check, the
+        // record would be committed by itself.
         if matches!(connection, Connection::Native(_)) {
             message.add(MARK);
         }
@@ -117,7 +119,8 @@ impl Shared {
             id = id
         ));
 
-        // Compare the stored version, since clients other than sqlx do not report the number of changed rows.
+        // Compare the stored version, since clients other than sqlx do not report the number of
+        // changed rows.
         match &self
             .run_in(connection, message)
             .await
@@ -232,7 +235,8 @@ impl Shared {
             ordering::join_numbered(message, prefix, some);
         }
 
-        // Take the unique keys last, so that a commit after an interrupted call never leaves a key without its job.
+        // Take the unique keys last, so that a commit after an interrupted call never leaves a key
+        // without its job.
         let keyed = Vec::from_iter(jobs.iter().copied().filter(|job| job.unique.is_some()));
         for some in fixed(&keyed, is_prepared) {
             unique::take_free(message, prefix, some);

@@ -39,8 +39,8 @@ pub(crate) fn take(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Opt
 
 /// Adds the statement that takes the free keys of `jobs`, if they have keys, and returns its index.
 pub(crate) fn take_free(message: &mut Message, prefix: &str, jobs: &[&NewJob]) -> Option<usize> {
-    // Always lock the keys in the same order, to avoid deadlocks. The sort is stable: of two jobs with one key,
-    // the first gets it.
+    // Always lock the keys in the same order, to avoid deadlocks. The sort is stable: of two jobs
+    // with one key, the first gets it.
     let mut keyed: Vec<_> = jobs
         .iter()
         .filter_map(|job| Some((job, job.unique.as_ref()?)))

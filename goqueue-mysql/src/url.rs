@@ -51,7 +51,8 @@ pub(crate) fn parse(url: &DriverUrl) -> Result<MySqlConnectOptions, String> {
     Ok(match (ca, options.get_ssl_mode()) {
         (_, Disabled) | (None, Preferred | Required) => options,
         (None, _) => options.ssl_ca_from_pem(tls::system_roots()),
-        // Anyone can get a certificate from a public authority, so the host name has to be verified too.
+        // Anyone can get a certificate from a public authority, so the host name has to be verified
+        // too.
         (Some(ca), _) if ca.is_system() => options
             .ssl_mode(VerifyIdentity)
             .ssl_ca_from_pem(tls::system_roots()),
@@ -84,7 +85,8 @@ fn with_option(
         "socket" | "unixsocket" => options.socket(option.file()?),
         "user" => options.username(value),
         "password" => options.password(value),
-        // These options describe the program's sessions. The driver's own sessions always use utf8mb4 and UTC.
+        // These options describe the program's sessions. The driver's own sessions always use
+        // utf8mb4 and UTC.
         "charset" | "collation" | "timezone" | "statementcachecapacity" => options,
         _ if is_ca(option) => options,
         _ => {

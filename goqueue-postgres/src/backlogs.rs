@@ -19,7 +19,8 @@ const LARGE: usize = 400;
 pub(crate) struct Backlogs(Mutex<HashSet<QueueName>>);
 
 impl Backlogs {
-    /// Runs the statement that `claim` creates for a number of jobs and of bytes, and returns the jobs in the order of the queue.
+    /// Runs the statement that `claim` creates for a number of jobs and of bytes, and returns the
+    /// jobs in the order of the queue.
     pub(crate) async fn claim(
         &self,
         connections: &Connections,

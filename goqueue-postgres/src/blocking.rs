@@ -19,7 +19,8 @@ use crate::{
 
 const LIMIT: i64 = QuickStats::LIMIT.cast_signed();
 
-/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a place in the group (see `groups.rs`), and `-` the blocked jobs.
+/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a
+/// place in the group (see `groups.rs`), and `-` the blocked jobs.
 fn keys(queue: &QueueName, groups: &[GroupId], end: &str) -> Vec<String> {
     Vec::from_iter(groups.iter().map(|id| format!("{queue} {id}{end}")))
 }

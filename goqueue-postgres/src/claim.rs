@@ -1,11 +1,12 @@
 //! Claims jobs.
 //!
-//! A claim locks its rows with `SKIP LOCKED` in a materialized part of the statement, since a plain subquery may lock
-//! more rows than its limit.
+//! A claim locks its rows with `SKIP LOCKED` in a materialized part of the statement, since a plain
+//! subquery may lock more rows than its limit.
 //!
-//! Finished jobs leave index entries behind, which a scan has to pass. So a released or unblocked job moves the scan
-//! start back only to its own position, not to the front. For the same reason, the search for the next due job looks no
-//! further ahead than the next poll: each finished job has left an entry at the end of its lease.
+//! Finished jobs leave index entries behind, which a scan has to pass. So a released or unblocked
+//! job moves the scan start back only to its own position, not to the front. For the same reason,
+//! the search for the next due job looks no further ahead than the next poll: each finished job has
+//! left an entry at the end of its lease.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -31,7 +32,8 @@ const RETRY: Duration = Duration::from_millis(10);
 /// A worker that has had no job for this long first asks when the next one is ready.
 const IDLE: Duration = Duration::from_millis(100);
 
-/// How often to try to block a job while the one before it is being deleted. The pauses double from 1 ms.
+/// How often to try to block a job while the one before it is being deleted. The pauses double from
+/// 1 ms.
 const KEY_TRIES: u32 = 7;
 
 /// The contents of a lease token.
@@ -82,8 +84,8 @@ impl PostgresDriver {
             self.listen();
         }
 
-        // Both queries must start at the same place: the first one may find a job that the second one
-        // would otherwise pass.
+        // Both queries must start at the same place: the first one may find a job that the second
+        // one would otherwise pass.
         let begin = |from: &QueueShare| self.scan_starts().begin(&from.queue);
         let scans: Vec<_> = queues.iter().map(begin).collect();
         let is_idle = request.idle >= IDLE;
@@ -193,7 +195,8 @@ impl PostgresDriver {
         next.collect()
     }
 
-    /// Claims from one queue: leases its first rows, moves the scan start, and takes back the jobs that their ordering key or their group keeps from running.
+    /// Claims from one queue: leases its first rows, moves the scan start, and takes back the jobs
+    /// that their ordering key or their group keeps from running.
     async fn claim_from(
         &self,
         from: &QueueShare,
@@ -260,7 +263,8 @@ impl PostgresDriver {
         })
     }
 
-    /// Leases the first ready jobs from the start of the scan, and returns them in the order of the queue.
+    /// Leases the first ready jobs from the start of the scan, and returns them in the order of the
+    /// queue.
     async fn lease_rows(
         &self,
         from: &QueueShare,
@@ -298,7 +302,8 @@ impl PostgresDriver {
         let scan = starts.begin(&from.queue);
         let mut claim = self.claim_from(from, scan, request).await?;
 
-        // Released and unblocked jobs may be before the scan start, and must not yield to lower priorities.
+        // Released and unblocked jobs may be before the scan start, and must not yield to lower
+        // priorities.
         if !claim.has_more && scan.start().is_some() {
             starts.reset([&from.queue]);
             claim.has_more = true;
@@ -308,7 +313,8 @@ impl PostgresDriver {
 
     /// Gives the claimed jobs their ordering keys, and returns the jobs that did not get theirs.
     ///
-    /// This is the only stage of a claim that sleeps, for 63 ms at most. A job cannot be marked as blocked while the one before it is being deleted, since that deletion would not unblock it.
+    /// This is the only stage of a claim that sleeps, for 63 ms at most. A job cannot be marked as
+    /// blocked while the one before it is being deleted, since that deletion would not unblock it.
     /// The job stays leased between the tries, and so keeps its place in the queue.
     async fn take_keys_with_retries(&self, jobs: &[Claimed], token: i64) -> Result<Blocked> {
         let without_key = jobs.iter().filter(|job| job.is_ordered && !job.has_key);
@@ -383,7 +389,8 @@ fn until(seconds: f64, longest: Duration) -> Duration {
     Duration::try_from_secs_f64(seconds.max(0.0)).map_or(longest, |time| time.min(longest))
 }
 
-/// Returns whether the bound on bytes may have left out ready jobs. A large claim runs as two statements, each with half of the bytes, so that can happen from half the bound on.
+/// Returns whether the bound on bytes may have left out ready jobs. A large claim runs as two
+/// statements, each with half of the bytes, so that can happen from half the bound on.
 fn may_be_cut_by_size(jobs: &[Claimed], from: &QueueShare, request: &ClaimRequest) -> bool {
     let max_bytes = request.max_bytes.unwrap_or(usize::MAX);
     let bytes: usize = jobs.iter().map(|job| job.body.len()).sum();

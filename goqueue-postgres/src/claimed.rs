@@ -29,7 +29,8 @@ pub(crate) struct Claimed {
 }
 
 impl Claimed {
-    /// Reads the columns by their positions, since a lookup by name would take longer than the rest.
+    /// Reads the columns by their positions, since a lookup by name would take longer than the
+    /// rest.
     pub(crate) fn of(row: &PgRow) -> Result<Self> {
         let read = || {
             let body: &[u8] = row.try_get(6)?;

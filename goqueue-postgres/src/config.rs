@@ -24,25 +24,27 @@ use crate::{
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct PostgresConfig {
-    /// Creates and updates the tables when a program connects. If it is off, connecting to outdated tables fails until
-    /// you run `goqueue migrate` or call [`migrate`](goqueue_core::driver::migrate). Default: `true`.
+    /// Creates and updates the tables when a program connects. If it is off, connecting to outdated
+    /// tables fails until you run `goqueue migrate` or call
+    /// [`migrate`](goqueue_core::driver::migrate). Default: `true`.
     pub auto_migrate: bool,
-    /// The schema of the tables: 1 to 63 ASCII letters, digits, `_` or `-`. Migrating creates it. Without it, goqueue
-    /// uses the first schema of the user's `search_path` that has the tables, or else the first one. Default: by the
-    /// `search_path`.
+    /// The schema of the tables: 1 to 63 ASCII letters, digits, `_` or `-`. Migrating creates it.
+    /// Without it, goqueue uses the first schema of the user's `search_path` that has the tables,
+    /// or else the first one. Default: by the `search_path`.
     pub schema: Option<String>,
-    /// The size of the connection pool: 1 to 10,000. A process may open up to two more: one for notifications if it
-    /// runs a worker, and one while it waits for results. Default: `10`.
+    /// The size of the connection pool: 1 to 10,000. A process may open up to two more: one for
+    /// notifications if it runs a worker, and one while it waits for results. Default: `10`.
     pub max_connections: u32,
-    /// How often an idle worker polls: 10 ms to 1 minute. Notifications wake it earlier, also for jobs that were
-    /// enqueued in a transaction. Default: `"500ms"`.
+    /// How often an idle worker polls: 10 ms to 1 minute. Notifications wake it earlier, also for
+    /// jobs that were enqueued in a transaction. Default: `"500ms"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
-    /// How long a call waits for a free connection, or for a new one to open: at least 100 ms. Default: `"5s"`.
+    /// How long a call waits for a free connection, or for a new one to open: at least 100 ms.
+    /// Default: `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub acquire_timeout: Duration,
-    /// How long a call waits for the server's response before it drops the connection: at least 100 ms.
-    /// Default: `"20s"`.
+    /// How long a call waits for the server's response before it drops the connection: at least 100
+    /// ms. Default: `"20s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub answer_timeout: Duration,
     /// How long an unused connection stays open: at least 100 ms. Default: `"1m"`.
@@ -51,13 +53,15 @@ pub struct PostgresConfig {
     /// How long a connection is used before it is replaced: at least 100 ms. Default: `"30m"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_lifetime: Duration,
-    /// Set it if the URL leads to a pooler in transaction mode, such as PgBouncer. Default: `false`.
+    /// Set it if the URL leads to a pooler in transaction mode, such as PgBouncer. Default:
+    /// `false`.
     pub pooler: bool,
-    /// The URL of the server behind a pooler, for notifications. Without it, workers behind a pooler only poll.
-    /// Default: none.
+    /// The URL of the server behind a pooler, for notifications. Without it, workers behind a
+    /// pooler only poll. Default: none.
     #[serde(deserialize_with = "deserialize_url")]
     pub listen_url: Option<DriverUrl>,
-    /// A file with the password, which replaces that of the URL. It is read for each new connection. Default: none.
+    /// A file with the password, which replaces that of the URL. It is read for each new
+    /// connection. Default: none.
     pub password_file: Option<PathBuf>,
 }
 
@@ -85,8 +89,8 @@ impl Default for PostgresConfig {
 }
 
 impl PostgresConfig {
-    /// Returns how long a statement waits for a lock, in milliseconds. Without a limit, calls that wait
-    /// for an open transaction would occupy all connections.
+    /// Returns how long a statement waits for a lock, in milliseconds. Without a limit, calls that
+    /// wait for an open transaction would occupy all connections.
     pub(crate) fn lock_timeout(&self) -> u128 {
         self.acquire_timeout.as_millis().clamp(5_000, 3_600_000)
     }

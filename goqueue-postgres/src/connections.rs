@@ -114,7 +114,8 @@ impl Connections {
         rows.map_err(|fault| fault.during(operation))
     }
 
-    /// Like [`rows`](Self::rows), but returns no rows if the statement has timed out waiting for a lock.
+    /// Like [`rows`](Self::rows), but returns no rows if the statement has timed out waiting for a
+    /// lock.
     pub(crate) async fn rows_unless_locked(
         &self,
         operation: &'static str,
@@ -127,9 +128,12 @@ impl Connections {
         }
     }
 
-    /// Runs a statement that may wait for the keys of an open transaction. `query` gets the lock timeout that replaces the session's.
+    /// Runs a statement that may wait for the keys of an open transaction. `query` gets the lock
+    /// timeout that replaces the session's.
     ///
-    /// A call waits on the server only if it has the permits of its keys (`KeyPermits`) and a permit of the pool. A call without them first tries without waiting: most keys are not locked, and calls that queued for the permits of one key would each take a round trip.
+    /// A call waits on the server only if it has the permits of its keys (`KeyPermits`) and a
+    /// permit of the pool. A call without them first tries without waiting: most keys are not
+    /// locked, and calls that queued for the permits of one key would each take a round trip.
     pub(crate) async fn rows_taking_keys(
         &self,
         keys: BTreeSet<RowKey>,
@@ -157,7 +161,8 @@ impl Connections {
         }
     }
 
-    /// Runs a statement. Retries after a conflict, and once with a new login if the server denies access.
+    /// Runs a statement. Retries after a conflict, and once with a new login if the server denies
+    /// access.
     async fn run_until_decided(&self, query: impl Fn() -> Query) -> Result<Vec<PgRow>, Fault> {
         let mut conflicts = 0;
         let mut was_denied = false;
@@ -173,8 +178,8 @@ impl Connections {
         }
     }
 
-    /// Returns whether a statement may have to wait for a connection. A pooler may have given all of its connections to the program's
-    /// transactions, which the driver cannot see.
+    /// Returns whether a statement may have to wait for a connection. A pooler may have given all
+    /// of its connections to the program's transactions, which the driver cannot see.
     pub(crate) fn may_lack_connection(&self) -> bool {
         self.servers.is_pooled() || self.pool.is_exhausted()
     }
@@ -222,7 +227,8 @@ impl Connections {
 
             match &rows {
                 Ok(_) => tx.commit().await?,
-                // Dropping the transaction would only roll back at the next use, and occupy a connection of the server until then.
+                // Dropping the transaction would only roll back at the next use, and occupy a
+                // connection of the server until then.
                 Err(_) => drop(tx.rollback().await),
             }
             rows

@@ -176,8 +176,8 @@ async fn writes(
     }
 }
 
-/// Compares the lease with the response timeout. Leases are extended after a quarter of their duration. One slow response must not cost the
-/// lease.
+/// Compares the lease with the response timeout. Leases are extended after a quarter of their
+/// duration. One slow response must not cost the lease.
 fn lease(config: &Config, settings: &PostgresConfig) -> Finding {
     const CHECK: &str = "lease against timeout";
 
@@ -388,7 +388,8 @@ fn unix_time() -> f64 {
     since.unwrap_or_default().as_secs_f64()
 }
 
-/// Warns about `verify-ca`: sqlx trusts the public authorities in addition to the authority in the CA file.
+/// Warns about `verify-ca`: sqlx trusts the public authorities in addition to the authority in the
+/// CA file.
 fn unverified_name() -> Finding {
     Finding::warning(
         "TLS",

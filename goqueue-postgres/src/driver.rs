@@ -141,11 +141,12 @@ impl PostgresDriver {
 
     /// Connects to the server and database of an existing pool, with the same options.
     ///
-    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place of `config.driver`, and a warning is logged
-    /// if that names another database.
+    /// [`Queue::new`](goqueue_core::Queue::new) applies all of `config`. The pool takes the place
+    /// of `config.driver`, and a warning is logged if that names another database.
     ///
-    /// The driver opens its own connections, up to `postgres.max_connections`, each with the options that the pool has then. It does
-    /// not call the pool's `after_connect`, but uses the schema that the pool's connections use, unless `postgres.schema` is set.
+    /// The driver opens its own connections, up to `postgres.max_connections`, each with the
+    /// options that the pool has then. It does not call the pool's `after_connect`, but uses the
+    /// schema that the pool's connections use, unless `postgres.schema` is set.
     ///
     /// # Errors
     /// As for [`connect`](Self::connect).
@@ -228,7 +229,8 @@ impl PostgresDriver {
         self.0.retention
     }
 
-    /// Wakes the workers of all processes that wait for jobs of these queues, even if this process exits right afterwards.
+    /// Wakes the workers of all processes that wait for jobs of these queues, even if this process
+    /// exits right afterwards.
     pub(crate) fn wake<'a>(
         &self,
         queues: impl IntoIterator<Item = &'a QueueName>,
@@ -247,7 +249,8 @@ impl PostgresDriver {
         }
     }
 
-    /// Like `wake`, but notifies in the background. Workers use this, since they can run the jobs themselves if the notification is not sent.
+    /// Like `wake`, but notifies in the background. Workers use this, since they can run the jobs
+    /// themselves if the notification is not sent.
     pub(crate) fn wake_soon<'a>(&self, queues: impl IntoIterator<Item = &'a QueueName> + Clone) {
         self.0.dispatcher.wake(queues.clone());
         self.notify_soon(queues);

@@ -8,7 +8,8 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::{driver::NAME, sequences};
 
-/// Parts of the internal errors with which Supavisor and Neon's proxy report that they are full, or have no server.
+/// Parts of the internal errors with which Supavisor and Neon's proxy report that they are full, or
+/// have no server.
 const NO_BACKEND: [&str; 6] = [
     "max client",
     "too many clients",
@@ -102,8 +103,8 @@ impl Fault {
         self.code() == Some("55P03")
     }
 
-    /// Returns whether the user may have lost its privileges, or been dropped. Without privileges on a schema, its tables and
-    /// functions seem not to exist.
+    /// Returns whether the user may have lost its privileges, or been dropped. Without privileges
+    /// on a schema, its tables and functions seem not to exist.
     pub(crate) fn is_denial(&self) -> bool {
         matches!(
             self.code(),

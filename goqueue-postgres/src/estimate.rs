@@ -1,7 +1,7 @@
 //! Counts small backlogs, and estimates large ones from a sample of the table.
 //!
-//! A table of counters would add writes to every job, and the planner's statistics are out of date just when a backlog
-//! grows.
+//! A table of counters would add writes to every job, and the planner's statistics are out of date
+//! just when a backlog grows.
 
 use goqueue_core::{
     QueueName, Result,
@@ -18,7 +18,8 @@ use crate::{
 const PAGES: i64 = 1_000;
 
 impl PostgresDriver {
-    /// Counts or estimates the jobs of a queue. Returns `None` if the caller has to count all of them.
+    /// Counts or estimates the jobs of a queue. Returns `None` if the caller has to count all of
+    /// them.
     pub(crate) async fn estimate(&self, queue: &QueueName) -> Result<Option<QuickStats>> {
         let read = |statement, limit: i64| {
             let query = move || rare(statement).bind(queue.as_str()).bind(limit);

@@ -1,7 +1,8 @@
-//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run. `0006_routes.sql` has the storage and the rules.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a
+//! job with a place may run. `0006_routes.sql` has the storage and the rules.
 //!
-//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
-//! job ready, and the limit of the group still holds.
+//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So
+//! any code may make a job ready, and the limit of the group still holds.
 
 use goqueue_core::{
     QueueName, Result,
@@ -38,7 +39,8 @@ impl PostgresDriver {
         }
     }
 
-    /// Takes back the claimed jobs that have no place in their groups, and returns their row numbers.
+    /// Takes back the claimed jobs that have no place in their groups, and returns their row
+    /// numbers.
     pub(crate) async fn join_claimed(
         &self,
         queue: &QueueName,
@@ -68,7 +70,8 @@ impl PostgresDriver {
         match self.connections().rows("claim", join).await {
             Ok(_) => self.scan_starts().reset([queue]),
             Err(error) if seqs.len() == jobs.len() => return Err(error),
-            // The other jobs of the claim are leased, so they have to be delivered despite the error.
+            // The other jobs of the claim are leased, so they have to be delivered despite the
+            // error.
             Err(error) => {
                 tracing::warn!(%error, "failed to add jobs to their groups; they run when their leases expire");
             }

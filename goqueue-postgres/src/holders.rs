@@ -1,6 +1,8 @@
 //! Finds the holders of the unique keys of duplicates, and raises their priorities.
 //!
-//! The *holder* of a unique key is the job that has it. A transaction *pins* a holder with a row lock, so that the holder does not start before the transaction ends. An *extra job* is stored without its unique key; see `NewJob::to_extra`.
+//! The *holder* of a unique key is the job that has it. A transaction *pins* a holder with a row
+//! lock, so that the holder does not start before the transaction ends. An *extra job* is stored
+//! without its unique key; see `NewJob::to_extra`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +20,8 @@ use crate::{
 
 /// How long the caller's transaction waits for a statement on a connection of the driver.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Replaces `PATIENCE` if the pool or a pooler may have no free connection until the caller's transaction ends.
+/// Replaces `PATIENCE` if the pool or a pooler may have no free connection until the caller's
+/// transaction ends.
 const SHORT_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Returns the queues and the unique keys as parameters.
@@ -29,7 +32,8 @@ pub(crate) fn keys<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
     ]
 }
 
-/// Returns the holder of each job's unique key. In the caller's transaction, also pins the holders that are waiting.
+/// Returns the holder of each job's unique key. In the caller's transaction, also pins the holders
+/// that are waiting.
 pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Vec<Option<JobId>>> {
     if jobs.is_empty() {
         return Ok(Vec::new());
@@ -49,8 +53,8 @@ pub(crate) async fn find(runner: &mut Runner<'_>, jobs: &[&NewJob]) -> Result<Ve
     read_and_raise(runner, jobs, &rows).await
 }
 
-/// Returns whether a worker has claimed the holder of one of these keys, which the caller's snapshot may not show. Without a free
-/// connection to check this, returns `false`.
+/// Returns whether a worker has claimed the holder of one of these keys, which the caller's
+/// snapshot may not show. Without a free connection to check this, returns `false`.
 pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&NewJob]) -> bool {
     let Some(own) = outside.filter(|_| !jobs.is_empty()) else {
         return false;
@@ -75,7 +79,8 @@ pub(crate) fn id_in(row: &str) -> Option<JobId> {
     row.split(' ').next()?.parse().ok()
 }
 
-/// Parses the holder from each job's row. If a job has a higher priority than its holder, raises the holder to that priority.
+/// Parses the holder from each job's row. If a job has a higher priority than its holder, raises
+/// the holder to that priority.
 pub(crate) async fn read_and_raise(
     runner: &mut Runner<'_>,
     jobs: &[&NewJob],
@@ -111,7 +116,8 @@ pub(crate) async fn read_and_raise(
     Ok(rows.iter().map(|row| id_in(row)).collect())
 }
 
-/// Raises the jobs behind which urgent jobs with `unique_until_started` wait: the holder of the key, and its extra jobs.
+/// Raises the jobs behind which urgent jobs with `unique_until_started` wait: the holder of the
+/// key, and its extra jobs.
 pub(crate) async fn raise_predecessors(runner: &mut Runner<'_>, jobs: &[NewJob]) {
     let mut urgent = Vec::from_iter(jobs);
     urgent.retain(|job| {
@@ -123,10 +129,12 @@ pub(crate) async fn raise_predecessors(runner: &mut Runner<'_>, jobs: &[NewJob])
     }
 }
 
-/// Raises the committed jobs with the unique keys of these jobs, on a connection of the driver. An update in the caller's transaction
-/// would lock a job, and so block the call that acknowledges its predecessor.
+/// Raises the committed jobs with the unique keys of these jobs, on a connection of the driver. An
+/// update in the caller's transaction would lock a job, and so block the call that acknowledges its
+/// predecessor.
 ///
-/// The caller only waits for this if a connection is certain to be free. A pooler may have none left until that transaction ends.
+/// The caller only waits for this if a connection is certain to be free. A pooler may have none
+/// left until that transaction ends.
 async fn raise(runner: &mut Runner<'_>, jobs: &[&NewJob], to: Priority) {
     let Some(own) = runner.outside() else {
         return Box::pin(raise_committed(runner, jobs, to)).await;

@@ -1,7 +1,9 @@
-//! Builds indexes on large tables that are in use. The indexes find jobs by id, group and priority, and list records.
+//! Builds indexes on large tables that are in use. The indexes find jobs by id, group and priority,
+//! and list records.
 //!
-//! Such a build waits for all older transactions, which may take hours. Every statement works without the
-//! indexes, so only `migrate` waits. An interrupted build leaves an invalid index, which the next build replaces.
+//! Such a build waits for all older transactions, which may take hours. Every statement works
+//! without the indexes, so only `migrate` waits. An interrupted build leaves an invalid index,
+//! which the next build replaces.
 
 use std::time::Duration;
 
@@ -93,7 +95,8 @@ pub(crate) async fn build(
     connection: &mut PgConnection,
     settings: &PostgresConfig,
 ) -> Result<(), Fault> {
-    // Waiting for the lock in a statement would be a deadlock: the other build waits for that statement.
+    // Waiting for the lock in a statement would be a deadlock: the other build waits for that
+    // statement.
     while !exists(connection, settings).await? && !try_build(connection, settings).await? {
         sleep(POLL).await;
     }
@@ -105,7 +108,8 @@ async fn try_build(
     connection: &mut PgConnection,
     settings: &PostgresConfig,
 ) -> Result<bool, Fault> {
-    // The advisory lock below belongs to a session, so it would stay with one of the pooler's connections.
+    // The advisory lock below belongs to a session, so it would stay with one of the pooler's
+    // connections.
     if settings.pooler {
         tracing::warn!("{MISSING}; {FIX}");
         return Ok(true);

@@ -23,7 +23,8 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a
+/// range of the index.
 const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";
@@ -238,7 +239,8 @@ impl PostgresDriver {
         Ok(Removal::Removed(body.into()))
     }
 
-    /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once `answer_timeout` has passed.
+    /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once
+    /// `answer_timeout` has passed.
     pub(crate) async fn pause_if_locked(
         &self,
         operation: &'static str,
@@ -265,7 +267,8 @@ impl PostgresDriver {
         Ok(true)
     }
 
-    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window` scheduled jobs.
+    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
+    /// scheduled jobs.
     async fn jobs_page(
         &self,
         queue: &QueueName,

@@ -1,8 +1,9 @@
 //! The PostgreSQL driver of goqueue: jobs in the same database as your own data.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `postgres` and a URL such as
-//! `postgres://user@localhost/shop`. It can enqueue in your own [transaction](goqueue_core::transaction);
-//! [`PostgresDeadLetters`] stores the dead letters of any driver.
+//! `postgres://user@localhost/shop`. It can enqueue in your own
+//! [transaction](goqueue_core::transaction); [`PostgresDeadLetters`] stores the dead letters of any
+//! driver.
 //!
 //! ```no_run
 //! # use goqueue_core::{Config, Queue, Result};

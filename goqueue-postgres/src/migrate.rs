@@ -18,8 +18,8 @@ use crate::{
     session::{self, Scope},
 };
 
-/// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older programs
-/// cannot use the tables any more. From the third on, each must be safe to run twice: see
+/// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older
+/// programs cannot use the tables any more. From the third on, each must be safe to run twice: see
 /// `restore_version.sql`.
 const MIGRATIONS: [&str; 9] = [
     include_str!("../migrations/0001_jobs.sql"),
@@ -36,11 +36,13 @@ const MIGRATIONS: [&str; 9] = [
 /// The schema version of this release.
 pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
 
-/// How often a migration tries to lock a table that is in use, and the pause between tries, in which other statements can use the table.
+/// How often a migration tries to lock a table that is in use, and the pause between tries, in
+/// which other statements can use the table.
 const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
-/// The condition under which migration 8 builds an optional index itself. That needs a lock on the records, which
-/// overlapping transactions may never leave free. So only the first try builds it, and later ones leave it to `id_index`.
+/// The condition under which migration 8 builds an optional index itself. That needs a lock on the
+/// records, which overlapping transactions may never leave free. So only the first try builds it,
+/// and later ones leave it to `id_index`.
 const HAS_FEW_RECORDS: &str = "pg_relation_size('goqueue_records') < 1000000";
 
 /// Why existing tables have no version.
@@ -76,7 +78,8 @@ pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
     })
 }
 
-/// Returns the migrations after the version `from` as one statement, which is atomic whether or not a tool opens a transaction.
+/// Returns the migrations after the version `from` as one statement, which is atomic whether or not
+/// a tool opens a transaction.
 pub(crate) fn migration_sql(config: &Config, from: u32) -> Result<String> {
     let mut sql = format!(
         "-- The tables of goqueue, at schema version {VERSION}.\n\
@@ -141,7 +144,8 @@ pub(crate) async fn prepare(
     prepare.await.map_err(|fault| fault.during("connect"))
 }
 
-/// Refuses servers on which the driver does not work. Otherwise returns the server's name, with a warning if the server is untested.
+/// Refuses servers on which the driver does not work. Otherwise returns the server's name, with a
+/// warning if the server is untested.
 pub(crate) async fn check_server(
     connection: &mut PgConnection,
 ) -> Result<(String, Option<String>), Fault> {
@@ -229,7 +233,8 @@ async fn migrate(connection: &mut PgConnection, settings: &PostgresConfig) -> Re
                 tracing::warn!(
                     "the migration waits for an open transaction that uses the tables of goqueue"
                 );
-                // sqlx sends the rollback of the dropped transaction only at the next use of the connection.
+                // sqlx sends the rollback of the dropped transaction only at the next use of the
+                // connection.
                 connection.ping().await?;
                 sleep(pause).await;
             }
@@ -245,8 +250,8 @@ async fn migrate_once(
     settings: &PostgresConfig,
     is_first_try: bool,
 ) -> Result<i32, Fault> {
-    // A stricter default isolation level could hide what another program created while this one waited
-    // for the lock. Poolers do not accept the driver's session settings.
+    // A stricter default isolation level could hide what another program created while this one
+    // waited for the lock. Poolers do not accept the driver's session settings.
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
     let mut tx = connection.begin_with(begin).await?;
 

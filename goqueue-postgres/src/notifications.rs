@@ -1,17 +1,20 @@
 //! Wakes the workers of other processes with NOTIFY.
 //!
 //! A transaction with a NOTIFY holds a lock of the whole server during its commit, so the driver
-//! notifies after it has stored jobs, and one notification stands for all changes of the last 10 ms.
-//! For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost: workers
-//! poll as well.
+//! notifies after it has stored jobs, and one notification stands for all changes of the last 10
+//! ms. For other transactions, the trigger `goqueue_notify` does it. Notifications may get lost:
+//! workers poll as well.
 //!
-//! A process may exit before it has sent that notification. So the first two calls for a queue within a second notify before they return. The second call also asks workers with a long `idle_poll` to poll once more, which covers the calls that follow.
+//! A process may exit before it has sent that notification. So the first two calls for a queue
+//! within a second notify before they return. The second call also asks workers with a long
+//! `idle_poll` to poll once more, which covers the calls that follow.
 //!
-//! The trigger is needed because the driver does not see the program's transactions commit. The trigger notifies in at most two of them
-//! at a time, so that the others do not wait for the lock.
+//! The trigger is needed because the driver does not see the program's transactions commit. The
+//! trigger notifies in at most two of them at a time, so that the others do not wait for the lock.
 //!
-//! What workers announce to each other goes through a second channel, which is named after the oid of the jobs table.
-//! Programs that find their tables by the search path could not tell otherwise whether they share them.
+//! What workers announce to each other goes through a second channel, which is named after the oid
+//! of the jobs table. Programs that find their tables by the search path could not tell otherwise
+//! whether they share them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,9 +49,11 @@ const CHANNEL: &str = "goqueue";
 const INTERVAL: Duration = Duration::from_millis(10);
 /// The longest text that the server accepts, in bytes.
 const MAX_TEXT: usize = 7_999;
-/// How often a silent connection is checked, unless workers poll less often. Also the timeout of the check.
+/// How often a silent connection is checked, unless workers poll less often. Also the timeout of
+/// the check.
 const CHECK: Duration = Duration::from_secs(10);
-/// Separates the queues from their schema. Programs that do not know this separator ignore the schema as an invalid queue name.
+/// Separates the queues from their schema. Programs that do not know this separator ignore the
+/// schema as an invalid queue name.
 const IN_SCHEMA: &str = " @";
 
 /// Stands for the queues of transactions that are committing and do not notify.
@@ -59,7 +64,8 @@ const FOLLOW_UPS: [u32; 3] = [1, 4, 16];
 /// Asks workers to poll once more after [`ONCE_MORE_AFTER`]. A queue cannot have this name.
 const ONCE_MORE: &str = "+";
 const ONCE_MORE_AFTER: Duration = Duration::from_secs(1);
-/// For how long after `ONCE_MORE` later calls may rely on the additional poll, and notify in the background.
+/// For how long after `ONCE_MORE` later calls may rely on the additional poll, and notify in the
+/// background.
 const COVERED: Duration = Duration::from_millis(500);
 
 /// The queues that other processes have to be told about.
@@ -213,8 +219,9 @@ impl Listener {
 
     /// Forwards notifications until the connection fails.
     ///
-    /// `LISTEN` also succeeds where nothing will arrive: behind a pooler in transaction mode, or in another database. So
-    /// before workers rely on it for a long `idle_poll`, a probe has to arrive from another connection.
+    /// `LISTEN` also succeeds where nothing will arrive: behind a pooler in transaction mode, or in
+    /// another database. So before workers rely on it for a long `idle_poll`, a probe has to arrive
+    /// from another connection.
     async fn forward(&self, listener: &mut PgListener, follow_ups: [&Notify; 2]) -> sqlx::Error {
         let silence = self.idle_poll.unwrap_or(self.poll_interval).max(CHECK);
         let probe = JobId::new().to_string();
@@ -299,7 +306,8 @@ impl Listener {
     }
 }
 
-/// The runtime of the listener may end while workers wait on another runtime. These workers then poll as usual.
+/// The runtime of the listener may end while workers wait on another runtime. These workers then
+/// poll as usual.
 impl Drop for Listener {
     fn drop(&mut self) {
         self.set_listening(false);

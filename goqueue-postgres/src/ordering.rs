@@ -14,8 +14,8 @@ pub(crate) fn applies_to(jobs: &[NewJob]) -> bool {
     jobs.iter().any(|job| job.ordering_key.is_some()) && jobs.iter().all(|job| job.unique.is_none())
 }
 
-/// Stores jobs in order, and blocks those that have to wait. Not for the caller's transaction, whose
-/// locks would keep earlier jobs from ending.
+/// Stores jobs in order, and blocks those that have to wait. Not for the caller's transaction,
+/// whose locks would keep earlier jobs from ending.
 pub(crate) async fn push(connections: &Connections, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     let insert = || {
         let mut keys = HashSet::new();

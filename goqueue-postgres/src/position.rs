@@ -8,12 +8,14 @@ use crate::claimed::Claimed;
 const INSERT_TIME: f64 = 0.1;
 /// More than the error of converting a time, in seconds.
 const ROUNDING: f64 = 1e-5;
-/// Only jobs with a priority are this many seconds in the past, which is about ten years. See [`offset`](crate::routing::offset).
+/// Only jobs with a priority are this many seconds in the past, which is about ten years. See
+/// [`offset`](crate::routing::offset).
 const PRIORITY_AGE: f64 = 3e8;
 
 pub(crate) type Scan = goqueue_sql::Scan<ScanPosition>;
 
-/// A value of `visible_after`, by which a queue is ordered: seconds since the Unix epoch, by the server's clock.
+/// A value of `visible_after`, by which a queue is ordered: seconds since the Unix epoch, by the
+/// server's clock.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub(crate) struct ScanPosition(f64);
 
@@ -25,7 +27,8 @@ impl ScanPosition {
         scan.start().unwrap_or(Self::FRONT)
     }
 
-    /// Returns a position before the jobs that are due at this time, and before those whose INSERT was still running then.
+    /// Returns a position before the jobs that are due at this time, and before those whose INSERT
+    /// was still running then.
     pub(crate) fn before(time: f64) -> Self {
         Self(time - INSERT_TIME)
     }
@@ -43,8 +46,9 @@ impl ScanPosition {
         })
     }
 
-    /// Returns where to scan after a claim whose last job was due at `due`. In a backlog no INSERT of that time is still
-    /// running, so the next scan need not pass the entries that finished jobs have left before it.
+    /// Returns where to scan after a claim whose last job was due at `due`. In a backlog no INSERT
+    /// of that time is still running, so the next scan need not pass the entries that finished jobs
+    /// have left before it.
     pub(crate) fn after_claim(due: f64, now: f64) -> Self {
         if now - due < PRIORITY_AGE {
             Self((due - ROUNDING).min(now - INSERT_TIME))

@@ -1,7 +1,8 @@
 //! Stores jobs.
 //!
-//! A unique key may stay taken for a time after its job has ended. Such holds are checked after the new job is stored,
-//! and in a function, because a statement cannot see a hold that began after its snapshot.
+//! A unique key may stay taken for a time after its job has ended. Such holds are checked after the
+//! new job is stored, and in a function, because a statement cannot see a hold that began after its
+//! snapshot.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -81,8 +82,8 @@ pub(crate) async fn push_with(
     }
 }
 
-/// Stores jobs whose unique key is free, and finds the jobs that have the other keys. There is no outcome for a job whose
-/// key was freed in the meantime.
+/// Stores jobs whose unique key is free, and finds the jobs that have the other keys. There is no
+/// outcome for a job whose key was freed in the meantime.
 pub(crate) async fn push_or_find(
     runner: &mut Runner<'_>,
     jobs: Vec<&NewJob>,
@@ -190,7 +191,8 @@ pub(crate) fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
 }
 
 impl PostgresDriver {
-    /// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its queue are ready.
+    /// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its
+    /// queue are ready.
     pub(crate) async fn store_leased(
         &self,
         job: NewJob,

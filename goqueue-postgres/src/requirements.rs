@@ -4,7 +4,8 @@ use sqlx::{AssertSqlSafe, PgConnection, Row};
 
 use crate::{config::PostgresConfig, error::Fault, schema};
 
-/// Servers with the protocol of PostgreSQL on which jobs are unsafe: a part of their `version()`, their name, and why.
+/// Servers with the protocol of PostgreSQL on which jobs are unsafe: a part of their `version()`,
+/// their name, and why.
 const IMITATIONS: [(&str, &str, &str); 3] = [
     (
         "CockroachDB",

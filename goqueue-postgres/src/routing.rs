@@ -1,8 +1,8 @@
 //! Priorities, and the calls for debouncing.
 //!
-//! While a job with high or low priority is ready, it is stored with a time far in the past. So each priority has its
-//! own range of the index. Keys, counts and older workers see an ordinary ready job, and the plain claim serves a queue
-//! until two priorities compete.
+//! While a job with high or low priority is ready, it is stored with a time far in the past. So
+//! each priority has its own range of the index. Keys, counts and older workers see an ordinary
+//! ready job, and the plain claim serves a queue until two priorities compete.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -90,7 +90,8 @@ impl Routing for PostgresDriver {
         Ok(ids)
     }
 
-    /// Ignores `waits`: once a job is claimed or postponed, or has lost its key, no further transaction pins it (see `holders.rs`).
+    /// Ignores `waits`: once a job is claimed or postponed, or has lost its key, no further
+    /// transaction pins it (see `holders.rs`).
     async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
         let start = || {
             sqlx::query(sql!("start_holders"))

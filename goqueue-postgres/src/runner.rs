@@ -69,14 +69,16 @@ impl<'a> Runner<'a> {
         rows.iter().map(|row| column(row, "value")).collect()
     }
 
-    /// Like `values`, for a statement that may wait for the key of an open transaction. Adds the parameter with its lock timeout.
+    /// Like `values`, for a statement that may wait for the key of an open transaction. Adds the
+    /// parameter with its lock timeout.
     pub(crate) async fn values_taking_keys(
         &mut self,
         statement: &'static str,
         keys: BTreeSet<RowKey>,
         mut arrays: Vec<Array<'_>>,
     ) -> Result<Vec<String>> {
-        // The caller's transaction needs no permit: it waits on its own connection, and the calls that have the permits may be waiting for it.
+        // The caller's transaction needs no permit: it waits on its own connection, and the calls
+        // that have the permits may be waiting for it.
         let Self::Own(own) = self else {
             arrays.push(Array::Texts(Vec::new()));
             return self.values(statement, &arrays).await;

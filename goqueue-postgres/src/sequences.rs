@@ -1,8 +1,9 @@
-//! Advances sequences that are behind their tables, which happens because logical replication copies only rows. New jobs would otherwise sort before older
-//! ones, and block their ordering keys.
+//! Advances sequences that are behind their tables, which happens because logical replication
+//! copies only rows. New jobs would otherwise sort before older ones, and block their ordering
+//! keys.
 //!
-//! A running program may be switched to the copy, so each new connection checks the sequences. Behind a pooler, the connections
-//! outlast such a switch, so maintenance checks the sequences too.
+//! A running program may be switched to the copy, so each new connection checks the sequences.
+//! Behind a pooler, the connections outlast such a switch, so maintenance checks the sequences too.
 
 use sqlx::{AssertSqlSafe, PgConnection};
 

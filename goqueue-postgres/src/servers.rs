@@ -61,7 +61,8 @@ impl Servers {
         settings: &PostgresConfig,
     ) -> Result<Self, ConfigError> {
         let is_own = [NAME, "postgresql", "memory"].contains(&&*config.driver.scheme());
-        // If the configuration names another driver, its password callback belongs to another server.
+        // If the configuration names another driver, its password callback belongs to another
+        // server.
         let config = if is_own { config } else { &Config::default() };
 
         let password = config.password(NAME, settings.password_file.as_deref())?;
@@ -102,7 +103,8 @@ impl Servers {
         settings
     }
 
-    /// Returns whether a new connection may avoid this fault, because it may log in with other credentials.
+    /// Returns whether a new connection may avoid this fault, because it may log in with other
+    /// credentials.
     pub(crate) fn needs_new_login(&self, fault: &Fault) -> bool {
         fault.is_denial() && (self.0.pool.is_some() || self.0.credentials.password().is_some())
     }
@@ -115,7 +117,8 @@ impl Servers {
         self.0.hosts.all.len()
     }
 
-    /// Returns the options for a new connection to each host, with the current password and certificates.
+    /// Returns the options for a new connection to each host, with the current password and
+    /// certificates.
     pub(crate) async fn current(&self, wait: Duration) -> Result<Vec<PgConnectOptions>, Fault> {
         if self.verifies_only_ca() {
             tls::ensure_provider();
@@ -129,7 +132,8 @@ impl Servers {
         };
 
         let with_login = |options: PgConnectOptions| {
-            // Poolers refuse `extra_float_digits` as a startup parameter. `Session` sets it instead.
+            // Poolers refuse `extra_float_digits` as a startup parameter. `Session` sets it
+            // instead.
             let options = options.extra_float_digits(None);
             match &login {
                 None => options,
@@ -193,7 +197,8 @@ impl Servers {
         Ok(connection)
     }
 
-    /// Opens a connection that has the settings of the session, or else notes that there is a pooler.
+    /// Opens a connection that has the settings of the session, or else notes that there is a
+    /// pooler.
     async fn open(&self, host: &PgConnectOptions) -> sqlx::Result<PgConnection> {
         if self.is_pooled() {
             return host.connect().await;
@@ -225,8 +230,8 @@ fn hosts_of(pool: &PgPool) -> Hosts {
     }
 }
 
-/// Returns whether a login may succeed without `options`. Poolers report a protocol violation, an unsupported feature
-/// or an internal error, and other servers an unknown setting.
+/// Returns whether a login may succeed without `options`. Poolers report a protocol violation, an
+/// unsupported feature or an internal error, and other servers an unknown setting.
 fn refuses_options(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|error| error.code());
     matches!(code.as_deref(), Some("08P01" | "0A000" | "XX000" | "42704"))

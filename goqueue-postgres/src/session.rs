@@ -1,8 +1,9 @@
-//! The settings that the driver's statements need, whatever the defaults of the server, the database and the role.
+//! The settings that the driver's statements need, whatever the defaults of the server, the
+//! database and the role.
 //!
-//! They are sent as `options` when a connection opens, and then checked, since poolers drop or refuse them. A `SET` is
-//! no substitute: behind a pooler in transaction mode, it would change the sessions of other clients. So each
-//! transaction then has its own settings.
+//! They are sent as `options` when a connection opens, and then checked, since poolers drop or
+//! refuse them. A `SET` is no substitute: behind a pooler in transaction mode, it would change the
+//! sessions of other clients. So each transaction then has its own settings.
 
 use std::fmt::Write;
 
@@ -17,7 +18,8 @@ pub(crate) const FIX: &str = "set `postgres.pooler = true`, and `postgres.listen
 
 /// The settings that only apply to whole sessions.
 ///
-/// `enable_seqscan` is off, since a plan that was made while a table was empty would scan the whole table later. `idle_session_timeout` is off, since the pool closes idle connections by itself.
+/// `enable_seqscan` is off, since a plan that was made while a table was empty would scan the whole
+/// table later. `idle_session_timeout` is off, since the pool closes idle connections by itself.
 const OF_SESSIONS: [(&str, &str); 4] = [
     ("default_transaction_isolation", "read committed"),
     ("enable_seqscan", "off"),
@@ -25,7 +27,8 @@ const OF_SESSIONS: [(&str, &str); 4] = [
     ("idle_session_timeout", "0"),
 ];
 
-/// Ends the time limits of a role, for statements that may take long. `transaction_timeout` is new in version 17.
+/// Ends the time limits of a role, for statements that may take long. `transaction_timeout` is new
+/// in version 17.
 pub(crate) fn no_time_limits(scope: Scope) -> String {
     let is_local = matches!(scope, Scope::Transaction);
     format!(
@@ -55,13 +58,15 @@ impl Session {
         let mut settings = vec![
             // Compiling a plan takes longer than running it.
             ("jit", "off".into()),
-            // Until the statistics know of a backlog, each claim would otherwise read and sort all of it.
+            // Until the statistics know of a backlog, each claim would otherwise read and sort all
+            // of it.
             ("enable_bitmapscan", "off".into()),
             ("goqueue.notify", "off".into()),
             ("lock_timeout", config.lock_timeout().to_string()),
         ];
 
-        // The limit is long enough that the driver times out first. A shorter limit of the role would fail every large call.
+        // The limit is long enough that the driver times out first. A shorter limit of the role
+        // would fail every large call.
         let limit = config.answer_timeout.as_millis() * 2 + config.lock_timeout();
         for name in ["statement_timeout", "idle_in_transaction_session_timeout"] {
             let limit = limit.min(i32::MAX as u128).to_string();
@@ -107,7 +112,8 @@ impl Session {
         }))
     }
 
-    /// Refuses a connection that lacks an option of the URL, and so may lead to the jobs of another program.
+    /// Refuses a connection that lacks an option of the URL, and so may lead to the jobs of another
+    /// program.
     pub(crate) async fn check_url(&self, connection: &mut PgConnection) -> Result<(), Fault> {
         for (name, value) in &self.of_url {
             let show = sqlx::AssertSqlSafe(format!("SHOW {name}"));

@@ -17,8 +17,9 @@ use crate::{
     sql,
 };
 
-/// The number that is added to a token to replace it. `end_leases.sql` tells jobs apart by `seq # token`. The jobs of a claim share their token, so a
-/// change of its low bits would give two of them the same number.
+/// The number that is added to a token to replace it. `end_leases.sql` tells jobs apart by
+/// `seq # token`. The jobs of a claim share their token, so a change of its low bits would give two
+/// of them the same number.
 const TOKEN_STEP: i64 = 1 << 32;
 
 impl PostgresDriver {

@@ -1,7 +1,7 @@
 //! The text of the statements.
 //!
-//! A statement is a file in `sql/`. What several have in common is in `sql/parts/`, and is inserted into their slots, such
-//! as `{range}`, at compile time.
+//! A statement is a file in `sql/`. What several have in common is in `sql/parts/`, and is inserted
+//! into their slots, such as `{range}`, at compile time.
 //!
 //! A call without keys is one statement, which commits itself.
 
@@ -66,7 +66,8 @@ pub(crate) const TRY_KEYS: &str =
 pub(crate) const PUSH_IF_FREE: &str = sql!("push_if_free", try_key = sql!("parts/try_key"));
 
 pub(crate) const PUSH_UNIQUE: &str = sql!("push_unique", number = "", seq = "", order = "");
-/// Numbers the jobs in the order of the call, and inserts them in the order of their keys. So two calls cannot deadlock.
+/// Numbers the jobs in the order of the call, and inserts them in the order of their keys. So two
+/// calls cannot deadlock.
 pub(crate) const PUSH_BY_KEY: &str = sql!(
     "push_unique",
     number = sql!("parts/next_number", sequence = sql!("parts/sequence")),
@@ -128,14 +129,17 @@ pub(crate) const RUNS_WITH: &str = sql!("runs_with", head = RUN_HEAD);
 // How statements read the route of a job. `goqueue_core::job::Route` describes its bytes.
 /// The letter of the priority, if [`HAS_PRIORITY`] holds.
 const PRIORITY: &str = "substring(body FROM 11 FOR 1)";
-/// Whether the priority is high or low. The server only uses the index of priorities for exactly this condition.
+/// Whether the priority is high or low. The server only uses the index of priorities for exactly
+/// this condition.
 const HAS_PRIORITY: &str = r#"substring(body FOR 11) IN ('{"route":"h', '{"route":"l')"#;
 const HAS_GROUP: &str =
     r#"substring(body FOR 10) = '{"route":"' AND substring(body FROM 12 FOR 1) <> '"'"#;
 
-/// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the whole length.
+/// Writes `text` to `out`, as far as it fits, with each slot replaced by its value. Returns the
+/// whole length.
 ///
-/// This runs at compile time, where function calls are slow. So most bytes are copied without a call.
+/// This runs at compile time, where function calls are slow. So most bytes are copied without a
+/// call.
 const fn fill(text: &str, slots: &[(&str, &str)], out: &mut [u8]) -> usize {
     let mut text: &[u8] = text.as_bytes();
     let mut value: &[u8] = &[];

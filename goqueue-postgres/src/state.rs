@@ -185,7 +185,8 @@ fn split<'a>(keys: impl IntoIterator<Item = &'a RecordKey>) -> (Vec<&'a str>, Ve
     keys.into_iter().map(key).unzip()
 }
 
-/// Returns the record in a row; `None` if the version is NULL, which means that the record does not exist.
+/// Returns the record in a row; `None` if the version is NULL, which means that the record does not
+/// exist.
 fn found(row: &PgRow) -> Result<Option<Record>> {
     match column::<Option<i64>>(row, "version")? {
         None => Ok(None),

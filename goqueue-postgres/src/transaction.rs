@@ -63,8 +63,9 @@ impl PostgresDriver {
             return Ok(Removal::Running);
         }
 
-        // If a worker claims the job just now, the statement does not delete the row, but keeps it locked. The lock would
-        // block the acknowledgement. A connection without a transaction has no savepoints.
+        // If a worker claims the job just now, the statement does not delete the row, but keeps it
+        // locked. The lock would block the acknowledgement. A connection without a transaction has
+        // no savepoints.
         let has_savepoint = runner.values(SAVEPOINT, &[]).await.is_ok();
         let is_taken = runner.values(sql::REMOVE_JOB_IN, &job).await? == ["0"];
         if has_savepoint {
@@ -116,7 +117,8 @@ impl PostgresDriver {
     }
 }
 
-/// Stores jobs in order. A job with `unique_until_started` becomes an extra job if taking its key might wait.
+/// Stores jobs in order. A job with `unique_until_started` becomes an extra job if taking its key
+/// might wait.
 async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     let kinds = Vec::from_iter(jobs.iter().map(NewJob::is_unique_until_started));
     let until_started = jobs
@@ -163,11 +165,14 @@ async fn store_with_extras(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<V
 
 /// Stores jobs in order.
 ///
-/// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed since the snapshot. So the jobs
-/// are stored under a savepoint, and a batch that fails is halved until the failing duplicate is alone. This happens after any error, because a `SqlClient` does
+/// Above READ COMMITTED, the server fails a statement that meets a job which a worker has changed
+/// since the snapshot. So the jobs are stored under a savepoint, and a batch that fails is halved
+/// until the failing duplicate is alone. This happens after any error, because a `SqlClient` does
 /// not report error codes.
 ///
-/// The snapshot may also show a job as waiting that is running by now. A pin on that job would block the call that acknowledges it, with all other jobs of that call, so the pin is rolled back too. The check follows the pin: a worker that claims the job later notices the pin.
+/// The snapshot may also show a job as waiting that is running by now. A pin on that job would
+/// block the call that acknowledges it, with all other jobs of that call, so the pin is rolled back
+/// too. The check follows the pin: a worker that claims the job later notices the pin.
 async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     if jobs.is_empty() {
         return Ok(Vec::new());
@@ -224,9 +229,10 @@ async fn store(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutco
 
 /// Stores jobs with several unique keys at READ COMMITTED, under a savepoint that is set already.
 ///
-/// The holder of a key may end between the insert and the search for it. Taking that key afterwards could deadlock, since the
-/// transaction has later keys by then. So it gives up all keys and starts over. The holders that remain are pinned before the next
-/// savepoint, so that they cannot cause another round.
+/// The holder of a key may end between the insert and the search for it. Taking that key afterwards
+/// could deadlock, since the transaction has later keys by then. So it gives up all keys and starts
+/// over. The holders that remain are pinned before the next savepoint, so that they cannot cause
+/// another round.
 async fn store_all_or_none(runner: &mut Runner<'_>, jobs: &[NewJob]) -> Result<Vec<PushOutcome>> {
     let mut outcomes: Vec<Option<PushOutcome>> = jobs.iter().map(|_| None).collect();
     loop {
@@ -262,7 +268,8 @@ fn checked(outcome: PushOutcome) -> Result<PushOutcome> {
     }
 }
 
-/// Returns the duplicates whose holders keep their keys while they run. A pin of any other holder fails once it has started.
+/// Returns the duplicates whose holders keep their keys while they run. A pin of any other holder
+/// fails once it has started.
 fn plain_duplicates<'a>(jobs: &'a [NewJob], outcomes: &[PushOutcome]) -> Vec<&'a NewJob> {
     let mut duplicates = Vec::new();
     for (job, outcome) in jobs.iter().zip(outcomes) {
@@ -274,7 +281,8 @@ fn plain_duplicates<'a>(jobs: &'a [NewJob], outcomes: &[PushOutcome]) -> Vec<&'a
     duplicates
 }
 
-/// Handles a job whose key has a holder that has changed since the snapshot. Returns `None` if the snapshot lacks that holder.
+/// Handles a job whose key has a holder that has changed since the snapshot. Returns `None` if the
+/// snapshot lacks that holder.
 async fn store_after_conflict(
     runner: &mut Runner<'_>,
     job: &NewJob,
@@ -286,7 +294,8 @@ async fn store_after_conflict(
         return Ok(holder.map(PushOutcome::Duplicate));
     }
 
-    // The holder has ended, so the key is free unless it is held. A push would try to pin the holder of a held key, and fail again.
+    // The holder has ended, so the key is free unless it is held. A push would try to pin the
+    // holder of a held key, and fail again.
     runner.values(ROLL_BACK, &[]).await?;
     let held = runner
         .values(sql!("lock_hold"), &holders::keys(&[job]))
@@ -306,7 +315,8 @@ async fn live_holder(runner: &mut Runner<'_>, job: &NewJob) -> Result<Option<Job
     arrays.push(Array::Counts(vec![1]));
     runner.values(sql::PIN_HOLDERS, &arrays).await?;
 
-    // The pin only checked that the holder still exists. Keeping the lock would delay the end of a job that is known to be running.
+    // The pin only checked that the holder still exists. Keeping the lock would delay the end of a
+    // job that is known to be running.
     runner.values(ROLL_BACK, &[]).await?;
     Ok(holders::find(runner, &[job]).await?.pop().flatten())
 }

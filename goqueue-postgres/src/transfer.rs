@@ -70,7 +70,8 @@ impl Transfer for PostgresDriver {
         let rows = self.connections().rows_unless_locked("move jobs", move_all);
         let has_moved = !rows.await?.is_empty();
         if has_moved {
-            // The moved jobs have left their groups, which may have unblocked other jobs of the source queue.
+            // The moved jobs have left their groups, which may have unblocked other jobs of the
+            // source queue.
             self.scan_starts().reset([from]);
             self.wake([from, to]).await;
         }

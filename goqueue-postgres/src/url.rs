@@ -193,13 +193,15 @@ impl Parts {
         Ok(self.with_roots(options.disable_statement_logging()))
     }
 
-    /// Applies the root certificates and a matching `sslmode`. sqlx ignores the roots unless the mode asks to verify.
+    /// Applies the root certificates and a matching `sslmode`. sqlx ignores the roots unless the
+    /// mode asks to verify.
     fn with_roots(&self, options: PgConnectOptions) -> PgConnectOptions {
         use PgSslMode::{Allow, Disable, Prefer, Require, VerifyCa, VerifyFull};
 
         match (self.roots, options.get_ssl_mode()) {
             (_, Disable) => options,
-            // Anyone can get a certificate from a public authority, so only its name proves something.
+            // Anyone can get a certificate from a public authority, so only its name proves
+            // something.
             (Some(Roots::System), _) => options
                 .ssl_mode(VerifyFull)
                 .ssl_root_cert_from_pem(tls::system_roots()),

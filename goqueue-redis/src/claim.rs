@@ -26,7 +26,8 @@ const MOST_BYTES: usize = 4 << 20;
 impl Inner {
     /// Claims jobs with one call per queue.
     pub(crate) async fn claim(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
-        // Check first that the driver is open, since `hears` would restart the listener of a closed driver.
+        // Check first that the driver is open, since `hears` would restart the listener of a closed
+        // driver.
         let _call = self.connection.gate.enter()?;
 
         let claims = request
@@ -42,7 +43,8 @@ impl Inner {
         most: usize,
         request: &ClaimRequest,
     ) -> Result<Claim> {
-        // Check the subscription before claiming. A job that is pushed after the claim then causes a notification, or is found by an early poll.
+        // Check the subscription before claiming. A job that is pushed after the claim then causes
+        // a notification, or is found by an early poll.
         let is_notified = !request.wait.is_zero() && self.hears(queue);
 
         let token = new_token();
@@ -61,7 +63,8 @@ impl Inner {
 
             match self.connection.run("claim", &CLAIM, &command).await? {
                 Some(reply) => break reply,
-                // The queue has jobs in layout 1 (see `layout.rs`). Move some of them, and claim again.
+                // The queue has jobs in layout 1 (see `layout.rs`). Move some of them, and claim
+                // again.
                 None => (has_old, has_more_old) = (true, self.move_some(queue).await?),
             }
         };
@@ -77,7 +80,8 @@ impl Inner {
         let poll_interval = self.poll_pause(is_notified && !has_old);
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
 
-        // As in `claim.lua`, each token ends in twice the job's position. The lowest bit is left for `has_keys`.
+        // As in `claim.lua`, each token ends in twice the job's position. The lowest bit is left
+        // for `has_keys`.
         let tokens = (token + 2..).step_by(2);
         let mut jobs = Vec::with_capacity(records.len());
         let mut without_place = Vec::new();
@@ -122,7 +126,8 @@ fn reserved(queue: &QueueName, record: Record, token: u64) -> Reserved {
     }
 }
 
-/// Returns a token for one call. Its last two bytes are zero; `claim.lua` describes what they are for.
+/// Returns a token for one call. Its last two bytes are zero; `claim.lua` describes what they are
+/// for.
 pub(crate) fn new_token() -> u64 {
     // The end of a UUID is random.
     Uuid::now_v7().as_u64_pair().1 << 16

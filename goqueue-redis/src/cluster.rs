@@ -1,7 +1,8 @@
 //! The connection to a cluster, which follows a failover also if the former master is silent.
 //!
-//! The client library learns of a new master from a redirection or a closed connection. A silent node
-//! causes neither, so after a failure the other nodes are asked, and the connection is replaced.
+//! The client library learns of a new master from a redirection or a closed connection. A silent
+//! node causes neither, so after a failure the other nodes are asked, and the connection is
+//! replaced.
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
@@ -75,7 +76,8 @@ impl Cluster {
         reply
     }
 
-    /// Sends a command to one master, on a connection of its own. Returns nil if there is no master with this index.
+    /// Sends a command to one master, on a connection of its own. Returns nil if there is no master
+    /// with this index.
     pub(crate) async fn send_to(&self, master: usize, command: &Cmd) -> RedisResult<Value> {
         let node = self.current.read().masters.get(master).cloned();
         match node {
@@ -108,8 +110,8 @@ impl Cluster {
         let topology = self.nodes.topology().await?;
         let masters = &topology.masters;
         if masters.iter().all(|node| contains(&failed.masters, node)) {
-            // While a master is silent, the present connection serves the others better than a new one,
-            // which would stop all calls whenever it tries to reach that master.
+            // While a master is silent, the present connection serves the others better than a new
+            // one, which would stop all calls whenever it tries to reach that master.
             try_join_all(masters.iter().map(|node| self.nodes.open(node))).await?;
         }
 
@@ -152,7 +154,8 @@ impl Nodes {
             .query_async(&mut connection)
             .await;
         if state.is_ok_and(|state| state.contains("cluster_state:fail")) {
-            // This node may be cut off from the others, and know nothing of a failover. Let another node reply first.
+            // This node may be cut off from the others, and know nothing of a failover. Let another
+            // node reply first.
             sleep(SECOND_OPINION).await;
         }
 
@@ -187,7 +190,8 @@ impl Nodes {
         let settings = &self.settings;
         let source = settings.connector.with_login(&topology.source).await?;
 
-        // No retries: the client would also retry commands whose reply was lost, and push jobs twice.
+        // No retries: the client would also retry commands whose reply was lost, and push jobs
+        // twice.
         let mut builder = ClusterClient::builder([source])
             .retries(0)
             .connection_timeout(settings.connect_timeout)
@@ -209,7 +213,8 @@ impl Nodes {
             });
         }
 
-        // The client connects to one node, reads the slots, and connects to the others, of which some may be silent.
+        // The client connects to one node, reads the slots, and connects to the others, of which
+        // some may be silent.
         let limit = settings
             .connect_timeout
             .saturating_mul(2)
@@ -224,7 +229,8 @@ impl Nodes {
     }
 }
 
-/// Returns the node of an entry of `CLUSTER SLOTS`. An entry without a host has the host of `source`.
+/// Returns the node of an entry of `CLUSTER SLOTS`. An entry without a host has the host of
+/// `source`.
 fn reported_by(source: &ConnectionInfo, entry: &Value) -> Option<ConnectionInfo> {
     let [its_host, its_port, ..] = entry.as_sequence()? else {
         return None;

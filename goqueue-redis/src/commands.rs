@@ -1,7 +1,8 @@
 //! Checks that the server runs all commands that a worker needs.
 //!
-//! A script that meets a forbidden or renamed command stops halfway, and keeps its earlier writes. So a worker does not
-//! start if a command is missing. Other programs may need fewer, and are not checked.
+//! A script that meets a forbidden or renamed command stops halfway, and keeps its earlier writes.
+//! So a worker does not start if a command is missing. Other programs may need fewer, and are not
+//! checked.
 
 use std::sync::atomic::Ordering;
 
@@ -22,7 +23,8 @@ const CALLS: &str = "DEL K, EXISTS K, EXPIRE K 1, GET K, GETRANGE K 0 0, HDEL K 
     ZRANGEBYLEX K - +, ZRANGEBYSCORE K 0 0, ZREM K 0, ZREMRANGEBYRANK K 0 0, ZSCAN K 0, ZSCORE K 0";
 
 impl Inner {
-    /// Claims jobs. Until that has worked once, a missing command is an error that stops the worker.
+    /// Claims jobs. Until that has worked once, a missing command is an error that stops the
+    /// worker.
     pub(crate) async fn claim_checked(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
         let first = request.queues.first();
         let Some(share) = first.filter(|_| !self.has_commands.load(Ordering::Relaxed)) else {
@@ -40,7 +42,8 @@ impl Inner {
         Ok(claims)
     }
 
-    /// Turns a denied read into a configuration error, until the commands have been checked. This stops a starting worker, which reads its pauses before its first claim.
+    /// Turns a denied read into a configuration error, until the commands have been checked. This
+    /// stops a starting worker, which reads its pauses before its first claim.
     pub(crate) fn refuse_at_start(&self, error: Error) -> Error {
         if self.has_commands.load(Ordering::Relaxed) {
             error

@@ -39,10 +39,11 @@ pub const MAX_PREFIX: usize = 64;
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct RedisConfig {
-    /// The start of every key: 1 to 64 ASCII letters, digits, `_`, `-`, `.` or `:`. Programs with different prefixes
-    /// share nothing. Default: `"goqueue"`.
+    /// The start of every key: 1 to 64 ASCII letters, digits, `_`, `-`, `.` or `:`. Programs with
+    /// different prefixes share nothing. Default: `"goqueue"`.
     pub prefix: String,
-    /// How long a call waits for the response. After that, the connection counts as broken. Default: `"5s"`.
+    /// How long a call waits for the response. After that, the connection counts as broken.
+    /// Default: `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub response_timeout: Duration,
     /// How long opening a connection may take. Default: `"3s"`.
@@ -51,24 +52,28 @@ pub struct RedisConfig {
     /// How often an idle worker polls, in case a notification was lost. Default: `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
-    /// A file with the password, which replaces that of the URL. The URL may then be `redis://USER@HOST`. The file is
-    /// read for each new connection, and so are the certificates. Default: none.
+    /// A file with the password, which replaces that of the URL. The URL may then be
+    /// `redis://USER@HOST`. The file is read for each new connection, and so are the certificates.
+    /// Default: none.
     pub password_file: Option<PathBuf>,
-    /// Accepts a server that deletes jobs when it is full: one with an `allkeys-*` policy and a memory limit.
-    /// Default: `false`.
+    /// Accepts a server that deletes jobs when it is full: one with an `allkeys-*` policy and a
+    /// memory limit. Default: `false`.
     pub allow_eviction: bool,
-    /// A PEM file with the authorities that verify the server's certificate. It needs a URL with TLS. Default: the
-    /// system's roots.
+    /// A PEM file with the authorities that verify the server's certificate. It needs a URL with
+    /// TLS. Default: the system's roots.
     pub ca_file: Option<PathBuf>,
     /// A PEM file with a client certificate. It needs `redis.client_key_file`. Default: none.
     pub client_cert_file: Option<PathBuf>,
     /// A PEM file with the private key of the client certificate. Default: none.
     pub client_key_file: Option<PathBuf>,
-    /// The user at the sentinels, if they have a login of their own. It needs their password. Default: none.
+    /// The user at the sentinels, if they have a login of their own. It needs their password.
+    /// Default: none.
     pub sentinel_username: Option<String>,
-    /// The password at the sentinels. If unset, sentinels that require a login get the URL's credentials. Default: none.
+    /// The password at the sentinels. If unset, sentinels that require a login get the URL's
+    /// credentials. Default: none.
     pub(crate) sentinel_password: Option<Password>,
-    /// A file with the password at the sentinels, which replaces `redis.sentinel_password`. Default: none.
+    /// A file with the password at the sentinels, which replaces `redis.sentinel_password`.
+    /// Default: none.
     pub sentinel_password_file: Option<PathBuf>,
 }
 

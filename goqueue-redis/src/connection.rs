@@ -1,7 +1,7 @@
 //! The connection to a server or a cluster.
 //!
-//! A connection only works while the runtime that has opened it runs, so each runtime has its own. A connection on a background
-//! runtime would add two thread switches to every call.
+//! A connection only works while the runtime that has opened it runs, so each runtime has its own.
+//! A connection on a background runtime would add two thread switches to every call.
 
 use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
@@ -43,14 +43,16 @@ pub(crate) struct Connection {
     client: AnyClient,
     open: RwLock<HashMap<runtime::Id, Arc<Open>>>,
     response_timeout: Duration,
-    /// Whether the password comes from a file or a callback, so that a rejected login may soon work again.
+    /// Whether the password comes from a file or a callback, so that a rejected login may soon work
+    /// again.
     password_changes: bool,
     pub(crate) gate: Gate,
 }
 
 #[expect(clippy::large_enum_variant, reason = "a driver has only one")]
 enum AnyClient {
-    /// The last field is set if a read-only replica is accepted. It names an unused key, for testing that the replica refuses writes.
+    /// The last field is set if a read-only replica is accepted. It names an unused key, for
+    /// testing that the replica refuses writes.
     Server(ConnectionInfo, Connector, Option<String>),
     Sentinels(Arc<Sentinels>, Connector),
     Cluster(Arc<Nodes>),
@@ -83,7 +85,8 @@ enum AnyConnection {
 }
 
 impl Connection {
-    /// Connects. If a login with a `+` is rejected, tries it with a space, and changes the settings.
+    /// Connects. If a login with a `+` is rejected, tries it with a space, and changes the
+    /// settings.
     pub(crate) async fn log_in(config: &Config, settings: &mut Settings) -> Result<Self> {
         match (Self::open(settings).await, form_encoded(&config.driver)) {
             (Err(error), Some(url)) if error.to_string().contains("WRONGPASS") => {
@@ -103,7 +106,8 @@ impl Connection {
         let mut client = AnyClient::new(settings);
         let mut open = client.connect(false).await;
 
-        // Accept a replica only at the start: a program that has had a primary must not read older data after a failover.
+        // Accept a replica only at the start: a program that has had a primary must not read older
+        // data after a failover.
         if let (Err(error), AnyClient::Server(_, _, unused_key)) = (&open, &mut client)
             && error.detail() == Some(IS_REPLICA)
         {
@@ -210,7 +214,8 @@ impl Connection {
                     tracing::debug!(%error, "server temporarily unavailable; retrying");
                     sleep(Duration::from_millis(pause)).await;
                 }
-                // Retry once, since the new connection may log in as another user. This is safe: a script that was stopped halfway fails with another code.
+                // Retry once, since the new connection may log in as another user. This is safe: a
+                // script that was stopped halfway fails with another code.
                 Err(error) if may_renew && error.code() == Some("NOPERM") => may_renew = false,
                 reply => return reply,
             }
@@ -247,7 +252,8 @@ impl Connection {
         }
     }
 
-    /// Replaces the connection of the caller's runtime, unless another call has done so. Returns the current one.
+    /// Replaces the connection of the caller's runtime, unless another call has done so. Returns
+    /// the current one.
     async fn replace(&self, old: Option<&Arc<Open>>) -> RedisResult<Arc<Open>> {
         // Boxed, since this future would otherwise enlarge the future of every call.
         let new = Box::pin(self.client.connect(true)).await?;
@@ -324,8 +330,8 @@ impl AnyClient {
         Self::Cluster(Arc::new(Nodes::new(settings)))
     }
 
-    /// Connects. If `is_lazy`, a single server is only reached by the first command, so that concurrent
-    /// calls share one try.
+    /// Connects. If `is_lazy`, a single server is only reached by the first command, so that
+    /// concurrent calls share one try.
     async fn connect(&self, is_lazy: bool) -> RedisResult<Arc<Open>> {
         let ((node, failover), connector, unused_key) = match self {
             Self::Server(node, connector, key) => {

@@ -1,4 +1,5 @@
-//! The password and the certificates of a new connection. They are read for each connection, since they may have changed.
+//! The password and the certificates of a new connection. They are read for each connection, since
+//! they may have changed.
 
 use std::{io, sync::Arc};
 
@@ -57,7 +58,8 @@ impl Connector {
         Ok(node.clone().set_redis_settings(settings))
     }
 
-    /// Reads the certificates. An error is transient, since the files may be in the middle of a renewal.
+    /// Reads the certificates. An error is transient, since the files may be in the middle of a
+    /// renewal.
     pub(crate) fn certificates(&self) -> RedisResult<Option<TlsCertificates>> {
         Ok(certificates(&self.table).map_err(|error| io::Error::other(error.to_string()))?)
     }

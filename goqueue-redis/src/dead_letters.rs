@@ -15,8 +15,8 @@ use crate::{
 ///
 /// Dead letters are stored under the queue of their job, next to those of the Redis driver itself,
 /// and are managed through its [`Inspect`](goqueue_core::driver::Inspect): requeueing makes them
-/// jobs of that Redis queue. Storing a dead letter twice keeps one. Each store also deletes up to 500
-/// expired ones.
+/// jobs of that Redis queue. Storing a dead letter twice keeps one. Each store also deletes up to
+/// 500 expired ones.
 ///
 /// ```no_run
 /// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {

@@ -166,7 +166,8 @@ async fn reachable(connection: &Connection, settings: &Settings) -> Finding {
     Finding::warning(Finding::REACHABLE, found, fix)
 }
 
-/// Checks that all slots are served. Returns `None` if the URL is for a single server, and the server is not a cluster node.
+/// Checks that all slots are served. Returns `None` if the URL is for a single server, and the
+/// server is not a cluster node.
 async fn cluster(connection: &Connection, settings: &Settings) -> Option<Finding> {
     const CHECK: &str = "cluster slots";
 

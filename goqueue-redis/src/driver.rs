@@ -70,8 +70,8 @@ pub static CAPABILITIES: Capabilities = Capabilities {
 
 /// The driver for Redis, Valkey and Redis Cluster.
 ///
-/// Clones share one connection for each tokio runtime that uses them; [`close`](Driver::close) closes
-/// the driver for all of them.
+/// Clones share one connection for each tokio runtime that uses them; [`close`](Driver::close)
+/// closes the driver for all of them.
 #[derive(Clone)]
 pub struct RedisDriver(pub(crate) Arc<Inner>);
 
@@ -115,14 +115,13 @@ impl RedisDriver {
     ///
     /// The forms of the URL are `redis://[USER[:PASSWORD]@]HOST[:PORT][/DATABASE]`,
     /// `redis-cluster://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]`,
-    /// `redis-sentinel://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]/NAME[/DATABASE]`, each with a second `s` after
-    /// `redis` for TLS, and `redis+unix:///PATH[?db=DATABASE][&user=USER][&pass=PASSWORD]`. Reads
-    /// the table `[redis]` ([`RedisConfig`](crate::RedisConfig)) and `dead_letter.retention`.
+    /// `redis-sentinel://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]/NAME[/DATABASE]`, each with a second `s` after `redis` for TLS, and `redis+unix:///PATH[?db=DATABASE][&user=USER][&pass=PASSWORD]`. Reads the table `[redis]` ([`RedisConfig`](crate::RedisConfig)) and `dead_letter.retention`.
     ///
     /// # Errors
-    /// Returns [`Error::Config`](goqueue_core::Error::Config) for an invalid URL or setting,
-    /// for data that needs a newer version of goqueue, and for a server that deletes jobs when it is full.
-    /// When the server cannot be reached, rejects the login or is a writable replica, the error names the server.
+    /// Returns [`Error::Config`](goqueue_core::Error::Config) for an invalid URL or setting, for
+    /// data that needs a newer version of goqueue, and for a server that deletes jobs when it is
+    /// full. When the server cannot be reached, rejects the login or is a writable replica, the
+    /// error names the server.
     pub async fn connect(config: &Config) -> Result<Self> {
         let mut settings = Settings::of(config)?;
         let connection = Connection::log_in(config, &mut settings).await?;
@@ -139,8 +138,8 @@ impl RedisDriver {
         Ok(driver)
     }
 
-    /// Returns the server's `maxmemory-policy` at the time of connecting, or `None` if the server did
-    /// not report it. With an `allkeys-*` policy, a full server loses jobs.
+    /// Returns the server's `maxmemory-policy` at the time of connecting, or `None` if the server
+    /// did not report it. With an `allkeys-*` policy, a full server loses jobs.
     #[must_use]
     pub fn eviction_policy(&self) -> Option<&str> {
         self.0.eviction_policy.as_deref()

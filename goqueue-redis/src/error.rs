@@ -30,7 +30,8 @@ const TRANSIENT_TEXTS: [&str; 3] = [
     "non local key in a cluster node",
 ];
 
-/// Substrings of the connection errors that only another configuration fixes. The client loses the codes of these errors.
+/// Substrings of the connection errors that only another configuration fixes. The client loses the
+/// codes of these errors.
 const REJECTED_TEXTS: [&str; 14] = [
     NO_RESP3,
     "No such master",
@@ -67,8 +68,8 @@ const EXPLAINED: [(&str, &str); 5] = [
     ("WRONGTYPE", "a key of the queue has an unexpected type"),
 ];
 
-/// Returns whether the server responded with this code. Before version 7, errors of commands in scripts have
-/// the code `ERR` and their real code in the text.
+/// Returns whether the server responded with this code. Before version 7, errors of commands in
+/// scripts have the code `ERR` and their real code in the text.
 fn has_code(error: &RedisError, code: &str) -> bool {
     let text = error.detail().unwrap_or_default();
     let mut words = text.split(|c: char| !c.is_ascii_uppercase());
@@ -93,7 +94,8 @@ fn is_transient(error: &RedisError) -> bool {
         || has_too_many_clients(error)
         || matches!(error.kind(), ErrorKind::Io | ErrorKind::Parse)
         || has_text(error, &TRANSIENT_TEXTS)
-        // The proxy Envoy cannot reach a server. Its errors have no code, so the client parses their first word as the code.
+        // The proxy Envoy cannot reach a server. Its errors have no code, so the client parses
+        // their first word as the code.
         || matches!(error.code().zip(error.detail()), Some(("no", "upstream host") | ("upstream", "failure")))
 }
 
@@ -115,7 +117,8 @@ pub(crate) fn is_read_only(error: &Error) -> bool {
     error.to_string().contains(READ_ONLY)
 }
 
-/// Returns whether an error says that a command does not exist, or that the user lacks a permission.
+/// Returns whether an error says that a command does not exist, or that the user lacks a
+/// permission.
 pub(crate) fn is_denial(text: &str) -> bool {
     let text = text.to_lowercase();
     let is_unknown = text.contains("unknown") && text.contains("command");
@@ -141,8 +144,8 @@ pub(crate) fn is_rejected(error: &RedisError) -> bool {
     has_text(error, &REJECTED_TEXTS) || error.code() == Some("NOPERM") || lacks_resp3(error)
 }
 
-/// Returns whether the server has rejected the handshake of RESP3. The text of such an error may quote
-/// the password.
+/// Returns whether the server has rejected the handshake of RESP3. The text of such an error may
+/// quote the password.
 pub(crate) fn lacks_resp3(error: &RedisError) -> bool {
     let text = error.to_string().to_lowercase();
     error.kind() == ErrorKind::RESP3NotSupported
@@ -166,8 +169,8 @@ pub(crate) fn may_be_failover(error: &RedisError) -> bool {
     ) || has_code(error, "CLUSTERDOWN")
 }
 
-/// Returns whether only a new connection can help: the server does not respond, rejected the login, or is a
-/// replica now while its address may lead to the new master.
+/// Returns whether only a new connection can help: the server does not respond, rejected the login,
+/// or is a replica now while its address may lead to the new master.
 pub(crate) fn needs_new_connection(error: &RedisError) -> bool {
     let codes = ["MASTERDOWN", "NOAUTH", "NOPERM", "READONLY", "WRONGPASS"];
     error.is_timeout()

@@ -1,7 +1,7 @@
 //! What the server's `maxmemory-policy` means for jobs and records.
 //!
-//! A `volatile-*` policy evicts any key that has an expiry. There, records carry their expiry in their header instead
-//! (`state.rs`), and workers delete them (`sweep.rs`).
+//! A `volatile-*` policy evicts any key that has an expiry. There, records carry their expiry in
+//! their header instead (`state.rs`), and workers delete them (`sweep.rs`).
 
 use std::time::Duration;
 

@@ -1,11 +1,13 @@
 //! Finished jobs: two keys in one slot of a cluster. Times and `seq` are 12 hexadecimal digits.
 //!
-//! The hash `runs` has the *head* of each run under its `seq`: the lines time, id, name, queue, outcome, and one for each tag.
-//! Its details, payload and output are under `seq` followed by `d`, `p` and `o`. `last` is the highest `seq`.
+//! The hash `runs` has the *head* of each run under its `seq`: the lines time, id, name, queue,
+//! outcome, and one for each tag. Its details, payload and output are under `seq` followed by `d`,
+//! `p` and `o`. `last` is the highest `seq`.
 //!
-//! All members of the sorted set `run_index` have the score 0, so they sort as text. Each is a *listing*, a line break, the
-//! time and `seq`. The listings are `a` for all runs, and the first letter of a field followed by its value. The members for the id
-//! (`i…`) and for the order of adding (`s`) have no time.
+//! All members of the sorted set `run_index` have the score 0, so they sort as text. Each is a
+//! *listing*, a line break, the time and `seq`. The listings are `a` for all runs, and the first
+//! letter of a field followed by its value. The members for the id (`i…`) and for the order of
+//! adding (`s`) have no time.
 
 use async_trait::async_trait;
 use bytes::Bytes;

@@ -1,6 +1,9 @@
 //! A server that has reached `maxmemory`: it refuses new work, and has to let accepted work end.
 //!
-//! A script bypasses the limit if its first write needs no memory. All writes of records use this. So do pushes of the successors of running jobs, and of *promised* jobs, which were accepted earlier and have waited in a record. New batches and workflows would therefore never be refused, so they call `check_room` first.
+//! A script bypasses the limit if its first write needs no memory. All writes of records use this.
+//! So do pushes of the successors of running jobs, and of *promised* jobs, which were accepted
+//! earlier and have waited in a record. New batches and workflows would therefore never be refused,
+//! so they call `check_room` first.
 
 use std::{slice, sync::Arc};
 
@@ -14,7 +17,8 @@ use redis::cmd;
 use crate::{driver::Inner, error::is_read_only, scripts::key};
 
 impl Inner {
-    /// Fails if the node of one of the queues is full or read-only. Also checks a random node, since records go to all nodes.
+    /// Fails if the node of one of the queues is full or read-only. Also checks a random node,
+    /// since records go to all nodes.
     pub(crate) async fn check_room(&self, queues: &[QueueName]) -> Result<()> {
         let mut tags = vec![random_token().to_string()];
         if self.is_sharded() {
@@ -60,7 +64,8 @@ impl Inner {
             let none = AttemptsById::new();
             let jobs = left.iter().map(|(job, _)| *job).collect();
 
-            // After an error these jobs stay refused, and the outcomes of the other jobs still count.
+            // After an error these jobs stay refused, and the outcomes of the other jobs still
+            // count.
             if let Ok(stored) = self
                 .push_any(queue, jobs, &none, Some(Position::Back))
                 .await

@@ -79,7 +79,8 @@ impl FromRedisValue for Infos {
     }
 }
 
-/// Checks the settings that endanger jobs, when connecting. Returns the `maxmemory-policy`; on a cluster, the least safe policy of any node.
+/// Checks the settings that endanger jobs, when connecting. Returns the `maxmemory-policy`; on a
+/// cluster, the least safe policy of any node.
 pub(crate) async fn check_server(
     connection: &Connection,
     settings: &Settings,
@@ -137,7 +138,8 @@ pub(crate) async fn diagnose(connection: &Connection) -> Vec<Finding> {
             }
         };
 
-        // Skip the replicas of a cluster: their settings either match their master's, or differ on purpose.
+        // Skip the replicas of a cluster: their settings either match their master's, or differ on
+        // purpose.
         let is_master = |info: &&Info| info.node.is_empty() || !info.is_replica();
         let masters = infos.iter().filter(is_master);
         let findings = masters.filter_map(|info| {

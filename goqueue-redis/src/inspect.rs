@@ -28,7 +28,8 @@ use crate::{
 const PAGE: usize = 500;
 /// How many jobs are made due at the same time.
 const AT_ONCE: usize = 100;
-/// How many jobs are searched for at the same time without the index of ids. Each search may keep the server busy, so further searches would time out while they wait.
+/// How many jobs are searched for at the same time without the index of ids. Each search may keep
+/// the server busy, so further searches would time out while they wait.
 pub(crate) const SEARCHES: usize = 4;
 
 /// What `find.lua` does with a job that is not running.
@@ -97,7 +98,8 @@ impl Inspect for RedisDriver {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
-        // Moves jobs that became due to their places. Otherwise they are listed after the other ready jobs.
+        // Moves jobs that became due to their places. Otherwise they are listed after the other
+        // ready jobs.
         if !self.0.connection.is_to_replica() {
             self.0.catch_up(queue).await?;
         }
@@ -139,7 +141,8 @@ impl Inspect for RedisDriver {
                 _ => self.0.run_indexed_now(queue, ids).await?,
             };
 
-            // Search for the next job alone, since that search builds the index if the queue can have one.
+            // Search for the next job alone, since that search builds the index if the queue can
+            // have one.
             let (next, rest) = ids[done..].split_at((ids.len() - done).min(1));
             changed += count + self.0.run_each_now(queue, next).await?;
             for ids in rest.chunks(SEARCHES) {
@@ -194,7 +197,8 @@ impl Inspect for RedisDriver {
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
 
-        // Stop at the present number of jobs, so that concurrent pushes cannot keep the purge from ending.
+        // Stop at the present number of jobs, so that concurrent pushes cannot keep the purge from
+        // ending.
         let stats = self.stats(queue).await?;
         let mut deleted = 0;
         while deleted < stats.ready + stats.scheduled {
@@ -253,7 +257,8 @@ impl Inner {
             let found: Option<(u64, Option<u64>, Record, bool)>;
             (part, cursor, found) = reply;
 
-            // The script asks for a move from layout 1 with -1, and for the index with -2. The search then starts over.
+            // The script asks for a move from layout 1 with -1, and for the index with -2. The
+            // search then starts over.
             if part == -1 {
                 self.move_all(queue).await?;
             }
@@ -303,7 +308,8 @@ impl Inner {
         Ok(found.filter(|job| job.state == JobState::Scheduled).count() as u64)
     }
 
-    /// Makes jobs due with one call, as long as the index knows their ids. Returns how many ids it has handled, and how many jobs were not due before.
+    /// Makes jobs due with one call, as long as the index knows their ids. Returns how many ids it
+    /// has handled, and how many jobs were not due before.
     async fn run_indexed_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<(usize, u64)> {
         let mut command = FIND.command(&self.prefix, queue);
         // Action 3 of `find.lua` takes its ids after the other arguments.

@@ -1,7 +1,8 @@
 //! Finds the jobs of an ordering key that were enqueued with a certain unique key.
 //!
-//! The blocked jobs of an ordering key are stored together (see `lua/keys.lua`), but no index leads to its first job. So the search
-//! reads the running, scheduled and ready jobs in turn, until it has met that job. A long list delays it only if the job is far down in it.
+//! The blocked jobs of an ordering key are stored together (see `lua/keys.lua`), but no index leads
+//! to its first job. So the search reads the running, scheduled and ready jobs in turn, until it
+//! has met that job. A long list delays it only if the job is far down in it.
 
 use std::collections::{HashSet, VecDeque};
 
@@ -76,7 +77,8 @@ impl Run<'_> {
         range.arg(number).arg(number).arg("LIMIT").arg(0).arg(PAGE);
         let members: Vec<Bytes> = self.send(&range).await?;
 
-        // More than one page needs `ZSCAN`, since paging by offset would skip jobs when earlier jobs leave.
+        // More than one page needs `ZSCAN`, since paging by offset would skip jobs when earlier
+        // jobs leave.
         if members.len() < PAGE {
             self.add_blocked(members);
             return Ok(());
@@ -130,7 +132,8 @@ impl Run<'_> {
                 };
                 let first = page.items.into_iter().find(is_first);
 
-                // Also stop if the ordering key has no jobs left, since the search would never find the job.
+                // Also stop if the ordering key has no jobs left, since the search would never find
+                // the job.
                 if first.is_some() || self.number_of_key().await?.is_none() {
                     return Ok(first);
                 }

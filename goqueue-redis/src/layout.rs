@@ -1,4 +1,5 @@
-//! Data that other versions of goqueue have stored. A *layout* is a version of the keys and their format. This module moves data from layout 1, and recognizes newer data.
+//! Data that other versions of goqueue have stored. A *layout* is a version of the keys and their
+//! format. This module moves data from layout 1, and recognizes newer data.
 
 use goqueue_core::{
     Config, QueueName, Result,
@@ -38,8 +39,9 @@ pub(crate) fn old_key(prefix: &str, queue: &QueueName, name: &str) -> String {
 /// Moves the data of all queues from layout 1 to the present one, for the driver's
 /// [`DriverEntry`](goqueue_core::driver::DriverEntry). Workers do the same for their queues.
 ///
-/// It may be interrupted and repeated. Jobs under a valid lease stay, with the jobs that they block,
-/// and a warning names their queue. Also protects the records of earlier versions from a `volatile-*` policy.
+/// It may be interrupted and repeated. Jobs under a valid lease stay, with the jobs that they
+/// block, and a warning names their queue. Also protects the records of earlier versions from a
+/// `volatile-*` policy.
 #[must_use = "the migration runs when this is awaited"]
 pub fn migrate(config: Config) -> MigrateFuture {
     Box::pin(async move {
@@ -106,7 +108,8 @@ impl Formats {
 }
 
 impl Inner {
-    /// Moves a bounded part of a queue from layout 1, atomically. Returns whether there may be more.
+    /// Moves a bounded part of a queue from layout 1, atomically. Returns whether there may be
+    /// more.
     pub(crate) async fn move_some(&self, queue: &QueueName) -> Result<bool> {
         let mut command = MIGRATE.command(&self.prefix, queue);
         command.arg(STEP);

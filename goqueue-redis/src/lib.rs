@@ -13,7 +13,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Guide: `README.md` of the crate `goqueue-redis`, which describes the keys and how to run the server.
+//! Guide: `README.md` of the crate `goqueue-redis`, which describes the keys and how to run the
+//! server.
 
 // Every operation is one call of a Lua script per queue and batch, and uses the server's clock.
 // All keys of a queue share the hash tag `{queue}`, so a queue is in one slot of a cluster.

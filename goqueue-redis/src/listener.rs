@@ -13,7 +13,8 @@ use tokio::{
 
 use crate::{config::Settings, connector::Connector, sentinel::Sentinels, task::Task};
 
-/// How long the subscription may be silent before a ping checks it: one poll interval, within these bounds.
+/// How long the subscription may be silent before a ping checks it: one poll interval, within these
+/// bounds.
 const SILENCE: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(60));
 
 /// Subscribes to the channels of queues that reservations wait for, and wakes the reservations.
@@ -152,7 +153,8 @@ impl Shared {
         .await??;
 
         if self.has_idle_poll {
-            // Check that notifications arrive. A push ignores a missing permission to publish, so its job would wait for the long `idle_poll`.
+            // Check that notifications arrive. A push ignores a missing permission to publish, so
+            // its job would wait for the long `idle_poll`.
             let mut other = self
                 .connector
                 .open(node, &self.connector.timeouts())
@@ -205,8 +207,8 @@ impl Shared {
         }
     }
 
-    /// Wakes the reservations that relied on notifications, so that they start polling. Returns whether
-    /// there were any subscriptions.
+    /// Wakes the reservations that relied on notifications, so that they start polling. Returns
+    /// whether there were any subscriptions.
     fn lost(&self) -> bool {
         let mut any = false;
         for channel in self.channels.lock().values_mut() {

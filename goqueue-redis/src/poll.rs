@@ -16,7 +16,8 @@ use crate::{
     scripts::{POLL, Script, key},
 };
 
-/// The keys of `poll.lua`. Jobs that are passed directly to a worker get a lease without a notification.
+/// The keys of `poll.lua`. Jobs that are passed directly to a worker get a lease without a
+/// notification.
 const KEYS: &str = "waiting, ready, leases, moving, old_ready, old_scheduled, old_leases";
 /// The most queues in one call of a script.
 const MAX_QUEUES: usize = 64;
@@ -68,7 +69,8 @@ impl Inner {
         if self.is_sharded() { 1 } else { MAX_QUEUES }
     }
 
-    /// Runs a script that has an answer for each queue. Returns `otherwise` for every queue if the call shows that the server has shards.
+    /// Runs a script that has an answer for each queue. Returns `otherwise` for every queue if the
+    /// call shows that the server has shards.
     pub(crate) async fn ask_each<T: FromRedisValue + Clone>(
         &self,
         operation: &'static str,
@@ -87,7 +89,8 @@ impl Inner {
     }
 
     async fn poll(&self, queues: &[QueueName]) -> Result<Vec<Duration>> {
-        // Check the subscriptions before polling. A job that is pushed after the poll then causes a notification, or is found by an early poll.
+        // Check the subscriptions before polling. A job that is pushed after the poll then causes a
+        // notification, or is found by an early poll.
         let pause = |queue| {
             // Without a recent renewal the pause is zero, so that a claim renews the key `waiting`.
             let is_renewed = self.renewals.is_within(queue, self.notified_for() / 3);
@@ -104,7 +107,8 @@ impl Inner {
 #[async_trait]
 impl Polling for RedisDriver {
     async fn poll(&self, queues: &[QueueName], _: Duration) -> Result<Vec<Duration>> {
-        // Check first that the driver is open, since `hears` would restart the listener of a closed driver.
+        // Check first that the driver is open, since `hears` would restart the listener of a closed
+        // driver.
         let _call = self.0.connection.gate.enter()?;
 
         let most = self.0.queues_per_call();
@@ -114,7 +118,8 @@ impl Polling for RedisDriver {
             answers.pop().transpose()?;
         }
 
-        // One node that fails must not stop the others. Its queues are claimed at once, and that claim meets the error again.
+        // One node that fails must not stop the others. Its queues are claimed at once, and that
+        // claim meets the error again.
         let or_now = |(answer, queues): (Result<_>, &[_])| {
             answer.unwrap_or_else(|_| vec![Duration::ZERO; queues.len()])
         };

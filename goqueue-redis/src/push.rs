@@ -1,14 +1,14 @@
 //! Stores jobs.
 //!
-//! The client writes complete records, stamped with its own clock. A script that inserts the time creates a second
-//! string per job, and strings are the main cost on Redis. So the script does that only if the clocks differ by more
-//! than 100 ms.
+//! The client writes complete records, stamped with its own clock. A script that inserts the time
+//! creates a second string per job, and strings are the main cost on Redis. So the script does that
+//! only if the clocks differ by more than 100 ms.
 //!
-//! A call stores at most 500 jobs. `enqueue_all` encodes the next chunk while the last one is being stored, and larger
-//! chunks would leave the server idle.
+//! A call stores at most 500 jobs. `enqueue_all` encodes the next chunk while the last one is being
+//! stored, and larger chunks would leave the server idle.
 //!
-//! A job for a worker that waits in this process is stored under that worker's lease by one script (`push_leased.lua`).
-//! It checks the list of ready jobs first, so that none of them is overtaken.
+//! A job for a worker that waits in this process is stored under that worker's lease by one script
+//! (`push_leased.lua`). It checks the list of ready jobs first, so that none of them is overtaken.
 
 use std::{
     collections::HashSet,
@@ -37,7 +37,8 @@ use crate::{
 
 /// How often the name of a queue is added to the set of all queues, in case a failover has lost it.
 const REGISTER_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a finished push waits for the name to be added. The set may be on a silent node of a cluster.
+/// How long a finished push waits for the name to be added. The set may be on a silent node of a
+/// cluster.
 const REGISTER_WAIT: Duration = Duration::from_millis(100);
 
 /// The queues that were added to the set of all queues in the current interval.
@@ -127,7 +128,8 @@ impl Inner {
             .await
     }
 
-    /// Stores jobs with any options, and with their earlier deliveries. With `past_limit`, a full server takes them too.
+    /// Stores jobs with any options, and with their earlier deliveries. With `past_limit`, a full
+    /// server takes them too.
     pub(crate) async fn push_any(
         &self,
         queue: &QueueName,
@@ -169,7 +171,8 @@ impl Inner {
         Ok(holders.into_iter().map(outcome).collect())
     }
 
-    /// Gives a waiting job the higher priority of its duplicate. An error must not hide that other jobs of the call are stored.
+    /// Gives a waiting job the higher priority of its duplicate. An error must not hide that other
+    /// jobs of the call are stored.
     async fn raise(&self, holder: JobId, duplicate: &NewJob) {
         let action = if Route::of(&duplicate.body).priority.is_normal() {
             Action::RaiseToNormal

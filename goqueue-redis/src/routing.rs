@@ -1,7 +1,9 @@
-//! Groups, priorities, and the calls for debouncing. `lua/keys.lua` and `lua/priority.lua` describe the storage.
+//! Groups, priorities, and the calls for debouncing. `lua/keys.lua` and `lua/priority.lua` describe
+//! the storage.
 //!
-//! A group has as many *places* as its concurrency, and only a job with a place may run. A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
-//! job ready, and the limit of the group still holds.
+//! A group has as many *places* as its concurrency, and only a job with a place may run. A job
+//! joins its group when it is due: at its push, or when a claim finds it without a place. So any
+//! code may make a job ready, and the limit of the group still holds.
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -18,8 +20,8 @@ use crate::{
 };
 
 impl Inner {
-    /// Takes back claimed jobs that have no place in their groups. Returns whether that succeeded: the other jobs of the
-    /// claim have to be delivered in any case.
+    /// Takes back claimed jobs that have no place in their groups. Returns whether that succeeded:
+    /// the other jobs of the claim have to be delivered in any case.
     pub(crate) async fn join_groups(&self, queue: &QueueName, leases: &[Lease]) -> bool {
         let mut command = JOIN.command(&self.prefix, queue);
         for lease in leases {

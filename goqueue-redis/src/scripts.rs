@@ -146,7 +146,8 @@ macro_rules! keys_of_a_move {
     };
 }
 
-/// This script has two queues. So the shared parts, whose state belongs to one queue, are inside a function.
+/// This script has two queues. So the shared parts, whose state belongs to one queue, are inside a
+/// function.
 pub(crate) static MOVE: Script = Script {
     keys: keys_of_a_move!(),
     source: concat!(
@@ -179,8 +180,8 @@ impl Script {
         self.on_keys(keys_of(self.keys, prefix, queue).collect())
     }
 
-    /// Returns the command that runs the script on the keys with these names of several queues. Its argument is the
-    /// number of keys per queue.
+    /// Returns the command that runs the script on the keys with these names of several queues. Its
+    /// argument is the number of keys per queue.
     pub(crate) fn on_queues(&self, names: &str, prefix: &str, queues: &[QueueName]) -> Cmd {
         let keys = queues
             .iter()
@@ -221,8 +222,9 @@ fn keys_of(names: &str, prefix: &str, queue: &QueueName) -> impl Iterator<Item =
         })
 }
 
-/// Returns a key of a queue. The braces put all keys of a queue into one slot of a cluster. The `2` is the
-/// version of the stored format: versions of goqueue with different formats use different keys.
+/// Returns a key of a queue. The braces put all keys of a queue into one slot of a cluster. The `2`
+/// is the version of the stored format: versions of goqueue with different formats use different
+/// keys.
 pub(crate) fn key(prefix: &str, queue: impl fmt::Display, name: &str) -> String {
     format!("{prefix}:{{{queue}}}:2:{name}")
 }

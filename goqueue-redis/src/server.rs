@@ -1,4 +1,5 @@
-//! One connection to one server. It never reconnects: a new `Server` replaces it, and reads the current credentials.
+//! One connection to one server. It never reconnects: a new `Server` replaces it, and reads the
+//! current credentials.
 
 use std::{
     collections::HashMap,
@@ -27,8 +28,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// The first command connects, so that concurrent calls share one try. With `unused_key`, it accepts a read-only
-    /// replica.
+    /// The first command connects, so that concurrent calls share one try. With `unused_key`, it
+    /// accepts a read-only replica.
     pub(crate) fn new(
         connector: Connector,
         node: ConnectionInfo,
@@ -78,8 +79,8 @@ impl Server {
     }
 }
 
-/// Refuses a replica: it may accept jobs, and lose them when it next copies its primary. `HELLO` reports the role as `ROLE`
-/// does, but needs no permission.
+/// Refuses a replica: it may accept jobs, and lose them when it next copies its primary. `HELLO`
+/// reports the role as `ROLE` does, but needs no permission.
 async fn check_role(
     connection: &mut MultiplexedConnection,
     unused_key: Option<String>,
@@ -95,7 +96,8 @@ async fn check_role(
     }
 
     if let Some(key) = unused_key {
-        // A write that changes nothing. `INFO` and `CONFIG` need permissions that a reader may lack.
+        // A write that changes nothing. `INFO` and `CONFIG` need permissions that a reader may
+        // lack.
         let reply = connection.send_packed_command(cmd("DEL").arg(key)).await?;
         if reply
             .extract_error()

@@ -1,11 +1,12 @@
 //! Records that processes share.
 //!
-//! Each one is a string: its version (8 bytes), when it wakes (6 bytes, milliseconds since the Unix epoch), 1 if it
-//! expires, and its value.
+//! Each one is a string: its version (8 bytes), when it wakes (6 bytes, milliseconds since the Unix
+//! epoch), 1 if it expires, and its value.
 //!
-//! Usually the server lets a record expire. If it may also evict such keys (`eviction.rs`), the expiry is *hidden*: the key
-//! has none, and the header has that time plus 2^47 in place of the time to wake. Earlier releases take it for a time in
-//! the far future. A record that is to last five years or more has no expiry of either kind.
+//! Usually the server lets a record expire. If it may also evict such keys (`eviction.rs`), the
+//! expiry is *hidden*: the key has none, and the header has that time plus 2^47 in place of the
+//! time to wake. Earlier releases take it for a time in the far future. A record that is to last
+//! five years or more has no expiry of either kind.
 
 use std::{
     sync::atomic::Ordering,
@@ -218,13 +219,14 @@ impl StateStore for RedisDriver {
 }
 
 impl Inner {
-    /// Returns the key of a record. Records with the same id are in the same slot of a cluster, and those of a queue
-    /// in the slot of the queue.
+    /// Returns the key of a record. Records with the same id are in the same slot of a cluster, and
+    /// those of a queue in the slot of the queue.
     fn record_key(&self, record: &RecordKey) -> String {
         key(&self.prefix, &record.id, &format!("state:{}", record.kind))
     }
 
-    /// Returns the key of the set with the ids of all records of a kind that were ever stored without an expiry.
+    /// Returns the key of the set with the ids of all records of a kind that were ever stored
+    /// without an expiry.
     fn lasting_key(&self, kind: &str) -> String {
         format!("{}:state:{kind}", self.prefix)
     }
@@ -292,13 +294,15 @@ impl Inner {
         self.connection.run(OPERATION, &STATE_READ, &command).await
     }
 
-    /// Reads records with a script, which a server with shards does not split as it may split `MGET`.
+    /// Reads records with a script, which a server with shards does not split as it may split
+    /// `MGET`.
     pub(crate) async fn touch_records(&self, keys: &[RecordKey]) -> Result<()> {
         let read = self.run_on_records::<_, Value>(&STATE_READ, keys, |key| key, "", |_, _| {});
         read.await.map(drop)
     }
 
-    /// Adds a single record to the list of its kind and writes it, with one call. Returns `None` if that is not possible.
+    /// Adds a single record to the list of its kind and writes it, with one call. Returns `None` if
+    /// that is not possible.
     async fn list_and_write(
         &self,
         writes: &[RecordWrite],
@@ -328,7 +332,9 @@ impl Inner {
         }
     }
 
-    /// Adds records that never expire to the lists of their kinds. The lists are in other slots of a cluster. The caller writes the records afterwards, so that no stored record is missing from its list.
+    /// Adds records that never expire to the lists of their kinds. The lists are in other slots of
+    /// a cluster. The caller writes the records afterwards, so that no stored record is missing
+    /// from its list.
     async fn list_lasting(&self, writes: &[RecordWrite]) -> Result<()> {
         let lasting: Vec<_> = writes
             .iter()
@@ -358,7 +364,8 @@ impl Inner {
         join_all(calls).await.into_iter().collect()
     }
 
-    /// Runs a script on records, with `first` before the arguments of each. Returns the reply of each call.
+    /// Runs a script on records, with `first` before the arguments of each. Returns the reply of
+    /// each call.
     pub(crate) async fn run_on_records<T, R: FromRedisValue>(
         &self,
         script: &'static Script,
@@ -377,8 +384,9 @@ impl Inner {
         .await
     }
 
-    /// Makes calls for a bounded number of records each. With shards a call has one record, since each record may be in another slot. The
-    /// client of a cluster could split `MGET`, but leaves out nodes that it has not reached.
+    /// Makes calls for a bounded number of records each. With shards a call has one record, since
+    /// each record may be in another slot. The client of a cluster could split `MGET`, but leaves
+    /// out nodes that it has not reached.
     async fn in_chunks<'a, T, R, F: Future<Output = Result<R>>>(
         &self,
         items: &'a [T],
@@ -390,7 +398,8 @@ impl Inner {
         let mut all = Vec::with_capacity(replies.len());
         for (reply, chunk) in replies.into_iter().zip(items.chunks(most)) {
             match reply {
-                // Only this error reveals that there are shards behind a single address. The call has changed nothing.
+                // Only this error reveals that there are shards behind a single address. The call
+                // has changed nothing.
                 Err(error) if chunk.len() > 1 && is_cross_slot(&error) => {
                     self.has_shards.store(true, Ordering::Relaxed);
                     // In turn, since the caller may rely on the order of its writes.

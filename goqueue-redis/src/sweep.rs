@@ -1,7 +1,9 @@
-//! Maintains the records on a server that evicts keys with an expiry. `state.rs` explains *hidden* expiries.
+//! Maintains the records on a server that evicts keys with an expiry. `state.rs` explains *hidden*
+//! expiries.
 //!
-//! A *pass* scans all records. It deletes those whose hidden expiry has passed, and hides the expiries that earlier releases
-//! have set. A pass consists of short *steps*. Workers take turns running them, and a record stores the position of the pass. Passes take about a twentieth of the
+//! A *pass* scans all records. It deletes those whose hidden expiry has passed, and hides the
+//! expiries that earlier releases have set. A pass consists of short *steps*. Workers take turns
+//! running them, and a record stores the position of the pass. Passes take about a twentieth of the
 //! time, or more while they find much to do.
 
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,7 +25,8 @@ const PAGE: usize = 1_000;
 const STEP: Duration = Duration::from_millis(250);
 /// The pause after a step, as a multiple of its duration.
 const REST: u32 = 20;
-/// For how many seconds passes go on after a change to `noeviction`. These passes turn hidden expiries back into expiries of the server.
+/// For how many seconds passes go on after a change to `noeviction`. These passes turn hidden
+/// expiries back into expiries of the server.
 const AFTER_CHANGE: u64 = 3_600;
 
 /// Returns the key of the record with the position.
@@ -76,7 +79,8 @@ impl RedisDriver {
             (None, next) => return Ok(next.unwrap_or(CHECK_INTERVAL)),
         };
 
-        // The record contains the time at which expiries were last hidden, in seconds, and the cursor.
+        // The record contains the time at which expiries were last hidden, in seconds, and the
+        // cursor.
         let text = turn.map(|turn| String::from_utf8_lossy(&turn.value).into_owned());
         let fields = text.as_deref().and_then(|text| text.split_once(' '));
         let (hidden_at, cursor) = fields.unwrap_or_default();

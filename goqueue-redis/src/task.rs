@@ -1,7 +1,8 @@
 //! Tasks that serve all users of a driver.
 //!
-//! A task only runs while its runtime does. Tests and some web servers share a driver among several runtimes, any of which
-//! may end or stand still. The task then moves to a background runtime, which lasts as long as the process.
+//! A task only runs while its runtime does. Tests and some web servers share a driver among several
+//! runtimes, any of which may end or stand still. The task then moves to a background runtime,
+//! which lasts as long as the process.
 
 use std::{
     future::pending,
@@ -13,7 +14,8 @@ use std::{
 use tokio::runtime::{self, Handle};
 use tokio_util::task::AbortOnDropHandle;
 
-/// The background runtime. `None` if it could not be started; tasks then stay on their present runtime.
+/// The background runtime. `None` if it could not be started; tasks then stay on their present
+/// runtime.
 static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
     let (sender, started) = mpsc::channel();
     let run = move || -> io::Result<()> {
@@ -33,7 +35,8 @@ static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
 pub(crate) struct Task(Option<(runtime::Id, AbortOnDropHandle<()>)>);
 
 impl Task {
-    /// Starts or replaces the task, unless it runs on the caller's runtime or on the background one.
+    /// Starts or replaces the task, unless it runs on the caller's runtime or on the background
+    /// one.
     pub(crate) fn ensure<F: Future<Output = ()> + Send + 'static>(
         &mut self,
         start: impl FnOnce() -> F,

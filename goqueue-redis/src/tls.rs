@@ -1,7 +1,8 @@
 //! The crypto provider.
 
-/// Installs a process-wide crypto provider, unless there is one. The Redis client only uses this default provider. Without it, the client would panic in a
-/// program that contains both ring and aws-lc.
+/// Installs a process-wide crypto provider, unless there is one. The Redis client only uses this
+/// default provider. Without it, the client would panic in a program that contains both ring and
+/// aws-lc.
 pub(crate) fn ensure_provider() {
     #[cfg(not(goqueue_ring))]
     use rustls::crypto::aws_lc_rs::default_provider;

@@ -21,7 +21,8 @@ const DEEPEST: usize = 100;
 const LONGEST_DETAIL: usize = 1_000;
 /// The size up to which a body needs no permits from `LARGE`.
 const SMALL: usize = 64 * 1024;
-/// The total size of the large bodies that the process holds at once. A body above this size takes all permits.
+/// The total size of the large bodies that the process holds at once. A body above this size takes
+/// all permits.
 const ROOM: usize = 16 << 20;
 
 static LARGE: Semaphore = Semaphore::const_new(ROOM);
@@ -105,7 +106,8 @@ pub(crate) async fn read_start(mut body: Body, limit: usize) -> Result<Content, 
     }
 }
 
-/// Parses JSON, and names the field of an error. Unlike serde_json alone, it also limits the nesting inside a `RawValue`.
+/// Parses JSON, and names the field of an error. Unlike serde_json alone, it also limits the
+/// nesting inside a `RawValue`.
 pub(crate) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem> {
     if is_too_deep(json) {
         let detail = format!("expected JSON with at most {DEEPEST} levels of nesting");
@@ -113,7 +115,8 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(json: &'a [u8]) -> Result<T, Problem
     }
 
     serde_json::from_slice(json).map_err(|error| {
-        // Tracking the path of the field takes time, so that is done in a second pass, only after an error.
+        // Tracking the path of the field takes time, so that is done in a second pass, only after
+        // an error.
         let again = &mut serde_json::Deserializer::from_slice(json);
         let path = serde_path_to_error::deserialize::<_, T>(again).err();
         let path = path.filter(|again| again.path().iter().len() > 0);

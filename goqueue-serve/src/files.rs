@@ -11,7 +11,8 @@ pub(crate) fn connections(others: usize) -> usize {
         .max(limit / 4)
 }
 
-/// Returns how many of the connections may be event streams. The rest is kept for ordinary requests.
+/// Returns how many of the connections may be event streams. The rest is kept for ordinary
+/// requests.
 pub(crate) fn streams(connections: usize) -> u32 {
     let streams = connections - (connections / 4).min(RESERVED);
     u32::try_from(streams).unwrap_or(u32::MAX)

@@ -1,7 +1,7 @@
 //! goqueue over HTTP: handlers in any language, an API, probes and metrics.
 //!
-//! `goqueue serve` runs all of it from `goqueue.toml`, and so does a [`Server`]. Each part is also a [`tower::Service`] for your own
-//! router. With axum:
+//! `goqueue serve` runs all of it from `goqueue.toml`, and so does a [`Server`]. Each part is also
+//! a [`tower::Service`] for your own router. With axum:
 //!
 //! ```
 //! # use axum::Router;
@@ -13,7 +13,8 @@
 //! # }
 //! ```
 //!
-//! Guides: `docs/src/http-api.md`, `docs/src/other-languages.md`, and `docs/src/containers.md` for the probes.
+//! Guides: `docs/src/http-api.md`, `docs/src/other-languages.md`, and `docs/src/containers.md` for
+//! the probes.
 
 mod api;
 mod body;

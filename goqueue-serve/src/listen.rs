@@ -25,7 +25,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::files;
 
-/// How long a connection may be idle or take for the head of a request. Longer than the minute for which many proxies reuse one.
+/// How long a connection may be idle or take for the head of a request. Longer than the minute for
+/// which many proxies reuse one.
 const IDLE: Duration = Duration::from_secs(75);
 /// How long a client may leave a reply unread.
 const STALL: Duration = Duration::from_secs(30);
@@ -33,15 +34,18 @@ const STALL: Duration = Duration::from_secs(30);
 const GRACE: Duration = Duration::from_secs(5);
 /// The largest head of a request, and the most that is buffered for a connection.
 const BUFFER: usize = 64 * 1024;
-/// While there are too many connections: how long a new connection has for its first request, and how often older connections are asked to close.
+/// While there are too many connections: how long a new connection has for its first request, and
+/// how often older connections are asked to close.
 const CROWDED: Duration = Duration::from_millis(500);
-/// How long a connection that is closed waits for data that is still on its way: at first, and between two parts.
+/// How long a connection that is closed waits for data that is still on its way: at first, and
+/// between two parts.
 const LINGER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
 /// Serves HTTP/1.1 until `stop` completes, and then gives open requests five seconds.
 ///
-/// Unlike `axum::serve`, it closes the connection of a client that sends no complete head of a request for 75 seconds, or reads
-/// nothing of a reply for 30. It stays below the limit of open files, and closes idle connections to make room for new ones.
+/// Unlike `axum::serve`, it closes the connection of a client that sends no complete head of a
+/// request for 75 seconds, or reads nothing of a reply for 30. It stays below the limit of open
+/// files, and closes idle connections to make room for new ones.
 pub async fn serve(listener: TcpListener, routes: Router, stop: impl Future<Output = ()>) {
     serve_at_most(files::connections(0), listener, routes, stop).await;
 }
@@ -182,8 +186,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Impatient<S> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Discards what the client still sends. Unread data would reset the connection, and a client whose body was refused would
-    /// never see why.
+    /// Discards what the client still sends. Unread data would reset the connection, and a client
+    /// whose body was refused would never see why.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self {
             stream, closing, ..

@@ -18,7 +18,8 @@ use crate::{
     tokens::Right,
 };
 
-/// What `goqueue serve` runs: the API, forwarding, the probes and the dashboard, as `[serve]` and `[forward.*]` configure them.
+/// What `goqueue serve` runs: the API, forwarding, the probes and the dashboard, as `[serve]` and
+/// `[forward.*]` configure them.
 ///
 /// ```no_run
 /// # use goqueue_core::{Config, Queue, shutdown_signal};
@@ -40,7 +41,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Checks the queue's settings for a server and reads their files, without listening or calling the backend.
+    /// Checks the queue's settings for a server and reads their files, without listening or calling
+    /// the backend.
     ///
     /// # Errors
     /// [`Error::Config`](goqueue_core::Error::Config) with the first invalid setting.
@@ -53,11 +55,12 @@ impl Server {
         worker.map(WorkerBuilder::build).transpose().map(drop)
     }
 
-    /// Listens on `listen`, or else on `serve.listen` of the queue's configuration. Installs the `metrics` recorder of the process.
+    /// Listens on `listen`, or else on `serve.listen` of the queue's configuration. Installs the
+    /// `metrics` recorder of the process.
     ///
     /// # Errors
-    /// [`Error::Config`](goqueue_core::Error::Config) for an invalid setting or an address that cannot be used, or the error of
-    /// building the worker.
+    /// [`Error::Config`](goqueue_core::Error::Config) for an invalid setting or an address that
+    /// cannot be used, or the error of building the worker.
     pub async fn bind(queue: &Queue, listen: Option<SocketAddr>) -> Result<Self> {
         let settings = Settings::read(queue.config(), listen)?;
         let refused = |error| {
@@ -121,8 +124,9 @@ impl Server {
         self.address
     }
 
-    /// Serves until `signal` completes. Then `/ready` fails, and running jobs get their grace period, during which requests are
-    /// still answered. After that, streams end and open requests get five seconds.
+    /// Serves until `signal` completes. Then `/ready` fails, and running jobs get their grace
+    /// period, during which requests are still answered. After that, streams end and open requests
+    /// get five seconds.
     ///
     /// # Errors
     /// The unrecoverable error of the worker.

@@ -29,7 +29,8 @@ struct Raw {
     /// The IP address and the port; `--listen` replaces it. Any address but loopback needs tokens.
     /// Default: 127.0.0.1:8080.
     listen: String,
-    /// The URL at which endpoints report the results of forwarded jobs. Default: the address that it listens on.
+    /// The URL at which endpoints report the results of forwarded jobs. Default: the address that
+    /// it listens on.
     public_url: Option<String>,
     tokens: TokenFiles,
     /// The largest body of a request, as a number of bytes: at least 1,024. Default: 4 MiB.
@@ -44,12 +45,13 @@ struct Raw {
     expecting = "a table with `enqueue`, `metrics`, `read` or `admin`"
 )]
 struct TokenFiles {
-    /// A file with [tokens](http-api.md#settings-and-tokens) that may create jobs, batches and workflows, and send
-    /// signals and messages. Default: none.
+    /// A file with [tokens](http-api.md#settings-and-tokens) that may create jobs, batches and
+    /// workflows, and send signals and messages. Default: none.
     enqueue: Option<PathBuf>,
     /// A file with tokens that may only read `/metrics` and the counts of queues. Default: none.
     metrics: Option<PathBuf>,
-    /// A file with tokens that may use every `GET`, and so read payloads, outputs and `/metrics`. Default: none.
+    /// A file with tokens that may use every `GET`, and so read payloads, outputs and `/metrics`.
+    /// Default: none.
     read: Option<PathBuf>,
     /// A file with tokens that may do everything. Default: none.
     admin: Option<PathBuf>,

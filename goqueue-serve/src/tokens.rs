@@ -44,8 +44,9 @@ impl Right {
     }
 }
 
-/// The bearer tokens of an [`Api`](crate::Api), with their rights. A right may have several tokens, and a token several rights. An
-/// empty token, as from a variable that is not set, lets no one in. Nor does a placeholder such as `null`.
+/// The bearer tokens of an [`Api`](crate::Api), with their rights. A right may have several tokens,
+/// and a token several rights. An empty token, as from a variable that is not set, lets no one in.
+/// Nor does a placeholder such as `null`.
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Tokens(Vec<(Right, String)>);
@@ -113,7 +114,8 @@ fn has_bearer(request: &Parts, token: &str) -> bool {
 /// Decides about each request.
 #[derive(Clone, Debug)]
 pub(crate) enum Guard {
-    /// Programs on this machine may do everything, and pages of other sites in its browsers nothing.
+    /// Programs on this machine may do everything, and pages of other sites in its browsers
+    /// nothing.
     Local,
     Tokens(Tokens),
 }

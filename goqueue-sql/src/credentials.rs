@@ -1,7 +1,7 @@
 //! What a new connection logs in with.
 //!
-//! sqlx reads the password file and the certificates once for each set of options. So the URL is parsed again for
-//! each connection.
+//! sqlx reads the password file and the certificates once for each set of options. So the URL is
+//! parsed again for each connection.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
@@ -25,7 +25,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Creates the credentials of a URL. If `password` is given, it replaces the password in the URL.
+    /// Creates the credentials of a URL. If `password` is given, it replaces the password in the
+    /// URL.
     #[must_use]
     pub fn new(url: DriverUrl, password: Option<Password>) -> Self {
         Self {
@@ -76,7 +77,8 @@ impl Credentials {
         self.has_worked.store(true, Relaxed);
     }
 
-    /// Returns whether a rejected login may succeed later. When credentials are rotated, the server and the file never change at the same instant.
+    /// Returns whether a rejected login may succeed later. When credentials are rotated, the server
+    /// and the file never change at the same instant.
     #[must_use]
     pub fn may_be_renewed(&self) -> bool {
         let has_files = |url: DatabaseUrl| {

@@ -27,7 +27,8 @@ macro_rules! enqueue_in {
         /// [`enqueue_in`](goqueue_core::transaction::Transactional::enqueue_in) for the sqlx
         /// transactions of this driver alone.
         ///
-        /// Programs do not need it: without this import, the same call accepts any client and database.
+        /// Programs do not need it: without this import, the same call accepts any client and
+        /// database.
         pub trait EnqueueIn {
             /// Enqueues a job in `tx`, which must use the queue's database.
             #[must_use = "the job is enqueued when this is awaited"]

@@ -12,7 +12,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// One call holds the row lock and a second call waits for it, so that the server is never idle in between.
+/// One call holds the row lock and a second call waits for it, so that the server is never idle in
+/// between.
 const CALLS_PER_KEY: usize = 2;
 
 /// A table, a queue or topic, and a key in it.
@@ -39,7 +40,8 @@ impl KeyPermits {
                     .or_insert_with(|| Arc::new(Semaphore::new(CALLS_PER_KEY))),
             );
 
-            // Record the key before waiting, so that `Drop` cleans up its entry if this future is cancelled.
+            // Record the key before waiting, so that `Drop` cleans up its entry if this future is
+            // cancelled.
             held.permits.push((key, None));
             let permit = calls.acquire_owned().await;
             if let Some((_, place)) = held.permits.last_mut() {

@@ -1,5 +1,5 @@
-//! The connection pool, the scan start, and the URL and TLS code that the PostgreSQL and MySQL drivers of goqueue share.
-//! Programs do not use this crate directly.
+//! The connection pool, the scan start, and the URL and TLS code that the PostgreSQL and MySQL
+//! drivers of goqueue share. Programs do not use this crate directly.
 
 mod credentials;
 mod enqueue_in;

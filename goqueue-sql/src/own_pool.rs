@@ -3,11 +3,12 @@
 use goqueue_core::{Config, driver::DriverUrl};
 use percent_encoding::percent_decode_str;
 
-/// Returns the configuration that the queues on a pool get. Warns if it lacks the settings of the file and the environment, since
-/// programs often pass `Config::default()` with a pool.
+/// Returns the configuration that the queues on a pool get. Warns if it lacks the settings of the
+/// file and the environment, since programs often pass `Config::default()` with a pool.
 ///
-/// If `config.driver` names another database than the pool, this logs a warning and resets the setting. Otherwise the dashboard would
-/// show and diagnose that database. Hosts are not compared, since one of the two may be a pooler.
+/// If `config.driver` names another database than the pool, this logs a warning and resets the
+/// setting. Otherwise the dashboard would show and diagnose that database. Hosts are not compared,
+/// since one of the two may be a pooler.
 #[must_use]
 pub fn config_of_pool(config: &Config, driver: &str, database: Option<&str>) -> Config {
     config.warn_of_unread("with_pool", "with_pool(pool, &Config::load()?)");

@@ -1,13 +1,18 @@
-//! A driver's connections. sqlx's own pool pings the server after every use, which would add a round
-//! trip to every job.
+//! A driver's connections. sqlx's own pool pings the server after every use, which would add a
+//! round trip to every job.
 //!
-//! The ping costs more than storing the job, so the drivers use this pool even if they are created from a pool of sqlx.
-//! When one connection fails, all are replaced, since the others lead to the same server.
+//! The ping costs more than storing the job, so the drivers use this pool even if they are created
+//! from a pool of sqlx. When one connection fails, all are replaced, since the others lead to the
+//! same server.
 //!
-//! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would hold most of the server's connections. So once the pool has two connections, a few calls per second wait briefly for a free connection before they open another. Real load exceeds that rate at once, and the pool grows.
+//! The periodic calls of an idle worker often coincide. If each opened a connection, a fleet would
+//! hold most of the server's connections. So once the pool has two connections, a few calls per
+//! second wait briefly for a free connection before they open another. Real load exceeds that rate
+//! at once, and the pool grows.
 //!
-//! A connection only works while the runtime that has opened it runs. Tests and some web servers share a pool among several runtimes,
-//! any of which may end. Such a pool opens its connections on a background runtime, which lasts as long as the process.
+//! A connection only works while the runtime that has opened it runs. Tests and some web servers
+//! share a pool among several runtimes, any of which may end. Such a pool opens its connections on
+//! a background runtime, which lasts as long as the process.
 
 #[cfg(test)]
 mod tests;
@@ -46,11 +51,12 @@ const FEW: usize = 2;
 const PATIENCE: Duration = Duration::from_millis(100);
 /// The maximum number of calls per second that wait for `PATIENCE`.
 const MAX_PATIENT: u32 = 8;
-/// The rate limit for replacing the connections because of missing privileges: a count, and its time window.
+/// The rate limit for replacing the connections because of missing privileges: a count, and its
+/// time window.
 const RENEWALS: (u32, Duration) = (5, Duration::from_secs(5));
 
-/// The runtime for the connections of pools that several runtimes use. `None` if it could not be started; such a pool
-/// then replaces its connections at each change of runtime.
+/// The runtime for the connections of pools that several runtimes use. `None` if it could not be
+/// started; such a pool then replaces its connections at each change of runtime.
 static BACKGROUND: LazyLock<Option<Handle>> = LazyLock::new(|| {
     let (sender, started) = mpsc::channel();
     let run = move || -> io::Result<()> {
@@ -116,7 +122,8 @@ pub struct Pool<C: Connector> {
     patient: Mutex<(Instant, u32)>,
     /// When the present window of [`RENEWALS`] began, and how many renewals were requested in it.
     renewals: Mutex<(Instant, u32)>,
-    /// The task that closes expired connections. It runs on the runtime of the connections, and ends with that runtime.
+    /// The task that closes expired connections. It runs on the runtime of the connections, and
+    /// ends with that runtime.
     checks: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
@@ -165,8 +172,8 @@ impl<C: Connector> managed::Manager for Manager<C> {
         // Read after `discarded`, which `choose_home` cancels after it has changed the home.
         let home = self.home.lock().clone().unwrap_or_else(Handle::current);
 
-        // Boxed: connecting needs a large future, which would otherwise be part of every call. Hiding its type also
-        // saves the compiler from proving for each caller that it is `Send`.
+        // Boxed: connecting needs a large future, which would otherwise be part of every call.
+        // Hiding its type also saves the compiler from proving for each caller that it is `Send`.
         let connection = TokioContext::new(self.connector.connect().boxed(), home).await?;
 
         let now = Instant::now();
@@ -245,13 +252,15 @@ impl<C: Connector> Pool<C> {
         }
     }
 
-    /// Returns a permit to wait on the server for a row that the program's own transaction may have locked. There are fewer permits
-    /// than connections, so that workers always get a connection. A call without a permit must not wait, and tries again later.
+    /// Returns a permit to wait on the server for a row that the program's own transaction may have
+    /// locked. There are fewer permits than connections, so that workers always get a connection. A
+    /// call without a permit must not wait, and tries again later.
     pub fn permit_to_wait(&self) -> Option<SemaphorePermit<'_>> {
         self.lock_waits.try_acquire().ok()
     }
 
-    /// Makes sure that the connections belong to the caller's runtime, or to the background one if another runtime uses them too.
+    /// Makes sure that the connections belong to the caller's runtime, or to the background one if
+    /// another runtime uses them too.
     fn choose_home(&self) {
         let mut checks = self.checks.lock();
         let current = Handle::current();
@@ -316,7 +325,9 @@ impl<C: Connector> Pool<C> {
         drop(self.inner.retain(|_, _| false));
     }
 
-    /// Replaces all connections after `denied` has lacked a privilege, since new connections may log in as another user. This is rate-limited, so that a privilege that every user lacks does not cost a login per call.
+    /// Replaces all connections after `denied` has lacked a privilege, since new connections may
+    /// log in as another user. This is rate-limited, so that a privilege that every user lacks does
+    /// not cost a login per call.
     pub fn renew(&self, denied: &mut Pooled<C>) {
         if !denied.entry().discarded.is_cancelled() && is_within(&self.renewals, RENEWALS) {
             self.discard_all();

@@ -1,7 +1,8 @@
 //! Where the scan for ready jobs starts.
 //!
-//! [`ScanStarts`] explains why that is not always the front of the queue. A drain must not miss the jobs before the
-//! start, so before it ends, it checks from the front without locks (`Driver::has_skipped_jobs`).
+//! [`ScanStarts`] explains why that is not always the front of the queue. A drain must not miss the
+//! jobs before the start, so before it ends, it checks from the front without locks
+//! (`Driver::has_skipped_jobs`).
 
 use std::{collections::HashMap, time::Duration};
 
@@ -12,17 +13,19 @@ use tokio::time::Instant;
 /// Passing fewer dead entries than this costs next to nothing.
 const MANY: usize = 1_000;
 
-/// Returns the interval between scans from the front, given that one takes `time`. These scans use 5% of the time. They use up to 25% if the jobs before the scan start would otherwise wait longer than 400 ms.
+/// Returns the interval between scans from the front, given that one takes `time`. These scans use
+/// 5% of the time. They use up to 25% if the jobs before the scan start would otherwise wait longer
+/// than 400 ms.
 fn interval(time: Duration) -> Duration {
     (time * 20).min(Duration::from_millis(400)).max(time * 4)
 }
 
 /// The scan start of each queue. `P` is a position in the order of a queue.
 ///
-/// Claimed jobs leave dead entries at the front of the index, which the server keeps while it is busy
-/// or an old transaction is open. So once a queue has had many jobs, a scan starts where the last one
-/// ended. Jobs may appear before that position: released ones, unblocked ones, and those of long
-/// transactions. Occasional scans from the front find them.
+/// Claimed jobs leave dead entries at the front of the index, which the server keeps while it is
+/// busy or an old transaction is open. So once a queue has had many jobs, a scan starts where the
+/// last one ended. Jobs may appear before that position: released ones, unblocked ones, and those
+/// of long transactions. Occasional scans from the front find them.
 #[derive(Debug)]
 pub struct ScanStarts<P>(Mutex<HashMap<QueueName, Start<P>>>);
 
@@ -60,7 +63,8 @@ impl<P: Copy> Scan<P> {
         self.start
     }
 
-    /// Returns the time until the next scan from the front; `None` if this scan starts at the front.
+    /// Returns the time until the next scan from the front; `None` if this scan starts at the
+    /// front.
     pub fn until_front(&self) -> Option<Duration> {
         self.start.map(|_| self.next_from_front - self.began)
     }
@@ -127,7 +131,8 @@ impl<P: Copy + PartialOrd> ScanStarts<P> {
         }
     }
 
-    /// Counts a job that is leased without a scan, and returns from where to check for earlier ones.
+    /// Counts a job that is leased without a scan, and returns from where to check for earlier
+    /// ones.
     pub fn bypass(&self, queue: &QueueName) -> Option<P> {
         let mut starts = self.0.lock();
         let known = starts.get_mut(queue)?;

@@ -1,8 +1,8 @@
 //! The rows that one pass over a queue reads, when its jobs move to another backend.
 //!
-//! Rows do not become visible in the order of their numbers. A pass that continued after the last number would skip the
-//! row of a transaction that was still open, and then find a later row of the same client. So one statement lists the
-//! numbers, and the pages only read those rows.
+//! Rows do not become visible in the order of their numbers. A pass that continued after the last
+//! number would skip the row of a transaction that was still open, and then find a later row of the
+//! same client. So one statement lists the numbers, and the pages only read those rows.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,8 @@ impl Snapshot {
         self.read += at.map_or(unread.len(), |at| at + 1);
     }
 
-    /// Notes that jobs were removed. Another pass follows, so this pass does not have to list further rows.
+    /// Notes that jobs were removed. Another pass follows, so this pass does not have to list
+    /// further rows.
     pub fn note_removal(&mut self) {
         self.is_last = true;
     }

@@ -5,8 +5,8 @@ use rustls::RootCertStore;
 
 /// Installs a process-wide crypto provider, unless there is one.
 ///
-/// sqlx needs it only to verify a certificate without its name. It would panic in a program that contains both ring and
-/// aws-lc.
+/// sqlx needs it only to verify a certificate without its name. It would panic in a program that
+/// contains both ring and aws-lc.
 pub fn ensure_provider() {
     #[cfg(not(goqueue_ring))]
     use rustls::crypto::aws_lc_rs::default_provider;
@@ -17,8 +17,8 @@ pub fn ensure_provider() {
     let _ = default_provider().install_default();
 }
 
-/// Returns the system's root certificates as PEM, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. sqlx itself knows only
-/// its bundled ones.
+/// Returns the system's root certificates as PEM, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+/// sqlx itself knows only its bundled ones.
 #[must_use]
 pub fn system_roots() -> Vec<u8> {
     let found = rustls_native_certs::load_native_certs();

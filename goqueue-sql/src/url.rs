@@ -1,4 +1,5 @@
-//! Splits a database URL. The `url` crate refuses forms of libpq: several hosts, and a user without a host.
+//! Splits a database URL. The `url` crate refuses forms of libpq: several hosts, and a user without
+//! a host.
 
 use std::{collections::BTreeSet, fmt, path::Path};
 
@@ -126,7 +127,8 @@ pub struct UrlOption {
 }
 
 impl UrlOption {
-    /// Returns the name in lower case without `-` and `_`, since clients spell the same option differently.
+    /// Returns the name in lower case without `-` and `_`, since clients spell the same option
+    /// differently.
     #[must_use]
     pub fn key(&self) -> String {
         self.name.to_ascii_lowercase().replace(['-', '_'], "")
@@ -153,8 +155,8 @@ impl UrlOption {
         Err(format!("option `{name}`: {problem}"))
     }
 
-    /// Skips an option of another client, as sqlx does, and warns once. `secure` is the option of `driver` that
-    /// verifies the server.
+    /// Skips an option of another client, as sqlx does, and warns once. `secure` is the option of
+    /// `driver` that verifies the server.
     ///
     /// # Errors
     /// If the connection could be less secure without it, or lead to other tables.

@@ -15,7 +15,8 @@ use crate::{SqliteDriver, push::job_id, time, writer::Tx};
 
 const LIMIT: i64 = QuickStats::LIMIT.cast_signed();
 
-/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a place in the group (see `groups.rs`), and `-` the blocked jobs.
+/// Returns the `group_key` of each group, with the suffix `end`. `+` marks the jobs that have a
+/// place in the group (see `groups.rs`), and `-` the blocked jobs.
 fn keys(queue: &QueueName, groups: &[GroupId], end: &str) -> Vec<String> {
     Vec::from_iter(groups.iter().map(|id| format!("{queue} {id}{end}")))
 }
@@ -29,7 +30,8 @@ fn ready_counts(
     queue: &QueueName,
     held: &[GroupId],
 ) -> rusqlite::Result<ReadyCounts> {
-    // The `Debug` output is a valid JSON array, since names and ids have no character that JSON escapes.
+    // The `Debug` output is a valid JSON array, since names and ids have no character that JSON
+    // escapes.
     let held = format!("{:?}", keys(queue, held, "+"));
     let mut count = connection.prepare_cached(sql!("ready_counts"))?;
     count.query_row(params![queue.as_str(), time::now(), LIMIT, held], |row| {

@@ -58,7 +58,8 @@ pub(crate) fn claim(tx: &mut Tx<'_>, request: &ClaimRequest) -> rusqlite::Result
     claims.collect()
 }
 
-/// Leases the first ready jobs of a queue. Returns `None` if some of them first had to ask for a place in their groups (see `groups.rs`); the caller then tries again.
+/// Leases the first ready jobs of a queue. Returns `None` if some of them first had to ask for a
+/// place in their groups (see `groups.rs`); the caller then tries again.
 fn claim_from(
     tx: &Tx<'_>,
     from: &QueueShare,

@@ -1,4 +1,5 @@
-//! Stores and removes jobs, and stores records, in a transaction of another client than `rusqlite`. Jobs are stored with the same statements as in `push.rs`.
+//! Stores and removes jobs, and stores records, in a transaction of another client than `rusqlite`.
+//! Jobs are stored with the same statements as in `push.rs`.
 
 use std::{path::Path, slice};
 
@@ -99,7 +100,8 @@ pub(crate) async fn insert_record_in(
     let id = Text(&key.id);
     let value = Blob(&record.value);
 
-    // Write before `check_client` reads: a transaction that has only read cannot wait for another writer.
+    // Write before `check_client` reads: a transaction that has only read cannot wait for another
+    // writer.
     let row = [
         kind,
         id,
@@ -174,7 +176,8 @@ async fn store(client: &mut dyn SqlClient, now: i64, job: &NewJob) -> Result<Pus
     Ok(PushOutcome::Stored)
 }
 
-/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is higher.
+/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is
+/// higher.
 async fn raise(
     client: &mut dyn SqlClient,
     now: i64,

@@ -1,4 +1,5 @@
-//! Reads columns that may have been written by hand, so that one odd row does not fail a whole call.
+//! Reads columns that may have been written by hand, so that one odd row does not fail a whole
+//! call.
 
 use rusqlite::Row;
 

@@ -29,11 +29,11 @@ const IN_MEMORY: &str = "for jobs in memory, use `memory://`";
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SqliteConfig {
-    /// With `"full"`, a stored job survives a power failure. `"normal"` is faster, but a power failure may undo the
-    /// last calls. Default: `"full"`.
+    /// With `"full"`, a stored job survives a power failure. `"normal"` is faster, but a power
+    /// failure may undo the last calls. Default: `"full"`.
     pub synchronous: Synchronous,
-    /// How often an idle worker checks for jobs from other processes: 1 ms to 1 s. Each check takes a few microseconds.
-    /// Jobs of the same process are noticed immediately. Default: `"5ms"`.
+    /// How often an idle worker checks for jobs from other processes: 1 ms to 1 s. Each check takes
+    /// a few microseconds. Jobs of the same process are noticed immediately. Default: `"5ms"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub poll_interval: Duration,
 }
@@ -108,7 +108,8 @@ fn connect(config: Config) -> ConnectFuture {
     })
 }
 
-/// Warns if there is a file with the same name plus a trailing line break or space. Earlier versions kept such a character as part of the URL.
+/// Warns if there is a file with the same name plus a trailing line break or space. Earlier
+/// versions kept such a character as part of the URL.
 pub(crate) fn warn_of_stray_file(path: &Path) {
     let path = path.display();
     for (end, encoded) in [('\r', "%0D"), ('\n', "%0A"), (' ', "%20")] {

@@ -73,7 +73,8 @@ pub const CAPABILITIES: Capabilities = Capabilities {
 pub struct SqliteDriver(Arc<Inner>);
 
 struct Inner {
-    /// Closed before the writer, since only the last connection moves the write-ahead log into the file.
+    /// Closed before the writer, since only the last connection moves the write-ahead log into the
+    /// file.
     reader: Arc<Reader>,
     writer: Writer,
     dispatcher: Arc<Dispatcher>,
@@ -92,7 +93,8 @@ impl SqliteDriver {
         config::warn_of_stray_file(&path);
         let connection = blocking(move || migrate::open(&path, settings.synchronous)).await??;
 
-        // Check the version of SQLite here too: `goqueue doctor` only sees its own library, not the program's.
+        // Check the version of SQLite here too: `goqueue doctor` only sees its own library, not the
+        // program's.
         let library = library(rusqlite::version_number());
         if let Some(fix) = library.fix {
             tracing::warn!("{}; {fix}", library.found);

@@ -48,8 +48,8 @@ pub(crate) fn failed(operation: &'static str, transient: bool, source: BoxError)
     }
 }
 
-/// Returns the error for a file that was deleted or replaced. SQLite itself would continue to write to
-/// the deleted file.
+/// Returns the error for a file that was deleted or replaced. SQLite itself would continue to write
+/// to the deleted file.
 pub(crate) fn moved() -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_READONLY_DBMOVED), None)
 }

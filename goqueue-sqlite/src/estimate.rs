@@ -1,7 +1,7 @@
 //! Counts small backlogs, and estimates large ones from a sample of the table.
 //!
-//! A table of counters would add writes to every job, and the planner's statistics are out of date just when a backlog
-//! grows.
+//! A table of counters would add writes to every job, and the planner's statistics are out of date
+//! just when a backlog grows.
 
 use goqueue_core::{
     QueueName,

@@ -20,7 +20,8 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
         OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_CREATE,
     )?;
 
-    // On macOS, a plain `fsync` leaves the data in the cache of the drive. Other systems ignore this.
+    // On macOS, a plain `fsync` leaves the data in the cache of the drive. Other systems ignore
+    // this.
     connection.pragma_update(None, "fullfsync", true)?;
     switch_to_wal(&connection)?;
 
@@ -37,8 +38,8 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
     Ok(connection)
 }
 
-/// Switches the file to the write-ahead log. The statement reads before it writes, so SQLite does not
-/// wait for another writer by itself.
+/// Switches the file to the write-ahead log. The statement reads before it writes, so SQLite does
+/// not wait for another writer by itself.
 fn switch_to_wal(connection: &Connection) -> rusqlite::Result<()> {
     let began = Instant::now();
     loop {
@@ -66,7 +67,8 @@ fn with_flags(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-/// Returns the device and inode of a file, which change if the file is replaced. `None` if there is no file.
+/// Returns the device and inode of a file, which change if the file is replaced. `None` if there is
+/// no file.
 #[cfg(unix)]
 pub(crate) fn identity(path: &Path) -> Option<(u64, u64)> {
     use std::os::unix::fs::MetadataExt;
@@ -93,8 +95,10 @@ thread_local! {
 
 /// Waits before another attempt to get a lock, until [`PATIENCE`] is over.
 ///
-/// SQLite's own handler waits up to 100 ms, and so rarely gets the lock while other programs write all
-/// the time. Some of them pause only for microseconds between transactions. One attempt per millisecond misses these pauses: beside such a program, two of three test runs failed. So the attempts become more frequent after 0.2 s, with which no run failed.
+/// SQLite's own handler waits up to 100 ms, and so rarely gets the lock while other programs write
+/// all the time. Some of them pause only for microseconds between transactions. One attempt per
+/// millisecond misses these pauses: beside such a program, two of three test runs failed. So the
+/// attempts become more frequent after 0.2 s, with which no run failed.
 fn wait_for_lock(attempts: i32) -> bool {
     if attempts == 0 {
         BEGAN.set(Instant::now());

@@ -1,7 +1,8 @@
-//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a job with a place may run. `0005_routes.sql` describes how places are stored.
+//! Limits the concurrency of groups. A group has as many *places* as its concurrency, and only a
+//! job with a place may run. `0005_routes.sql` describes how places are stored.
 //!
-//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So any code may make a
-//! job ready, and the limit of the group still holds.
+//! A job joins its group when it is due: at its push, or when a claim finds it without a place. So
+//! any code may make a job ready, and the limit of the group still holds.
 
 use goqueue_core::{
     QueueName,
@@ -24,7 +25,8 @@ pub(crate) fn join(
     Ok(is_new)
 }
 
-/// Gives the free places to blocked jobs. These jobs are ready as of `at`; without `at`, they keep their position in the queue.
+/// Gives the free places to blocked jobs. These jobs are ready as of `at`; without `at`, they keep
+/// their position in the queue.
 pub(crate) fn fill(
     connection: &Connection,
     queue: &QueueName,
@@ -46,7 +48,8 @@ pub(crate) fn fill(
     Ok(())
 }
 
-/// Returns the job in a row of `next_of_group.sql`, and how many places are free by its concurrency.
+/// Returns the job in a row of `next_of_group.sql`, and how many places are free by its
+/// concurrency.
 fn free_places(row: &Row<'_>) -> rusqlite::Result<(i64, i64)> {
     let body = row.get_ref(1)?.as_bytes().unwrap_or_default();
     let concurrency = Route::of(body).group.map_or(1, |group| group.concurrency);

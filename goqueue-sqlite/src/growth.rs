@@ -1,4 +1,5 @@
-//! Tests that the work of statements, counted in steps of SQLite's virtual machine, does not grow with the backlog.
+//! Tests that the work of statements, counted in steps of SQLite's virtual machine, does not grow
+//! with the backlog.
 
 use goqueue_core::{
     QueueName,
@@ -8,7 +9,8 @@ use rusqlite::{Connection, StatementStatus, params_from_iter, types::Value};
 
 use crate::{estimate::estimate, migrate::migrate, peek::peek};
 
-/// Creates tables with rows `n` from 1. `values` are `seq`, `queue`, `visible_after` and `ordering_key`.
+/// Creates tables with rows `n` from 1. `values` are `seq`, `queue`, `visible_after` and
+/// `ordering_key`.
 fn tables(jobs: u32, values: &str) -> Connection {
     let mut connection = Connection::open_in_memory().unwrap();
     migrate(&mut connection).unwrap();

@@ -23,7 +23,8 @@ use crate::{
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a range of the index.
+/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a
+/// range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]

@@ -127,7 +127,8 @@ impl Schema {
         let stored = "SELECT max(version) FROM goqueue_schema";
         let stored: Option<u32> = connection.query_row(stored, [], |row| row.get(0))?;
 
-        // The view `goqueue_format` exists from version 3 on. Earlier versions are recognized by their tables.
+        // The view `goqueue_format` exists from version 3 on. Earlier versions are recognized by
+        // their tables.
         let (version, oldest_reader): (u32, u32) = if exists("goqueue_format")? {
             let format = "SELECT version, oldest_reader FROM goqueue_format";
             connection.query_row(format, [], |row| row.try_into())?

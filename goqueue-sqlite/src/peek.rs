@@ -16,7 +16,8 @@ use crate::{
 const BLOCKED: i64 = 4_000_000_000_000_000_000;
 
 impl SqliteDriver {
-    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window` scheduled jobs.
+    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
+    /// scheduled jobs.
     pub(crate) async fn jobs_page(
         &self,
         queue: &QueueName,

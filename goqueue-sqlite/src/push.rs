@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use crate::{claim::Delivery, groups, routing, time, writer::Tx};
 
-/// This many plain jobs are stored with one statement, which takes a quarter less time than one statement each.
+/// This many plain jobs are stored with one statement, which takes a quarter less time than one
+/// statement each.
 const ROWS: usize = 25;
 
 static INSERT_ROWS: LazyLock<String> = LazyLock::new(|| {
@@ -64,7 +65,8 @@ pub(crate) fn push_one(connection: &Connection, job: &NewJob) -> rusqlite::Resul
     store(connection, time::now(), job)
 }
 
-/// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its queue are ready.
+/// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its
+/// queue are ready.
 pub(crate) fn push_leased(
     tx: &mut Tx<'_>,
     job: &NewJob,
@@ -149,7 +151,8 @@ fn store(connection: &Connection, now: i64, job: &NewJob) -> rusqlite::Result<Pu
     Ok(PushOutcome::Stored)
 }
 
-/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is higher.
+/// Raises the waiting job that has `key` to the priority of `duplicate`, if that priority is
+/// higher.
 fn raise(connection: &Connection, now: i64, duplicate: &NewJob, key: &str) -> rusqlite::Result<()> {
     let queue = duplicate.queue.as_str();
     let priority = Route::of(&duplicate.body).priority;

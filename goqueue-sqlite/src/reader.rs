@@ -1,7 +1,8 @@
 //! The connections that read.
 //!
-//! Each query has a connection to itself, so it waits neither for the writer nor for other queries. Opening a connection takes
-//! longer than most queries, since SQLite parses the schema. So a few are kept for the next queries.
+//! Each query has a connection to itself, so it waits neither for the writer nor for other queries.
+//! Opening a connection takes longer than most queries, since SQLite parses the schema. So a few
+//! are kept for the next queries.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +11,8 @@ use rusqlite::Connection;
 
 use crate::{error::moved, file};
 
-/// The size of a connection's page cache in KiB. Each commit empties the cache, so a larger cache would only waste memory.
+/// The size of a connection's page cache in KiB. Each commit empties the cache, so a larger cache
+/// would only waste memory.
 const CACHE: i64 = 256;
 /// The most connections that are kept. A busy worker has about this many reads at once.
 const MAX_SPARE: usize = 4;

@@ -17,7 +17,8 @@ use crate::{SqliteDriver, inspect::page, time, writer::Tx};
 #[async_trait]
 impl StateStore for SqliteDriver {
     async fn read(&self, keys: Vec<RecordKey>) -> Result<Vec<Option<Record>>> {
-        // Not through the writer: the caller of `cancel_in` reads records while it has locked the file.
+        // Not through the writer: the caller of `cancel_in` reads records while it has locked the
+        // file.
         let read = move |connection: &Connection| {
             let snapshot = connection.unchecked_transaction()?;
             let now = time::now();

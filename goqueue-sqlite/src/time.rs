@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The longest delay and lease, about 31,000 years. A longer duration would reach the range of `visible_after` that marks blocked jobs.
+/// The longest delay and lease, about 31,000 years. A longer duration would reach the range of
+/// `visible_after` that marks blocked jobs.
 const MAX: i64 = 1_000_000_000_000_000_000;
 
 /// Returns the current time.

@@ -7,8 +7,8 @@ use rusqlite::{Connection, Transaction};
 
 use crate::{SqliteDriver, client, driver::NAME, error::during, push};
 
-/// Enqueues in a transaction of `rusqlite` without `await`, on a [`Queue`] of this driver. For other
-/// clients, see [`goqueue_core::transaction`].
+/// Enqueues in a transaction of `rusqlite` without `await`, on a [`Queue`] of this driver. For
+/// other clients, see [`goqueue_core::transaction`].
 ///
 /// The job is stored if and only if the transaction commits, and workers do not see it before. So
 /// no job refers to data that was rolled back, and no job is missing after a commit.
@@ -88,8 +88,8 @@ impl EnqueueInTransaction<'_> {
         };
         client::check_file(connection.path().unwrap_or_default(), driver.path())?;
 
-        // Look up former keys on another connection: after a read in this transaction, its first write would fail as
-        // busy instead of waiting for another writer.
+        // Look up former keys on another connection: after a read in this transaction, its first
+        // write would fail as busy instead of waiting for another writer.
         let mut job = enqueue.into_new_job()?;
         for key in job.former_keys() {
             if driver.is_key_taken(&job.queue, &key)? {

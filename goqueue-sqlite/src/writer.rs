@@ -1,14 +1,15 @@
 //! The thread that owns the connection that writes.
 //!
-//! SQLite has one writer at a time, and a commit costs far more than a statement. So all calls go to
-//! one thread, which runs those that are pending in one transaction. A single caller never waits for
-//! others, and many callers share each commit.
+//! SQLite has one writer at a time, and a commit costs far more than a statement. So all calls go
+//! to one thread, which runs those that are pending in one transaction. A single caller never waits
+//! for others, and many callers share each commit.
 //!
-//! While a worker waits for jobs, the thread reads `PRAGMA data_version`, by default every 5 ms. It changes with each
-//! commit of another connection, so jobs of other programs and of `enqueue_in` are found without polling the tables.
+//! While a worker waits for jobs, the thread reads `PRAGMA data_version`, by default every 5 ms. It
+//! changes with each commit of another connection, so jobs of other programs and of `enqueue_in`
+//! are found without polling the tables.
 //!
-//! Each transaction first checks that the file is still there. SQLite would continue to write to a deleted file, and
-//! all jobs stored from then on would be lost.
+//! Each transaction first checks that the file is still there. SQLite would continue to write to a
+//! deleted file, and all jobs stored from then on would be lost.
 
 use std::{
     io,
@@ -169,7 +170,8 @@ where
     fn run(&mut self, tx: &mut Tx<'_>) -> rusqlite::Result<()> {
         // A caller that gave up counts the call as failed, and may repeat it.
         if !self.caller.is_closed() {
-            // Each call reads the clock, since it may have joined the transaction long after its start.
+            // Each call reads the clock, since it may have joined the transaction long after its
+            // start.
             tx.now = time::now();
             self.done = Some((self.work)(tx)?);
         }

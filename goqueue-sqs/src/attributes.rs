@@ -39,8 +39,8 @@ pub(crate) const ERROR: &str = "goqueue.error";
 pub(crate) const DIED_AT: &str = "goqueue.died_at";
 pub(crate) const FORMAT: &str = "goqueue.format";
 
-/// The attributes that this release knows. The attributes of newer releases are preserved like foreign attributes.
-/// `goqueue.dedup` is no longer written.
+/// The attributes that this release knows. The attributes of newer releases are preserved like
+/// foreign attributes. `goqueue.dedup` is no longer written.
 pub(crate) const OWN: &[&str] = &[
     ID,
     BASE,

@@ -297,7 +297,8 @@ async fn call_until_done<T: Clone, Fut: Future<Output = Result<Vec<Answer>, Faul
     done
 }
 
-/// Returns the indexes of the entries that must not be retried, because an entry that has to follow them is already stored.
+/// Returns the indexes of the entries that must not be retried, because an entry that has to follow
+/// them is already stored.
 fn overtaken<T>(entries: &[(usize, T)], answers: &[Answer], must_precede: Order<T>) -> Vec<usize> {
     let is_stored = |index| {
         answers

@@ -59,7 +59,8 @@ impl Inner {
         Claim::all(join_all(claims).await)
     }
 
-    /// Looks up the queue of each share. A queue that is missing or was recently refused is `None`, so that the other queues are served. Fails if all queues are missing.
+    /// Looks up the queue of each share. A queue that is missing or was recently refused is `None`,
+    /// so that the other queues are served. Fails if all queues are missing.
     pub(crate) async fn served(&self, shares: &[QueueShare]) -> Result<Vec<Option<Arc<SqsQueue>>>> {
         let create = self.settings.table.create_queues;
         let mut queues = Vec::with_capacity(shares.len());
@@ -89,7 +90,8 @@ impl Inner {
                     .insert(share.queue.clone(), Instant::now());
             }
 
-            // Workers serve `default` without being configured to, so an IAM role may lack access to it. SQS does not tell such a role whether the queue exists.
+            // Workers serve `default` without being configured to, so an IAM role may lack access
+            // to it. SQS does not tell such a role whether the queue exists.
             match found {
                 Err(
                     error @ Error::Backend {
@@ -190,8 +192,8 @@ impl Inner {
         }
     }
 
-    /// Returns the maximum number of messages per receive. On a FIFO queue it is one: a receive could
-    /// return several of one group, and those behind the first would count an attempt without
+    /// Returns the maximum number of messages per receive. On a FIFO queue it is one: a receive
+    /// could return several of one group, and those behind the first would count an attempt without
     /// running.
     pub(crate) fn max_receive(&self) -> usize {
         if self.settings.names.is_fifo {
@@ -253,7 +255,8 @@ impl Inner {
         Ok(read)
     }
 
-    /// Returns the jobs that are due, and puts back the messages that are early or have a newer format.
+    /// Returns the jobs that are due, and puts back the messages that are early or have a newer
+    /// format.
     pub(crate) async fn accept(&self, mut messages: Vec<Arc<Message>>) -> Vec<Reserved> {
         messages.retain(|message| {
             let is_leased = message.is_leased();

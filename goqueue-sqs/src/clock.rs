@@ -6,8 +6,8 @@ use std::{
 };
 
 /// The service's clock, estimated from the local clock and the timestamps of messages that were
-/// received for the first time. The estimate is behind by the latency of the response, and never ahead, so
-/// that no job is early.
+/// received for the first time. The estimate is behind by the latency of the response, and never
+/// ahead, so that no job is early.
 #[derive(Debug, Default)]
 pub(crate) struct ServerClock {
     ahead: AtomicI64,

@@ -28,16 +28,19 @@ pub const SCHEMES: &[&str] = &["sqs"];
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct SqsConfig {
-    /// Uses FIFO queues, which have ordering keys and unique keys. Their names end in `.fifo`. Default: `false`.
+    /// Uses FIFO queues, which have ordering keys and unique keys. Their names end in `.fifo`.
+    /// Default: `false`.
     pub fifo: bool,
     /// Creates a missing queue when it is first used. Meant for development. Default: `false`.
     pub create_queues: bool,
-    /// Another endpoint, such as `"http://127.0.0.1:4566"` for an emulator. Default: that of the region.
+    /// Another endpoint, such as `"http://127.0.0.1:4566"` for an emulator. Default: that of the
+    /// region.
     pub endpoint: Option<String>,
     /// The profile in the configuration files of the AWS SDK. Default: chosen by the SDK.
     pub profile: Option<String>,
-    /// The access key id of static credentials. It needs `sqs.secret_access_key`. Without static credentials, the SDK
-    /// looks in the environment, the profile, and the instance metadata. Default: none.
+    /// The access key id of static credentials. It needs `sqs.secret_access_key`. Without static
+    /// credentials, the SDK looks in the environment, the profile, and the instance metadata.
+    /// Default: none.
     pub access_key_id: Option<String>,
     /// The secret access key of static credentials. Default: none.
     pub secret_access_key: Option<String>,
@@ -49,17 +52,19 @@ pub struct SqsConfig {
     pub external_id: Option<String>,
     /// Another endpoint of STS, for assuming the role. Default: that of the region.
     pub sts_endpoint: Option<String>,
-    /// How long a call waits for the response, in addition to the wait of a long poll. Default: `"5s"`.
+    /// How long a call waits for the response, in addition to the wait of a long poll. Default:
+    /// `"5s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub response_timeout: Duration,
     /// How long opening a connection may take. Default: `"3s"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub connect_timeout: Duration,
-    /// The longest delay of a message. Lower it for an implementation of SQS that allows less. Default: `"15m"`.
+    /// The longest delay of a message. Lower it for an implementation of SQS that allows less.
+    /// Default: `"15m"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_delay: Duration,
-    /// The longest time for which a received message can be hidden. Lower it for an implementation of SQS that allows
-    /// less. Default: `"12h"`.
+    /// The longest time for which a received message can be hidden. Lower it for an implementation
+    /// of SQS that allows less. Default: `"12h"`.
     #[serde(deserialize_with = "deserialize_duration")]
     pub max_visibility: Duration,
 }

@@ -22,11 +22,12 @@ use crate::{
 /// The most attempts of one call by the SDK, with its own backoff.
 const TRIES: u32 = 3;
 
-/// A client for each runtime, since the connections of a client only work while the runtime that has opened them runs.
-/// All share their credentials.
+/// A client for each runtime, since the connections of a client only work while the runtime that
+/// has opened them runs. All share their credentials.
 pub(crate) struct Clients {
     config: Config,
-    /// The client of each runtime, with an idle task. A finished task shows that the runtime has ended.
+    /// The client of each runtime, with an idle task. A finished task shows that the runtime has
+    /// ended.
     all: Mutex<HashMap<runtime::Id, (Client, AbortOnDropHandle<()>)>>,
 }
 
@@ -123,7 +124,8 @@ pub(crate) async fn client(settings: &Settings) -> Result<(Client, String)> {
     Ok((Client::from_conf(config.build()), region))
 }
 
-/// Returns an HTTP client like the SDK's own, but with ring. `build_https` would ignore `HTTPS_PROXY`.
+/// Returns an HTTP client like the SDK's own, but with ring. `build_https` would ignore
+/// `HTTPS_PROXY`.
 #[cfg(goqueue_ring)]
 fn ring_client() -> aws_sdk_sqs::config::SharedHttpClient {
     use aws_smithy_http_client::{

@@ -89,8 +89,10 @@ impl SqsDriver {
 }
 
 impl Inner {
-    /// Builds the message of a dead letter. On a FIFO queue, each dead letter has its own message group. If it shared the group of its job, receiving it would hide the later dead letters of that group. `source` identifies the
-    /// message or the death of the job, so that a repeated call does not store it twice.
+    /// Builds the message of a dead letter. On a FIFO queue, each dead letter has its own message
+    /// group. If it shared the group of its job, receiving it would hide the later dead letters of
+    /// that group. `source` identifies the message or the death of the job, so that a repeated call
+    /// does not store it twice.
     pub(crate) fn dead_letter(
         &self,
         queue: &SqsQueue,
@@ -103,7 +105,8 @@ impl Inner {
         let id = dead.id.to_string();
         let group = group.filter(|group| is_fifo && **group != *id);
 
-        // The most important attributes come first, since a foreign message may leave no room for all.
+        // The most important attributes come first, since a foreign message may leave no room for
+        // all.
         let own = [
             text(ID, &id),
             text(REASON, dead.reason.as_str()),

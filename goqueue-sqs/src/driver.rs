@@ -67,7 +67,8 @@ pub static STANDARD: Capabilities = Capabilities {
 pub static FIFO: Capabilities = Capabilities {
     ordering: true,
     unique: UniqueCapability::Window(DEDUPLICATION),
-    // Without a state store, other processes count the release of a job with an ordering key as an attempt.
+    // Without a state store, other processes count the release of a job with an ordering key as an
+    // attempt.
     release_without_attempt: false,
     ..STANDARD
 };
@@ -88,8 +89,8 @@ pub(crate) struct Inner {
     pub(crate) gate: Gate,
     dispatcher: Dispatcher,
     pub(crate) polls: Polls,
-    /// Tasks that continue when their caller is cancelled. The tracker is closed from the start, so that it can be
-    /// awaited.
+    /// Tasks that continue when their caller is cancelled. The tracker is closed from the start, so
+    /// that it can be awaited.
     pub(crate) tasks: TaskTracker,
     pub(crate) refusals: Refusals,
     pub(crate) scans: Scans,
@@ -131,7 +132,8 @@ impl SqsDriver {
         Ok(driver)
     }
 
-    /// Returns the redrive policy that a queue had when this driver first used it. The driver never changes it.
+    /// Returns the redrive policy that a queue had when this driver first used it. The driver never
+    /// changes it.
     ///
     /// # Errors
     /// If the service cannot be reached, or has no such queue.

@@ -96,7 +96,8 @@ const INTERNAL: &[&str] = &[
     "RequestAborted",
 ];
 
-/// How the SDK says that a source of credentials has failed. Not all of these errors have public types.
+/// How the SDK says that a source of credentials has failed. Not all of these errors have public
+/// types.
 const SOURCE_FAILED: &[&str] = &[
     "an error occurred while loading credentials",
     "credentials provider timed out",
@@ -160,7 +161,8 @@ impl Fault {
             _ => Meaning::Permanent,
         };
 
-        // Name the missing permission, except for errors of KMS, which already name the permission on the key.
+        // Name the missing permission, except for errors of KMS, which already name the permission
+        // on the key.
         if meaning == Meaning::Denied && !says(&["KmsAccessDenied", "KMS.", "kms:"]) {
             let code = code.unwrap_or_default();
             let message = without_request(error.message().unwrap_or_default());
@@ -198,7 +200,8 @@ impl Fault {
         self
     }
 
-    /// Returns whether the queue is missing, or may be missing: SQS does not tell callers without access.
+    /// Returns whether the queue is missing, or may be missing: SQS does not tell callers without
+    /// access.
     pub(crate) fn may_lack_queue(&self) -> bool {
         self.meaning == Meaning::NoQueue || self.text.contains(NO_ACCESS)
     }

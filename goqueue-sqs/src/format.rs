@@ -22,7 +22,8 @@ impl Message {
             || !matches!(self.text(ENCODING), None | Some("base64" | "empty"))
     }
 
-    /// Reports a message that is too new, and hides it. The message is not resent, since a copy could change its meaning.
+    /// Reports a message that is too new, and hides it. The message is not resent, since a copy
+    /// could change its meaning.
     pub(crate) fn leave(&self, longest: Duration) -> End {
         let mut warned = self.queue.warned.lock();
         if warned.is_none_or(|at| at.elapsed() >= PAUSE) {

@@ -2,8 +2,9 @@
 //!
 //! Each queue of goqueue is an SQS queue, with a second one for its dead letters. The driver works
 //! around the limits of SQS (delays of 15 minutes, leases of 12 hours, immutable attributes) by
-//! resending messages where possible, and returns an error otherwise. `README.md` of the crate `goqueue-sqs`
-//! describes the differences from other drivers, the costs, and the required permissions.
+//! resending messages where possible, and returns an error otherwise. `README.md` of the crate
+//! `goqueue-sqs` describes the differences from other drivers, the costs, and the required
+//! permissions.
 //!
 //! Applications enable the feature `sqs` of the crate `goqueue` and set the URL. Use this crate
 //! directly to create the driver yourself:

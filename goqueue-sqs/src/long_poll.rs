@@ -1,10 +1,14 @@
-//! Long polls. SQS cannot cancel a poll: even if its connection is closed, the poll takes the next job, which
-//! is then hidden until its lease expires. So each poll runs to its end in a task of its own.
+//! Long polls. SQS cannot cancel a poll: even if its connection is closed, the poll takes the next
+//! job, which is then hidden until its lease expires. So each poll runs to its end in a task of its
+//! own.
 //!
-//! A *reservation* is one request of a worker for jobs. If it ends before its poll, the next reservation takes the poll over. If there is no next reservation, the jobs are put back, and a stopping worker waits for that. Polls are only taken over within one runtime, since another runtime may end or stand still.
+//! A *reservation* is one request of a worker for jobs. If it ends before its poll, the next
+//! reservation takes the poll over. If there is no next reservation, the jobs are put back, and a
+//! stopping worker waits for that. Polls are only taken over within one runtime, since another
+//! runtime may end or stand still.
 //!
-//! On a FIFO queue, putting back a job with an ordering key costs it an attempt. So there each poll needs a free slot
-//! until it ends, and with fewer free slots than queues, the queues take turns.
+//! On a FIFO queue, putting back a job with an ordering key costs it an attempt. So there each poll
+//! needs a free slot until it ends, and with fewer free slots than queues, the queues take turns.
 
 use std::{
     iter,
@@ -70,7 +74,8 @@ impl Poll {
             .is_none_or(mpsc::UnboundedSender::is_closed)
     }
 
-    /// Lets `reservation` take this poll over, if the result is still to come and no other reservation waits for it. Returns whether that succeeded.
+    /// Lets `reservation` take this poll over, if the result is still to come and no other
+    /// reservation waits for it. Returns whether that succeeded.
     fn join(&self, queue: &SqsQueue, lease: Duration, reservation: &Reservation) -> bool {
         let mut current = self.reservation.lock();
         let can_join = *self.queue == *queue
@@ -85,7 +90,8 @@ impl Poll {
         can_join
     }
 
-    /// Sends the result to a reservation, waiting up to `patience` for one to join. Returns the result if no reservation takes it.
+    /// Sends the result to a reservation, waiting up to `patience` for one to join. Returns the
+    /// result if no reservation takes it.
     async fn deliver(&self, mut result: Received, patience: Duration) -> Option<Received> {
         let until = Instant::now() + patience;
         loop {
@@ -166,7 +172,9 @@ impl Inner {
         }
     }
 
-    /// Polls the queues for a reservation. Takes over the polls in progress that no other reservation waits for, and starts polls for the other queues. Returns false if the polls in progress leave no slot for the other queues.
+    /// Polls the queues for a reservation. Takes over the polls in progress that no other
+    /// reservation waits for, and starts polls for the other queues. Returns false if the polls in
+    /// progress leave no slot for the other queues.
     fn poll_all(
         self: &Arc<Self>,
         queues: &[Arc<SqsQueue>],
@@ -207,7 +215,8 @@ impl Inner {
         true
     }
 
-    /// Returns how many of a reservation's slots are not needed by earlier polls. Returns zero if a poll already has a job for the reservation.
+    /// Returns how many of a reservation's slots are not needed by earlier polls. Returns zero if a
+    /// poll already has a job for the reservation.
     pub(crate) fn room(&self, request: &ReserveRequest) -> usize {
         if !self.settings.names.is_fifo {
             return request.max;
@@ -273,8 +282,8 @@ impl Inner {
         polls.iter().any(|poll| *poll.queue == *queue)
     }
 
-    /// Waits until the polls that no reservation waits for have ended: at most as long as a long poll
-    /// takes.
+    /// Waits until the polls that no reservation waits for have ended: at most as long as a long
+    /// poll takes.
     pub(crate) async fn end_polls(&self) {
         let is_over = || {
             let polls = self.polls_in_progress();
@@ -301,8 +310,8 @@ impl Inner {
     }
 }
 
-/// Returns the duration of a poll, in the whole seconds of SQS, given the rest of the wait. Leases count
-/// from the start of the poll, and a stopping worker waits for its end.
+/// Returns the duration of a poll, in the whole seconds of SQS, given the rest of the wait. Leases
+/// count from the start of the poll, and a stopping worker waits for its end.
 fn poll_time(left: Duration, lease: Duration) -> Duration {
     let exact = left.min(lease / 4).min(MAX_WAIT);
     let nearest = exact + Duration::from_millis(499);

@@ -66,8 +66,8 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// Decodes a message. Returns `None` if it has no id or receipt handle. `longest` is the maximum
-    /// time for which a message can be hidden.
+    /// Decodes a message. Returns `None` if it has no id or receipt handle. `longest` is the
+    /// maximum time for which a message can be hidden.
     pub(crate) fn read(
         queue: &Arc<SqsQueue>,
         raw: Raw,

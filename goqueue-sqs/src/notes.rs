@@ -1,10 +1,13 @@
 //! Notes, by message id, the facts about a message that a FIFO queue does not report:
 //!
-//! - The job that the message holds. For a duplicate, SQS returns success and the id of the first message.
-//! - How many of its receives were given back without an attempt. SQS counts all receives. Only a copy of the message could store another count, but the copy would
-//!   lose its place among the jobs of its ordering key.
+//! - The job that the message holds. For a duplicate, SQS returns success and the id of the first
+//!   message.
+//! - How many of its receives were given back without an attempt. SQS counts all receives. Only a
+//!   copy of the message could store another count, but the copy would lose its place among the
+//!   jobs of its ordering key.
 //!
-//! Each process remembers its own notes. With `state.url`, it also shares them. No job waits long for that store, or fails with it.
+//! Each process remembers its own notes. With `state.url`, it also shares them. No job waits long
+//! for that store, or fails with it.
 
 use std::{
     collections::HashMap,
@@ -43,7 +46,8 @@ impl Notes {
         *self.backend.lock() = Some(backend).filter(|backend| backend.state().is_some());
     }
 
-    /// Returns the first job for which SQS has returned this message id. Any other job with this message id is a duplicate.
+    /// Returns the first job for which SQS has returned this message id. Any other job with this
+    /// message id is a duplicate.
     pub(crate) async fn first_job(&self, message_id: String, job: JobId) -> JobId {
         static WARNING: Once = Once::new();
 
@@ -81,7 +85,8 @@ impl Notes {
             .1
     }
 
-    /// Notes that this receive of a message does not count as an attempt. Repeating the call changes nothing.
+    /// Notes that this receive of a message does not count as an attempt. Repeating the call
+    /// changes nothing.
     pub(crate) async fn add_unused(&self, message: &Message) {
         let count = message.unused.saturating_add(1);
         {

@@ -97,7 +97,8 @@ impl Inner {
         let due_in = is_marked.then(|| number(DUE_IN, millis(job.delay)));
 
         let limit = largest_job(queue.max_message);
-        // On SQS each delivery counts as a failure, so lost deliveries are subtracted. At least one delivery has to remain, so that a worker knows that the job may have run.
+        // On SQS each delivery counts as a failure, so lost deliveries are subtracted. At least one
+        // delivery has to remain, so that a worker knows that the job may have run.
         let base = earlier.and_then(|earlier| {
             number(
                 BASE,
@@ -117,8 +118,9 @@ impl Inner {
     }
 }
 
-/// Returns the size of the largest new job on a queue with this limit. Its copies and its dead letter
-/// have more attributes. On a queue with the limit of the service, `max_payload` leaves room for them.
+/// Returns the size of the largest new job on a queue with this limit. Its copies and its dead
+/// letter have more attributes. On a queue with the limit of the service, `max_payload` leaves room
+/// for them.
 fn largest_job(max_message: usize) -> usize {
     if max_message >= MAX_MESSAGE {
         return max_message;

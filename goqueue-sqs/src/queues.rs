@@ -30,8 +30,8 @@ const CREATION: Duration = Duration::from_secs(1);
 /// How many short polls in a row have to be empty until a queue that has had jobs counts as empty.
 const SHORT_POLLS: usize = 5;
 
-/// The redrive policy of a queue: SQS itself moves a message that was received too often, without a reason
-/// and bypassing goqueue's dead letters.
+/// The redrive policy of a queue: SQS itself moves a message that was received too often, without a
+/// reason and bypassing goqueue's dead letters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RedrivePolicy {
@@ -74,8 +74,8 @@ impl SqsQueue {
         self.receives.load(Ordering::Relaxed)
     }
 
-    /// Records whether a receive has shown the queue to be empty. A long poll asks all servers of SQS. A short poll asks
-    /// only some, so it may return nothing in the middle of a backlog.
+    /// Records whether a receive has shown the queue to be empty. A long poll asks all servers of
+    /// SQS. A short poll asks only some, so it may return nothing in the middle of a backlog.
     pub(crate) fn note_receive(&self, received: usize, max: usize, wait: Duration) {
         let misses = match received {
             _ if received < max && !wait.is_zero() => SHORT_POLLS,
@@ -87,7 +87,8 @@ impl SqsQueue {
         *self.empty_since.lock() = (misses == SHORT_POLLS).then(Instant::now);
     }
 
-    /// Records whether all receives returned as many messages as they asked for. If so, the next round makes twice as many receives.
+    /// Records whether all receives returned as many messages as they asked for. If so, the next
+    /// round makes twice as many receives.
     pub(crate) fn set_backlog(&self, has_backlog: bool) {
         let twice = (self.receives() * 2).min(MAX_BATCH);
         let receives = if has_backlog { twice } else { 1 };
@@ -141,7 +142,8 @@ impl Inner {
                 self.create(&on_sqs, kind, operation).await?
             }
             Err(fault) if fault.meaning == Meaning::NoQueue => {
-                // Cache the absence, except with `create_queues`: another process may then create the queue at any time.
+                // Cache the absence, except with `create_queues`: another process may then create
+                // the queue at any time.
                 if !self.settings.table.create_queues {
                     if operation == CLAIM && !is_reported {
                         tracing::warn!(

@@ -1,5 +1,5 @@
-//! Receives all messages of a queue, each one once. SQS may deliver a message twice, return none although it
-//! has some, and count too few or too many, so none of these alone ends a scan.
+//! Receives all messages of a queue, each one once. SQS may deliver a message twice, return none
+//! although it has some, and count too few or too many, so none of these alone ends a scan.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -61,7 +61,8 @@ pub(crate) enum Until {
     Counted,
     /// A long poll must be empty.
     Empty,
-    /// Like `Empty`, but waits up to [`LAG`] while SQS counts further dead letters. Only waiting shows whether the count is out of date, or another process hides those dead letters.
+    /// Like `Empty`, but waits up to [`LAG`] while SQS counts further dead letters. Only waiting
+    /// shows whether the count is out of date, or another process hides those dead letters.
     Confirmed,
 }
 
@@ -95,7 +96,8 @@ impl Scan {
         Ok(scan)
     }
 
-    /// Returns the next messages; none at the end. The caller deletes or [keeps](Self::keep) each of them.
+    /// Returns the next messages; none at the end. The caller deletes or [keeps](Self::keep) each
+    /// of them.
     pub(crate) async fn next(&mut self, until: Until) -> Result<Vec<Arc<Message>>, Fault> {
         let mut wait = Duration::ZERO;
         let mut polls = 0;
@@ -164,7 +166,8 @@ impl Scan {
         self.new > 0 && (self.old >= self.expected || self.new > self.expected)
     }
 
-    /// Counts the visible messages, and the dead letters that other processes hide. Hidden jobs are running.
+    /// Counts the visible messages, and the dead letters that other processes hide. Hidden jobs are
+    /// running.
     async fn left(&self) -> Result<(usize, usize), Fault> {
         let counts = self.inner.counts(&self.queue).await?;
         let hidden = match self.kind {
@@ -174,7 +177,9 @@ impl Scan {
         Ok((counts.visible as usize, hidden))
     }
 
-    /// Returns the messages that arrive for the first time. A repeated message replaces its earlier delivery, since only the latest receipt handle is valid. If the caller has deleted that message, it is deleted again.
+    /// Returns the messages that arrive for the first time. A repeated message replaces its earlier
+    /// delivery, since only the latest receipt handle is valid. If the caller has deleted that
+    /// message, it is deleted again.
     async fn unseen(&mut self, received: Vec<Arc<Message>>) -> Vec<Arc<Message>> {
         let mut unseen = Vec::<Arc<Message>>::new();
         let mut deleted = Vec::new();

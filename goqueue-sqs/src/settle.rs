@@ -1,4 +1,5 @@
-//! Extends and ends leases. SQS cannot change a message, so a lease ends by deleting the message, *hiding* it with a visibility timeout, or replacing it with a *copy* that has other attributes.
+//! Extends and ends leases. SQS cannot change a message, so a lease ends by deleting the message,
+//! *hiding* it with a visibility timeout, or replacing it with a *copy* that has other attributes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,9 +25,9 @@ use crate::{
 const SETTLE: Operation = "settle";
 const EXTEND: Operation = "extend";
 
-/// The longest delay for which a standard queue hides a retry: as long as SQS can delay a message. A
-/// hidden message is in flight, and a queue with about 120,000 of those delivers no others. A delayed
-/// copy is not in flight, but costs more calls.
+/// The longest delay for which a standard queue hides a retry: as long as SQS can delay a message.
+/// A hidden message is in flight, and a queue with about 120,000 of those delivers no others. A
+/// delayed copy is not in flight, but costs more calls.
 const LONGEST_HIDDEN_RETRY: Duration = MAX_DELAY;
 
 /// How a message is ended.
@@ -121,15 +122,16 @@ impl Inner {
     }
 
     /// Returns how long a message can be hidden for a delay. `None` if it is too old: SQS deletes a
-    /// message at the end of its retention, even while it is hidden, and only a copy starts a new retention period.
+    /// message at the end of its retention, even while it is hidden, and only a copy starts a new
+    /// retention period.
     fn hideable(&self, message: &Message, delay: Duration) -> Option<Duration> {
         let age = self.clock.now().saturating_sub(message.sent);
         let is_old = age.saturating_add(millis(delay)) > millis(message.queue.retention) / 4 * 3;
         (!is_old).then(|| message.hideable(self.settings.table.max_visibility))
     }
 
-    /// Returns how long to hide a message of a FIFO queue that is due after `delay`. `None` if it has to be
-    /// copied now, which costs it its place among the jobs of its ordering key.
+    /// Returns how long to hide a message of a FIFO queue that is due after `delay`. `None` if it
+    /// has to be copied now, which costs it its place among the jobs of its ordering key.
     fn next_hop(&self, message: &Message, delay: Duration) -> Option<Duration> {
         let age = Duration::from_millis(self.clock.now().saturating_sub(message.sent));
         let retention = message.queue.retention;
@@ -229,7 +231,8 @@ impl Inner {
         ends: Vec<(Arc<Message>, End)>,
         operation: Operation,
     ) -> Vec<Result<(), Fault>> {
-        // Note the receives that do not count as attempts first, since the next receive may follow at once.
+        // Note the receives that do not count as attempts first, since the next receive may follow
+        // at once.
         let unused = ends
             .iter()
             .filter(|(_, end)| matches!(end, End::GiveBack(_)));
@@ -331,7 +334,8 @@ impl Inner {
                     message.set_until(Some(until));
                     outcomes[index] = LeaseOutcome::Done;
                 }
-                // End the lease locally, since a settlement could now affect the lease of another worker.
+                // End the lease locally, since a settlement could now affect the lease of another
+                // worker.
                 Err(fault) if fault.meaning == Meaning::Gone => message.set_until(None),
                 Err(fault) => failed = Some(fault.into()),
             }

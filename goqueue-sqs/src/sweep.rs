@@ -1,5 +1,5 @@
-//! Dead letters are listed, requeued and deleted by receiving them, since SQS has no other way. That
-//! hides them from other callers, so those that stay are made visible again at the end.
+//! Dead letters are listed, requeued and deleted by receiving them, since SQS has no other way.
+//! That hides them from other callers, so those that stay are made visible again at the end.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -136,7 +136,8 @@ impl Sweep {
             Selection::Ids(ids) => Some(ids.into_iter().collect()),
         };
 
-        // For each handled job, the latest send time among the messages that had been received when it was handled.
+        // For each handled job, the latest send time among the messages that had been received when
+        // it was handled.
         let mut done: HashMap<JobId, u64> = HashMap::new();
         let mut latest = 0;
 
@@ -177,7 +178,9 @@ impl Sweep {
                         .requeued(&message, queue)
                         .map_err(|fault| failed = Some(fault))
                         .ok(),
-                    // A lost response can leave a second dead letter of a job, which is removed with the first. A dead letter that was sent later stays: the job was requeued and has failed again.
+                    // A lost response can leave a second dead letter of a job, which is removed
+                    // with the first. A dead letter that was sent later stays: the job was requeued
+                    // and has failed again.
                     (_, Some(by_then)) => (message.sent <= *by_then).then_some(End::Delete),
                 };
 

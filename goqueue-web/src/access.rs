@@ -31,11 +31,11 @@ pub struct Access {
 }
 
 impl Access {
-    /// Everybody who knows the password may see and change everything. The browser asks for it; any user
-    /// name is valid, and is logged with each change. Use HTTPS outside of a private network.
+    /// Everybody who knows the password may see and change everything. The browser asks for it; any
+    /// user name is valid, and is logged with each change. Use HTTPS outside of a private network.
     ///
-    /// An empty password, as from a variable that is not set, lets no one in. Nor does a placeholder such as `null`. A
-    /// password of fewer than 16 characters works, with a warning.
+    /// An empty password, as from a variable that is not set, lets no one in. Nor does a
+    /// placeholder such as `null`. A password of fewer than 16 characters works, with a warning.
     pub fn password(password: impl Into<String>) -> Self {
         let password = password.into();
         if is_placeholder(&password) {
@@ -58,8 +58,8 @@ impl Access {
         })
     }
 
-    /// Everybody on this machine may see and change everything. Only for servers that listen on a loopback address;
-    /// requests for another host name are refused (see [`has_known_host`]).
+    /// Everybody on this machine may see and change everything. Only for servers that listen on a
+    /// loopback address; requests for another host name are refused (see [`has_known_host`]).
     #[must_use]
     pub fn local() -> Self {
         Self::by(|request| {
@@ -104,8 +104,8 @@ impl fmt::Debug for Access {
     }
 }
 
-/// Returns whether a request has this password in its `Authorization` header, with any user name. No request
-/// has an empty password.
+/// Returns whether a request has this password in its `Authorization` header, with any user name.
+/// No request has an empty password.
 #[must_use]
 pub fn has_password(request: &Parts, password: &str) -> bool {
     let given = login(&request.headers).map(|(_, given)| given);
@@ -115,8 +115,8 @@ pub fn has_password(request: &Parts, password: &str) -> bool {
 
 /// Returns whether a request is for `localhost`, an IP address, or one of the `known` host names.
 ///
-/// Without this check, any web site could let its own name lead to a server on the visitor's machine, and read what it
-/// returns. It cannot do so with an IP address.
+/// Without this check, any web site could let its own name lead to a server on the visitor's
+/// machine, and read what it returns. It cannot do so with an IP address.
 #[must_use]
 pub fn has_known_host(request: &Parts, known: &[String]) -> bool {
     let header = request.headers.get(header::HOST);
@@ -151,8 +151,8 @@ pub(crate) fn user(headers: &HeaderMap) -> Option<String> {
         .filter(|user| !user.is_empty())
 }
 
-/// Returns whether a form was sent by a page of the dashboard and not by another site. Browsers always send
-/// `Sec-Fetch-Site` or `Origin` with a form.
+/// Returns whether a form was sent by a page of the dashboard and not by another site. Browsers
+/// always send `Sec-Fetch-Site` or `Origin` with a form.
 #[must_use]
 pub fn is_own_form(request: &Parts) -> bool {
     let text = |name: &str| request.headers.get(name)?.to_str().ok();
@@ -166,7 +166,8 @@ pub fn is_own_form(request: &Parts) -> bool {
 
     let origin = origin.split_once("://").map(|(_, host)| host);
     let authority = request.uri.authority().map(|host| host.as_str());
-    // A proxy may have replaced `Host`. `X-Forwarded-Host` has the original, and another site cannot set that header.
+    // A proxy may have replaced `Host`. `X-Forwarded-Host` has the original, and another site
+    // cannot set that header.
     let hosts = [text("host"), text("x-forwarded-host"), authority];
     origin.is_some_and(|origin| hosts.contains(&Some(origin)))
 }

@@ -58,7 +58,8 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
             }
         }
         "resume" => queue.resume(name.as_str()).await?,
-        // Only programs send this action. The buttons send `cancel-jobs`, which asks for confirmation.
+        // Only programs send this action. The buttons send `cancel-jobs`, which asks for
+        // confirmation.
         "cancel" => {
             let id = form.get("id").unwrap_or_default().parse()?;
             queue.job(name.as_str(), id).cancel().await?;
@@ -221,7 +222,8 @@ pub(crate) fn page(cx: &RequestContext<'_>, title: &str, command: &str, content:
     cx.page(title, command, &content)
 }
 
-/// Asks before deleting. The question is a page of its own, so that no refresh can change or remove it.
+/// Asks before deleting. The question is a page of its own, so that no refresh can change or remove
+/// it.
 fn confirm(cx: &RequestContext<'_>, form: &Params, action: &str, title: &str) -> Reply {
     let queue = form.get("queue").unwrap_or_default();
     let content = html! {

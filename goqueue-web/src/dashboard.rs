@@ -83,7 +83,8 @@ impl Shared {
         self.sampler.sample().await
     }
 
-    /// Returns the causes of all dead letters. The result is cached for twenty times as long as the read took.
+    /// Returns the causes of all dead letters. The result is cached for twenty times as long as the
+    /// read took.
     pub(crate) async fn causes(&self, sample: &Sample) -> Arc<Causes> {
         let mut last = self.causes.lock().await;
         if let Some(causes) = fresh(&last) {
@@ -161,7 +162,8 @@ impl Shared {
             .await
     }
 
-    /// Returns the problems of the log, if there is one. The result is cached for twenty times as long as the check took, and at least for [`LOG_REST`].
+    /// Returns the problems of the log, if there is one. The result is cached for twenty times as
+    /// long as the check took, and at least for [`LOG_REST`].
     pub(crate) async fn log_problems(&self, sample: &Sample) -> Arc<Problems> {
         if !self.has_log() || sample.stats.error.is_some() {
             return Arc::default();
@@ -209,7 +211,8 @@ pub(crate) struct RequestContext<'a> {
 }
 
 impl RequestContext<'_> {
-    /// Reads `deployed`. Only replies that show the options of jobs need it, so other replies skip these backend calls.
+    /// Reads `deployed`. Only replies that show the options of jobs need it, so other replies skip
+    /// these backend calls.
     pub(crate) async fn read_deployed(&self) {
         self.deployed
             .get_or_init(|| Deployed::read(self.queue()))

@@ -18,7 +18,8 @@ use crate::{
     select::Selector,
 };
 
-/// The parameters of the exact conditions, each with its label and an example. The parameter `error` identifies a cause, so the condition is named `error_text`.
+/// The parameters of the exact conditions, each with its label and an example. The parameter
+/// `error` identifies a cause, so the condition is named `error_text`.
 const CONDITIONS: [(&str, &str, &str); 8] = [
     ("name", "Job name", "mail.welcome"),
     ("tag", "Tag", "customer:7"),
@@ -135,8 +136,9 @@ impl<'a> Filter<'a> {
         self.jobs.matches(job, self.cx.now) == Some(true) && self.meets(job, false)
     }
 
-    /// Returns whether a job of the [selection](Self::selection) is included in an action on all matches. A part of a name, a tag, a key or
-    /// an id is not enough, also where an error or a payload quotes one: `customer:7` must leave `customer:71` alone.
+    /// Returns whether a job of the [selection](Self::selection) is included in an action on all
+    /// matches. A part of a name, a tag, a key or an id is not enough, also where an error or a
+    /// payload quotes one: `customer:7` must leave `customer:71` alone.
     pub(crate) fn selects(&self, job: &SelectedJob) -> bool {
         self.meets(job, true)
     }
@@ -151,7 +153,8 @@ impl<'a> Filter<'a> {
                 .is_none_or(|text| self.has_text(job, text, is_whole))
     }
 
-    /// Searches the redacted job, since a search in the stored job would confirm guesses of hidden values.
+    /// Searches the redacted job, since a search in the stored job would confirm guesses of hidden
+    /// values.
     fn has_text(&self, job: &SelectedJob, text: &str, is_whole: bool) -> bool {
         let (error, content): (_, Content) = match (job.live(), job.dead()) {
             (Some(job), _) => {
@@ -193,7 +196,8 @@ pub(crate) fn has_cause(job: &SelectedJob, cause: &CauseKey) -> bool {
         && constant_part(job.error().unwrap_or_default()) == cause.error
 }
 
-/// Renders the search form of a list. `fixed` are the parameters that lead to its page, and `more` has further fields.
+/// Renders the search form of a list. `fixed` are the parameters that lead to its page, and `more`
+/// has further fields.
 pub(crate) fn form(cx: &RequestContext<'_>, fixed: &[(&str, &str)], more: &Markup) -> Markup {
     let params = &cx.params;
     let is_open =

@@ -1,7 +1,7 @@
 //! A dashboard for goqueue: what failed and why, and a button to run it again.
 //!
-//! `goqueue web` serves it. [`Dashboard`] puts it into your own program, as a [`tower::Service`] for any
-//! server that uses the types of the `http` crate, such as axum, hyper or tonic. With axum:
+//! `goqueue web` serves it. [`Dashboard`] puts it into your own program, as a [`tower::Service`]
+//! for any server that uses the types of the `http` crate, such as axum, hyper or tonic. With axum:
 //!
 //! ```
 //! # use axum::Router;
@@ -13,7 +13,8 @@
 //! # }
 //! ```
 //!
-//! It works under any path and behind any proxy without a setting, as long as the proxy passes the query.
+//! It works under any path and behind any proxy without a setting, as long as the proxy passes the
+//! query.
 //!
 //! Guide: `docs/src/dashboard.md`.
 

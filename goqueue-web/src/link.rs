@@ -1,5 +1,5 @@
-//! Query strings of links and forms. Links have no path, so they work wherever the dashboard is mounted, and behind
-//! any proxy.
+//! Query strings of links and forms. Links have no path, so they work wherever the dashboard is
+//! mounted, and behind any proxy.
 //!
 //! For the same reason, a form posts to the page that it is on.
 

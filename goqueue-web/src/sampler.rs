@@ -1,7 +1,7 @@
 //! The counts of all queues, read once for all visitors.
 //!
-//! Reading takes at most a twentieth of the time, except after an action. While the backend is unavailable, the last
-//! numbers stay, with their age and the cause.
+//! Reading takes at most a twentieth of the time, except after an action. While the backend is
+//! unavailable, the last numbers stay, with their age and the cause.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -93,7 +93,8 @@ impl Sampler {
         }
     }
 
-    /// Returns the last counts, and reads them if they are old. Only the first caller waits for that.
+    /// Returns the last counts, and reads them if they are old. Only the first caller waits for
+    /// that.
     pub(crate) async fn sample(&self) -> Arc<Sample> {
         let last = self.last.read().clone();
         let mut reading = match (self.reading.try_lock(), last) {
@@ -195,7 +196,8 @@ impl Sample {
     }
 }
 
-/// Takes samples until the dashboard is dropped, so that the sparklines have points even while there is no visitor.
+/// Takes samples until the dashboard is dropped, so that the sparklines have points even while
+/// there is no visitor.
 pub(crate) async fn sample_periodically(sampler: Weak<Sampler>) {
     while let Some(sampler) = sampler.upgrade() {
         sampler.sample().await;

@@ -52,7 +52,8 @@ impl Source {
         }
     }
 
-    /// Returns a list for each of `states` in every queue, or only in the queue that the parameter `in` names. Lists that were empty at the last count come last.
+    /// Returns a list for each of `states` in every queue, or only in the queue that the parameter
+    /// `in` names. Lists that were empty at the last count come last.
     pub(crate) async fn all(cx: &RequestContext<'_>, states: &[State]) -> Result<Vec<Self>> {
         let queues = match cx.params.typed("in") {
             Some(queue) => vec![QueueName::new(queue)?],
@@ -143,7 +144,8 @@ impl Found {
     }
 }
 
-/// Finds the jobs that match the filter of the request. Reads a page of each list in turn, so that a long one hides no other.
+/// Finds the jobs that match the filter of the request. Reads a page of each list in turn, so that
+/// a long one hides no other.
 pub(crate) async fn scan(
     cx: &RequestContext<'_>,
     mut lists: Vec<Source>,
@@ -203,7 +205,8 @@ pub(crate) async fn scan(
         found.checked += sizes.len();
         bytes += sizes.iter().sum::<usize>();
 
-        // A short page of running jobs means that the backend has skipped thousands of scheduled jobs, so the scan of this list stops.
+        // A short page of running jobs means that the backend has skipped thousands of scheduled
+        // jobs, so the scan of this list stops.
         let is_sparse = source.state == State::Running && sizes.len() < limit;
         if !source.complete && !is_sparse {
             unread.push_back((source, reader));

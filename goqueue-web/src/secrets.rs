@@ -1,4 +1,5 @@
-//! Hides passwords and tokens in what jobs contain, or all of their values. What remains is shown as it was enqueued.
+//! Hides passwords and tokens in what jobs contain, or all of their values. What remains is shown
+//! as it was enqueued.
 
 mod names;
 mod text;
@@ -33,7 +34,8 @@ impl RequestContext<'_> {
         self.shared.hides_payloads
     }
 
-    /// Returns a payload, an output, or the value of a step or a signal as it may be shown and searched.
+    /// Returns a payload, an output, or the value of a step or a signal as it may be shown and
+    /// searched.
     pub(crate) fn shown_json(&self, json: &str) -> String {
         if self.hides_payloads() {
             format!("\"{HIDDEN}\"")
@@ -98,8 +100,8 @@ fn hide(cx: &RequestContext<'_>, mut content: Content) -> Content {
     content
 }
 
-/// Replaces the values of secret names at any depth of valid JSON, and secrets inside strings. Leaves all other
-/// bytes unchanged, since parsing would change numbers and the order of names.
+/// Replaces the values of secret names at any depth of valid JSON, and secrets inside strings.
+/// Leaves all other bytes unchanged, since parsing would change numbers and the order of names.
 pub(crate) fn hide_json(json: &str) -> String {
     let bytes = json.as_bytes();
     let mut shown = String::with_capacity(json.len());

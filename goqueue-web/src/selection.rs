@@ -1,7 +1,7 @@
 //! Changes many jobs. Each request does one step, and returns a page with the form of the next one.
 //!
-//! The form has the position of the change, with the ids that are left. So an action can be stopped and continued, and survives a
-//! restart of the server.
+//! The form has the position of the change, with the ids that are left. So an action can be stopped
+//! and continued, and survives a restart of the server.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -27,9 +27,11 @@ use crate::{
 const STEP: u64 = 1_000;
 const STEP_CHECKED: u64 = 100_000;
 const STEP_TIME: Duration = Duration::from_secs(1);
-/// The confirmation is requested as soon as this many jobs are chosen, since their ids have to fit into a form.
+/// The confirmation is requested as soon as this many jobs are chosen, since their ids have to fit
+/// into a form.
 pub(crate) const MAX_CHOSEN: u64 = 10_000;
-/// The most dead letters that one retry asks about. Further ones stay dead too, and a later retry asks about them.
+/// The most dead letters that one retry asks about. Further ones stay dead too, and a later retry
+/// asks about them.
 const MAX_SET_ASIDE: usize = 1_000;
 /// The fields that say which jobs an action is for. Each step repeats them.
 const SCOPE: [&str; 5] = ["queue", "state", "name", "error", "member_of"];
@@ -64,7 +66,8 @@ pub(crate) struct Run<'a> {
     pub(crate) left_out: u64,
     /// Whether the list has more jobs than the action is for.
     pub(crate) is_partial: bool,
-    /// The dead letters that were not retried, since they have run further steps after their failure.
+    /// The dead letters that were not retried, since they have run further steps after their
+    /// failure.
     set_aside: BTreeSet<(QueueName, JobId)>,
 }
 
@@ -132,7 +135,8 @@ pub(crate) async fn run(
     Ok(cx.page(title, &command, &content))
 }
 
-/// Reads the chosen jobs. Each field is a queue and ids, separated by spaces. `row_button` is the name of the button in each row.
+/// Reads the chosen jobs. Each field is a queue and ids, separated by spaces. `row_button` is the
+/// name of the button in each row.
 pub(crate) fn chosen(form: &Params, row_button: &str) -> Result<Vec<(QueueName, JobId)>> {
     // The button of a row ignores the checkboxes.
     let name = if form.has(row_button) {
@@ -247,9 +251,11 @@ impl<'a> Run<'a> {
 
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
-            // The button of a cause stands beside the number of its jobs, so a question would add nothing.
+            // The button of a cause stands beside the number of its jobs, so a question would add
+            // nothing.
             Action::RunNow if form.has("error") && form.get("state") == Some("retrying") => true,
-            // A retry destroys nothing, so it needs a confirmation only if a filter has selected the jobs.
+            // A retry destroys nothing, so it needs a confirmation only if a filter has selected
+            // the jobs.
             Action::Retry if filter.exact.is_empty() && filter.search.is_none() => true,
             _ => form.get("confirmed").is_some() && (!is_all || is_of_dead || has_begun),
         };

@@ -1,4 +1,5 @@
-//! The dashboard as a `tower` service: it checks access, routes each request and builds the response.
+//! The dashboard as a `tower` service: it checks access, routes each request and builds the
+//! response.
 
 use std::{
     convert::Infallible,
@@ -33,7 +34,8 @@ const LARGEST_FORM: usize = 1024 * 1024;
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const ACTION_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The files of the pages, with their types. Links to them contain [`FILES_HASH`], so browsers can cache them.
+/// The files of the pages, with their types. Links to them contain [`FILES_HASH`], so browsers can
+/// cache them.
 const FILES: [(&str, &str, &str); 2] = [
     (
         "style",
@@ -55,12 +57,13 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The dashboard of a queue's backend, as a [`tower::Service`]. Ignores the path of requests, so it can be
-/// nested anywhere. Cheap to clone.
+/// The dashboard of a queue's backend, as a [`tower::Service`]. Ignores the path of requests, so it
+/// can be nested anywhere. Cheap to clone.
 ///
 /// With `Accept: application/json`, returns the objects that `goqueue … --json` prints.
 ///
-/// The first request starts a task that reads the job counts every 15 seconds. It ends with the last clone.
+/// The first request starts a task that reads the job counts every 15 seconds. It ends with the
+/// last clone.
 ///
 /// ```
 /// # use goqueue_web::{Access, Dashboard};
@@ -85,20 +88,22 @@ pub(crate) static FILES_HASH: LazyLock<String> = LazyLock::new(|| {
 /// | a workflow | up to 200 jobs, and draws up to 100 with 400 dependencies. `goqueue workflow show` prints all |
 /// | Log | one row for each partition key and group, and all dead letters of the 50 topics that it shows. It lists them newest first, 20 on a page |
 ///
-/// A change of all matches goes in steps of 1,000 jobs, and can be stopped. It leaves alone jobs that are enqueued after
-/// the button was pressed, or die after the page was loaded. "Run all now" takes only the first 10,000.
+/// A change of all matches goes in steps of 1,000 jobs, and can be stopped. It leaves alone jobs
+/// that are enqueued after the button was pressed, or die after the page was loaded. "Run all now"
+/// takes only the first 10,000.
 ///
 /// # Secrets
 ///
-/// Values whose names look secret are hidden in payloads, headers and errors, also in URLs, pairs and JSON inside strings.
-/// They are hidden in JSON replies too, and match no search. Quantities such as `max_tokens` are shown.
+/// Values whose names look secret are hidden in payloads, headers and errors, also in URLs, pairs
+/// and JSON inside strings. They are hidden in JSON replies too, and match no search. Quantities
+/// such as `max_tokens` are shown.
 ///
 /// # JSON
 ///
-/// Some pages differ from their commands. Failures returns its causes. Search and Retries have `jobs`, `dead_letters`,
-/// `checked`, `complete`, and in `lists` how far each list was read. Search adds `finished`, `batches`, `workflows` and
-/// `waiters`. A dead letter adds `errors` and `steps`. Schedules has all schedules, or pages if `prefix` or `after` is
-/// given.
+/// Some pages differ from their commands. Failures returns its causes. Search and Retries have
+/// `jobs`, `dead_letters`, `checked`, `complete`, and in `lists` how far each list was read. Search
+/// adds `finished`, `batches`, `workflows` and `waiters`. A dead letter adds `errors` and `steps`.
+/// Schedules has all schedules, or pages if `prefix` or `after` is given.
 #[derive(Clone)]
 pub struct Dashboard(Arc<Shared>);
 
@@ -109,15 +114,15 @@ impl Dashboard {
         Self(Arc::new(Shared::new(queue.clone(), access)))
     }
 
-    /// Hides all payloads, outputs, progress texts and values of steps and signals, also in JSON and from searches. Names,
-    /// keys, headers and errors stay visible.
+    /// Hides all payloads, outputs, progress texts and values of steps and signals, also in JSON
+    /// and from searches. Names, keys, headers and errors stay visible.
     #[must_use]
     pub fn hide_payloads(self) -> Self {
         self.changed(|shared| shared.hides_payloads = true)
     }
 
-    /// Shows this message log on the page Log. Without this call, the page shows the log in the queue's database, if the
-    /// queue was connected to MySQL by a URL.
+    /// Shows this message log on the page Log. Without this call, the page shows the log in the
+    /// queue's database, if the queue was connected to MySQL by a URL.
     #[must_use]
     pub fn with_log(self, log: &goqueue_log::Log) -> Self {
         self.changed(|shared| shared.log = log.clone().into())

@@ -1,5 +1,5 @@
-//! Registers the drivers that are not compiled in, so that errors can name their Cargo features. The
-//! others register themselves.
+//! Registers the drivers that are not compiled in, so that errors can name their Cargo features.
+//! The others register themselves.
 
 #[allow(unused_imports, reason = "unused if all drivers are compiled in")]
 use goqueue_core::driver::DriverEntry;

@@ -31,16 +31,17 @@
 //! ```
 //!
 //! [`Worker::drain`] returns when no job is due. A service calls
-//! `run_until(goqueue::shutdown_signal())` instead. [`Config::load`] reads the URL of the backend and the other
-//! settings from `goqueue.toml` and the environment.
+//! `run_until(goqueue::shutdown_signal())` instead. [`Config::load`] reads the URL of the backend
+//! and the other settings from `goqueue.toml` and the environment.
 //!
 //! # Guarantees on every backend
 //!
-//! - **At-least-once delivery.** A job runs until it succeeds, becomes a dead letter, or is dropped by
-//!   a setting that logs it. It may run more than once, so make handlers idempotent;
+//! - **At-least-once delivery.** A job runs until it succeeds, becomes a dead letter, or is dropped
+//!   by a setting that logs it. It may run more than once, so make handlers idempotent;
 //!   [`JobContext::id`] is the same on every attempt.
-//! - **Exclusive leases.** A worker that lost its lease cannot overwrite what another worker did since. On SQS,
-//!   a standard queue may deliver a job twice at once, and a late acknowledgement may go unnoticed.
+//! - **Exclusive leases.** A worker that lost its lease cannot overwrite what another worker did
+//!   since. On SQS, a standard queue may deliver a job twice at once, and a late acknowledgement
+//!   may go unnoticed.
 //! - **One retry schedule** on every backend: see [`RetryPolicy`].
 //! - **No ignored settings.** What a backend does not support returns [`Error::Unsupported`].
 //!
@@ -80,7 +81,8 @@
 //! # Overview
 //!
 //! - [`prelude`]: the imports for most programs.
-//! - [`Queue`] enqueues jobs, [`Worker`] runs them, and [`JobContext`] describes a run to its handler.
+//! - [`Queue`] enqueues jobs, [`Worker`] runs them, and [`JobContext`] describes a run to its
+//!   handler.
 //! - [`JobError`]: retry, snooze, discard and the other results of a handler besides `Ok(())`.
 //! - [`derive@Job`]: the attributes of a job type.
 //! - [`schedule`]: jobs at regular times.
@@ -106,12 +108,14 @@
 )]
 //! - [`log`]: the message log, with partitions and consumer groups.
 //!
-//! Most examples on the pages of the modules hide their imports. Where one imports from `goqueue_core`, write `goqueue`
-//! instead. Likewise, `goqueue_redis` is `goqueue::redis`, and so on.
+//! Most examples on the pages of the modules hide their imports. Where one imports from
+//! `goqueue_core`, write `goqueue` instead. Likewise, `goqueue_redis` is `goqueue::redis`, and so
+//! on.
 //!
 //! # Guides
 //!
-//! The guides are in the directory `docs/src` of the repository. `SUMMARY.md` there lists all of them.
+//! The guides are in the directory `docs/src` of the repository. `SUMMARY.md` there lists all of
+//! them.
 //!
 //! | topic | pages in `docs/src` |
 //! | --- | --- |

@@ -1,7 +1,8 @@
 //! Layers around every job: the included ones, and the types to write your own.
 //!
-//! The included layers need the Cargo feature `middleware`, which is on by default. Those for metrics need the feature
-//! `metrics`. `default_stack` adds the layers that need no settings. The first layer that you add is the outermost.
+//! The included layers need the Cargo feature `middleware`, which is on by default. Those for
+//! metrics need the feature `metrics`. `default_stack` adds the layers that need no settings. The
+//! first layer that you add is the outermost.
 //!
 //! ```
 //! # use goqueue::prelude::*;

@@ -1,7 +1,8 @@
 //! Builds the guides as a site with mdBook, and checks its links.
 //!
-//! The pages are also read in the repository, where they link to the READMEs of the crates and to examples. For the site, those
-//! READMEs become pages, and a link to any other file of the repository becomes plain text.
+//! The pages are also read in the repository, where they link to the READMEs of the crates and to
+//! examples. For the site, those READMEs become pages, and a link to any other file of the
+//! repository becomes plain text.
 
 use std::collections::BTreeMap;
 use std::error::Error;

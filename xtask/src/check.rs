@@ -75,7 +75,8 @@ pub(crate) fn facade(selection: &str) -> Step {
 
 /// Returns the checks of the facade with each feature. The lints check all of them together.
 ///
-/// Most features have the core checked again, which takes the most time. So each of its own features shares the check of another one.
+/// Most features have the core checked again, which takes the most time. So each of its own
+/// features shares the check of another one.
 pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     let mut selections = Vec::new();
     let facade = workspace
@@ -98,8 +99,8 @@ pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     selections.iter().map(|one| self::facade(one)).collect()
 }
 
-/// Returns the lints of the benchmark's programs for other queues, if those have changed since the last release. They use nothing of
-/// the workspace, and have hundreds of dependencies.
+/// Returns the lints of the benchmark's programs for other queues, if those have changed since the
+/// last release. They use nothing of the workspace, and have hundreds of dependencies.
 pub(crate) fn peers(workspace: &Metadata) -> Vec<Step> {
     let diff = std::process::Command::new("git")
         .args([
@@ -126,8 +127,8 @@ pub(crate) fn peers(workspace: &Metadata) -> Vec<Step> {
         .collect()
 }
 
-/// Returns the check that builds the first program of the guide as a new user would: in a separate package
-/// without a lock file, with the latest version of every dependency.
+/// Returns the check that builds the first program of the guide as a new user would: in a separate
+/// package without a lock file, with the latest version of every dependency.
 pub(crate) fn first_program(workspace: &Metadata) -> Result<Step, Box<dyn Error>> {
     let root = &workspace.workspace_root;
     let guide = fs::read_to_string(root.join(GUIDE))?;
@@ -153,8 +154,8 @@ pub(crate) fn first_program(workspace: &Metadata) -> Result<Step, Box<dyn Error>
     Ok(arguments.map(String::from).to_vec())
 }
 
-/// Returns the checks that a program can use `goqueue-sqlite` beside other crates with SQLite. They resolve
-/// dependencies, and build nothing.
+/// Returns the checks that a program can use `goqueue-sqlite` beside other crates with SQLite. They
+/// resolve dependencies, and build nothing.
 pub(crate) fn beside_sqlite(workspace: &Metadata) -> Result<Vec<Step>, Box<dyn Error>> {
     let root = &workspace.workspace_root;
     let step = |(name, other): (&str, &str)| {

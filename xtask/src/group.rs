@@ -16,8 +16,8 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// A process group that never outlives this process.
 ///
-/// Its leader is a shell that waits until its standard input is closed, and then ends the group. The
-/// operating system closes it however this process ends.
+/// Its leader is a shell that waits until its standard input is closed, and then ends the group.
+/// The operating system closes it however this process ends.
 #[derive(Debug)]
 pub(crate) struct Group {
     leader: Child,
@@ -61,7 +61,8 @@ impl Group {
         self.spawn(command)?.wait().await
     }
 
-    /// Sends SIGTERM to all processes, waits for the children, and kills all that are left after that.
+    /// Sends SIGTERM to all processes, waits for the children, and kills all that are left after
+    /// that.
     pub(crate) async fn stop(mut self) {
         // Errors mean that the processes have already ended.
         let _ = killpg(self.id, Signal::SIGTERM);
@@ -78,8 +79,8 @@ async fn wait_for(children: &mut [Child]) {
     }
 }
 
-/// Runs `work` until it ends or this process gets SIGINT (Ctrl-C), SIGTERM or SIGHUP. Then the result is
-/// that of a process ended by this signal.
+/// Runs `work` until it ends or this process gets SIGINT (Ctrl-C), SIGTERM or SIGHUP. Then the
+/// result is that of a process ended by this signal.
 pub(crate) async fn until_interrupted(
     work: impl Future<Output = Result<ExitStatus, Box<dyn Error>>>,
 ) -> Result<ExitStatus, Box<dyn Error>> {

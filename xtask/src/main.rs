@@ -70,7 +70,8 @@ enum Task {
     },
     /// Switch safeguards of the core off one at a time, and count those that the simulation notices
     Safeguards(safeguards::Options),
-    /// Run the programs of the simulation on real servers, while workers, connections and servers fail
+    /// Run the programs of the simulation on real servers, while workers, connections and servers
+    /// fail
     ///
     /// Passes its arguments to the program `goqueue-chaos`; `cargo xtask chaos --help` lists them.
     #[command(disable_help_flag = true)]
@@ -87,11 +88,13 @@ enum Task {
     Check(CheckArgs),
     /// Run all checks of `.ci/run` except the tests
     ///
-    /// This runs the checks of `check`, except those of single features. It also builds the first program of the guide with the
-    /// latest version of every dependency, resolves the SQLite driver beside other crates that use SQLite, and lints the
-    /// benchmark's programs for other queues if they have changed. These require network access.
+    /// This runs the checks of `check`, except those of single features. It also builds the first
+    /// program of the guide with the latest version of every dependency, resolves the SQLite driver
+    /// beside other crates that use SQLite, and lints the benchmark's programs for other queues if
+    /// they have changed. These require network access.
     Ci(CheckArgs),
-    /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux and Windows
+    /// Check the facade with the stated Rust version and its lowest direct dependencies, for Linux
+    /// and Windows
     Oldest,
     /// Build the guides as a site and check its links; needs mdBook
     Book,
@@ -211,7 +214,8 @@ async fn with(
     Ok(code)
 }
 
-/// Returns the services for the drivers that the arguments select. Without `--driver`, all are selected.
+/// Returns the services for the drivers that the arguments select. Without `--driver`, all are
+/// selected.
 fn chaos_services(args: &[String]) -> Vec<&'static str> {
     if args.iter().any(|arg| arg == "--help" || arg == "-h") {
         return Vec::new();

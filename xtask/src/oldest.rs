@@ -1,5 +1,5 @@
-//! The checks of the facade with the stated Rust version and the lowest version of each direct dependency, for Linux and
-//! for Windows.
+//! The checks of the facade with the stated Rust version and the lowest version of each direct
+//! dependency, for Linux and for Windows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -44,7 +44,8 @@ fn member<'a>(workspace: &'a Metadata, name: &str) -> Option<&'a Package> {
     workspace.packages.iter().find(|one| *one.name == name)
 }
 
-/// Returns the lowest version that the facade and its crates allow of each of their other dependencies.
+/// Returns the lowest version that the facade and its crates allow of each of their other
+/// dependencies.
 fn lowest_versions<'a>(workspace: &'a Metadata, facade: &'a Package) -> BTreeMap<&'a str, Version> {
     let (mut lowest, mut seen, mut crates) = (BTreeMap::new(), BTreeSet::new(), vec![facade]);
     while let Some(one) = crates.pop() {

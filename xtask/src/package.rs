@@ -1,4 +1,5 @@
-//! Uses the crates as their users get them: outside the checkout, from the archives and from a git URL.
+//! Uses the crates as their users get them: outside the checkout, from the archives and from a git
+//! URL.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -25,8 +26,8 @@ pub(crate) struct Options {
     /// Limit the check `docs` to these crates
     #[arg(short, long, value_name = "CRATE")]
     package: Vec<String>,
-    /// Build each archive of `docs` alone, with all its features. This finds features of dependencies
-    /// that only another crate enables, and builds dependencies many times
+    /// Build each archive of `docs` alone, with all its features. This finds features of
+    /// dependencies that only another crate enables, and builds dependencies many times
     #[arg(long)]
     alone: bool,
 }
@@ -101,7 +102,8 @@ impl Project<'_> {
         cargo
     }
 
-    /// Packages and unpacks the crates. Returns the table that puts them in the place of the registry's.
+    /// Packages and unpacks the crates. Returns the table that puts them in the place of the
+    /// registry's.
     fn unpack(&self) -> Result<String> {
         let mut package = self.cargo("package --quiet --no-verify --allow-dirty");
         package.args(published(self.workspace).map(|one| format!("--package={}", one.name)));
@@ -183,7 +185,8 @@ impl Project<'_> {
         Ok(())
     }
 
-    /// Runs the first program, installs the command from `source`, and lists the program's queue with it.
+    /// Runs the first program, installs the command from `source`, and lists the program's queue
+    /// with it.
     fn first_steps(&self, source: &[&str]) -> Result {
         let mut build = self.cargo("build --package=first-program --bin=first-program");
         output(build.arg(SAME_FEATURES))?;
@@ -193,7 +196,8 @@ impl Project<'_> {
             .join_os("debug/first-program");
         self.expect(&program, "", "welcome, user 1")?;
 
-        // `cargo install` chooses the features of dependencies again, so each driver would be built again.
+        // `cargo install` chooses the features of dependencies again, so each driver would be built
+        // again.
         let install = "install --debug --locked --no-default-features --features=sqlite --root=.";
         output(self.cargo(install).args(source))?;
         self.expect(&self.dir.join("bin/goqueue"), "queues", "mail")
@@ -215,7 +219,8 @@ impl Project<'_> {
     }
 }
 
-/// Returns a table with the workspace's dependencies on other projects, and all features that it names.
+/// Returns a table with the workspace's dependencies on other projects, and all features that it
+/// names.
 fn all_dependencies(workspace: &Metadata) -> String {
     let mut all = BTreeMap::new();
     // The dependencies of macros have features of their own.

@@ -8,8 +8,8 @@ use tokio::process::Command;
 /// The directory with the scripts that install and start the services.
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services");
 
-/// A server. The script `services/NAME.sh` starts it in an empty directory, on the port `$port`. The next two
-/// ports are free too.
+/// A server. The script `services/NAME.sh` starts it in an empty directory, on the port `$port`.
+/// The next two ports are free too.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Service {
     pub(crate) name: &'static str,
@@ -19,8 +19,8 @@ pub(crate) struct Service {
     pub(crate) install: &'static [&'static str],
     /// What to send to its port, and a text in the reply when it is ready.
     pub(crate) ready: (&'static str, &'static str),
-    /// The environment variables for the tests, starting with its URL. `{port}`, `{cache}` and `{scripts}`
-    /// are replaced.
+    /// The environment variables for the tests, starting with its URL. `{port}`, `{cache}` and
+    /// `{scripts}` are replaced.
     pub(crate) variables: &'static [(&'static str, &'static str)],
 }
 

@@ -38,8 +38,9 @@ pub(crate) struct Session<'a> {
     pub(crate) dir: &'a Path,
 }
 
-/// Starts `services`, runs a command with their URLs in its environment, and ends everything that was
-/// started, also when this process is interrupted. Returns the exit code of the command and a summary.
+/// Starts `services`, runs a command with their URLs in its environment, and ends everything that
+/// was started, also when this process is interrupted. Returns the exit code of the command and a
+/// summary.
 ///
 /// The data and logs are in `TARGET/services/PID`; the logs stay there if the command fails.
 pub(crate) async fn run(
@@ -203,9 +204,9 @@ async fn start(
 
 /// Returns the first ports of groups of [`PORTS`] free ports.
 ///
-/// They are below those of outgoing connections, one of which could otherwise take the port before the
-/// server does, and apart from those of the tests' private servers. A run reserves a group by holding the UDP
-/// port with its first number.
+/// They are below those of outgoing connections, one of which could otherwise take the port before
+/// the server does, and apart from those of the tests' private servers. A run reserves a group by
+/// holding the UDP port with its first number.
 fn free_ports() -> impl Iterator<Item = (u16, UdpSocket)> {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     (13_000..20_000)

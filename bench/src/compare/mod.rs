@@ -1,4 +1,5 @@
-//! Runs the other subcommands, each in a process of its own, and writes their results into the docs.
+//! Runs the other subcommands, each in a process of its own, and writes their results into the
+//! docs.
 
 mod page;
 mod plan;
@@ -47,7 +48,8 @@ pub(crate) struct Options {
     /// The number of jobs per round on Redis [default: twice as many]
     #[arg(long)]
     redis_jobs: Option<usize>,
-    /// The number of jobs that wait beside lookups and counts; the numbers of finished jobs and of keys follow from it
+    /// The number of jobs that wait beside lookups and counts; the numbers of finished jobs and of
+    /// keys follow from it
     #[arg(long, default_value_t = 1_000_000)]
     backlog: usize,
     /// The number of rounds; the result is their median
@@ -62,7 +64,8 @@ pub(crate) struct Options {
     /// How long a step may print nothing before it is ended
     #[arg(long, default_value = "3m", value_parser = humantime::parse_duration)]
     patience: Duration,
-    /// Also compare with another build of this program in the contests, over the network and for steps. Its results are printed, and not stored
+    /// Also compare with another build of this program in the contests, over the network and for
+    /// steps. Its results are printed, and not stored
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     /// The server for the MySQL driver; apalis-mysql needs MySQL

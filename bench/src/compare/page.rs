@@ -70,7 +70,8 @@ pub(super) fn summary(results: &Results) -> String {
     text
 }
 
-/// Returns a cell of the README: goqueue and the strongest peer, each with its idle requests if there are some.
+/// Returns a cell of the README: goqueue and the strongest peer, each with its idle requests if
+/// there are some.
 fn headline(figure: &Figure, idle: Option<&Figure>) -> String {
     let line = |name: &str, value: f64, idle: Option<f64>| {
         let unit = figure.unit.replace("jobs/s", "a second");

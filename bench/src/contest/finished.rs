@@ -1,5 +1,5 @@
-//! PostgreSQL with finished jobs kept: the drain beside River and beside millions of entries, searches among those, and the
-//! size of the tables at their retention.
+//! PostgreSQL with finished jobs kept: the drain beside River and beside millions of entries,
+//! searches among those, and the size of the tables at their retention.
 
 use goqueue::{JobId, prelude::*};
 use sqlx::{Connection, Executor, PgConnection};
@@ -150,7 +150,8 @@ async fn searches(queue: &Queue, options: &Options) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Keeps `jobs` finished jobs while twelve times as many run. Vacuums in place of the server, which does so once a minute.
+/// Keeps `jobs` finished jobs while twelve times as many run. Vacuums in place of the server, which
+/// does so once a minute.
 async fn growth(beside: &str, jobs: usize) -> Result<(), Failure> {
     const SIZE: &str = "SELECT pg_total_relation_size('goqueue_finished') + pg_total_relation_size('goqueue_finished_tags')";
     let url = Place::Postgres.empty(beside).await?;

@@ -1,4 +1,5 @@
-//! Interleaved rounds of goqueue and its peers, so that other load on the machine affects all of them.
+//! Interleaved rounds of goqueue and its peers, so that other load on the machine affects all of
+//! them.
 
 pub(crate) mod finished;
 #[path = "../../peers/harness.rs"]

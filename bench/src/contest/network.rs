@@ -1,6 +1,8 @@
-//! goqueue with its default settings beside the strongest peers, on a server that is a millisecond away.
+//! goqueue with its default settings beside the strongest peers, on a server that is a millisecond
+//! away.
 //!
-//! A peer takes its turns with each of the settings that may suit a load, and its best result counts.
+//! A peer takes its turns with each of the settings that may suit a load, and its best result
+//! counts.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -81,7 +83,8 @@ impl Options {
         }
     }
 
-    /// Returns the column of each contender, and the name that its program knows. The first one is goqueue.
+    /// Returns the column of each contender, and the name that its program knows. The first one is
+    /// goqueue.
     fn entries(&self, load: Load) -> Vec<(&'static str, String)> {
         let mut entries = vec![(ours::PLAIN, ours::PLAIN.to_owned())];
         entries.extend((self.beside.as_ref()).map(|_| (OTHER_BUILD, ours::PLAIN.into())));
@@ -98,7 +101,8 @@ impl Options {
                 ("graphile_worker", ""),
                 ("graphile_worker", other),
             ],
-            // River is far behind graphile_worker on a backlog, and the page shows only the strongest peer.
+            // River is far behind graphile_worker on a backlog, and the page shows only the
+            // strongest peer.
             (Server::Postgres, _) => &[("graphile_worker", ""), ("graphile_worker", other)],
             (Server::Redis, _) => &[("BullMQ", "")],
             // With four workers, apalis-mysql stops with a deadlock.
@@ -116,8 +120,9 @@ struct Contender {
     queue: String,
     program: PathBuf,
     size: RoundSize,
-    /// For each round of a backlog, the jobs per second. For each round of single jobs, the milliseconds of the server per job,
-    /// and those until the handler. For large jobs, the peak memory in megabytes.
+    /// For each round of a backlog, the jobs per second. For each round of single jobs, the
+    /// milliseconds of the server per job, and those until the handler. For large jobs, the peak
+    /// memory in megabytes.
     rounds: Vec<Vec<f64>>,
 }
 
@@ -227,7 +232,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
         }
     };
     for load in [Load::Short, Load::Empty, Load::Singles, Load::Large] {
-        // Each round of large jobs adds over 2 GB to the binary log of MySQL, so there they only run on request.
+        // Each round of large jobs adds over 2 GB to the binary log of MySQL, so there they only
+        // run on request.
         let fills_disk = load == Load::Large && options.server == Server::Mysql;
         if is_in(load, &options.only) && !(fills_disk && options.only.is_empty()) {
             let contenders = take_turns(&options, place, &url, load).await?;
@@ -309,7 +315,8 @@ async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
         }
         Load::Singles => {
             let time = figure("single jobs, processor time of the server", "ms", all, 0);
-            // No target: each queue takes two round trips, and the slowest jobs are those that the machine has delayed.
+            // No target: each queue takes two round trips, and the slowest jobs are those that the
+            // machine has delayed.
             let wait = figure("single jobs, p99 until the handler", "ms", all, 1);
             vec![time, wait]
         }
@@ -323,7 +330,8 @@ async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
     }
 }
 
-/// Returns the jobs per second that the slots allow. A sleep of Tokio lasts up to a millisecond longer than it is asked to.
+/// Returns the jobs per second that the slots allow. A sleep of Tokio lasts up to a millisecond
+/// longer than it is asked to.
 async fn limit() -> f64 {
     let mut tasks = JoinSet::new();
     for _ in 0..CONCURRENCY {

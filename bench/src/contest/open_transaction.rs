@@ -1,4 +1,5 @@
-//! The processor time of a steady load while an open transaction keeps PostgreSQL from removing dead rows.
+//! The processor time of a steady load while an open transaction keeps PostgreSQL from removing
+//! dead rows.
 
 use sqlx::{Connection, Executor, PgConnection};
 use tokio::time::Instant;

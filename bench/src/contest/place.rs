@@ -38,7 +38,8 @@ impl Place {
         }
     }
 
-    /// Deletes what the last turn left, and returns the URL of an empty database beside that at `url`.
+    /// Deletes what the last turn left, and returns the URL of an empty database beside that at
+    /// `url`.
     pub(crate) async fn empty(self, url: &str) -> Result<String, Failure> {
         let (server, _) = url.rsplit_once('/').ok_or("expected a URL")?;
         let beside = format!("{server}/contest");
@@ -78,8 +79,8 @@ impl Place {
         Ok(())
     }
 
-    /// Analyzes only tables of more than one page. With the statistics of an empty table, the planner would go on
-    /// scanning all of it while it grows.
+    /// Analyzes only tables of more than one page. With the statistics of an empty table, the
+    /// planner would go on scanning all of it while it grows.
     pub(super) async fn analyze_filled(self, url: &str) -> Result<(), Failure> {
         if self == Self::Postgres {
             let mut connection = PgConnection::connect(url).await?;
@@ -128,7 +129,8 @@ impl Place {
         }
     }
 
-    /// Keeps a single caller off the processor of Redis, where it would be several times as fast by chance.
+    /// Keeps a single caller off the processor of Redis, where it would be several times as fast by
+    /// chance.
     pub(super) fn apart(self) -> Option<Apart> {
         match self {
             Self::Redis { pid } => Apart::from(pid),
@@ -136,7 +138,8 @@ impl Place {
         }
     }
 
-    /// Returns the bytes that the jobs take, with their indexes. On Redis and SQLite, this includes all other data.
+    /// Returns the bytes that the jobs take, with their indexes. On Redis and SQLite, this includes
+    /// all other data.
     pub(crate) async fn bytes(self, url: &str) -> Result<f64, Failure> {
         Ok(match self {
             Self::Redis { .. } => {

@@ -1,4 +1,5 @@
-//! The processes of the contenders: this program for goqueue, and those in `peers/` for other queues.
+//! The processes of the contenders: this program for goqueue, and those in `peers/` for other
+//! queues.
 
 use std::{
     env,
@@ -23,7 +24,8 @@ use crate::{report, sample::Failure, servers};
 const BUILT: &str = "GOQUEUE_BENCH_PEERS";
 /// How long a contender may take for one answer.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// The packages in `peers/` for the contests of the backends. The last two need versions of apalis and SQLite that the first excludes.
+/// The packages in `peers/` for the contests of the backends. The last two need versions of apalis
+/// and SQLite that the first excludes.
 pub(crate) const PACKAGES: [&str; 3] = ["common", "mysql", "effectum"];
 /// The package in `peers/` for the contest of steps.
 pub(crate) const STEPS_PACKAGE: &str = "dbos";

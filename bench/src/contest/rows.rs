@@ -30,7 +30,8 @@ pub(super) enum Terms {
     OutcomesKept,
     /// As `Equal`, but commits do not wait for the disk.
     NoDisk,
-    /// As `Equal`, and goqueue polls as often as it can, which is still less often than the peer does.
+    /// As `Equal`, and goqueue polls as often as it can, which is still less often than the peer
+    /// does.
     FrequentPolls,
 }
 

@@ -52,7 +52,8 @@ pub(crate) struct Options {
     /// The numbers of queues of each worker. Only one queue has jobs
     #[arg(long, value_delimiter = ',', default_value = "1,20", value_parser = clap::value_parser!(u16).range(1..))]
     queues: Vec<u16>,
-    /// The round trips that the relay adds, in milliseconds. All but the first are only run with the first number of queues
+    /// The round trips that the relay adds, in milliseconds. All but the first are only run with
+    /// the first number of queues
     #[arg(long, value_delimiter = ',', default_value = "0,1,10")]
     round_trips: Vec<u16>,
     /// How long an idle worker is watched
@@ -102,7 +103,8 @@ fn shape(workers: u16, queues: u16, millis: u16) -> Shape {
     }
 }
 
-/// Returns whether a fleet opens hundreds of connections to an SQL server, which prepares each statement for each of them.
+/// Returns whether a fleet opens hundreds of connections to an SQL server, which prepares each
+/// statement for each of them.
 fn is_slow_to_start(server: &Server, shape: Shape) -> bool {
     server.kind != Kind::Redis && shape.workers > 30
 }
@@ -179,7 +181,8 @@ async fn single_jobs(server: &Server, options: &Options) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Runs single jobs for a round. Returns their usage, the median pick-up, and on request the usage without jobs.
+/// Runs single jobs for a round. Returns their usage, the median pick-up, and on request the usage
+/// without jobs.
 async fn one_by_one(
     server: &Server,
     shape: Shape,

@@ -34,7 +34,8 @@ impl Protocol {
         }
     }
 
-    /// Returns the length of the first message, and the request that it completes. `None` if bytes are missing.
+    /// Returns the length of the first message, and the request that it completes. `None` if bytes
+    /// are missing.
     pub(super) fn read(&mut self, bytes: &[u8]) -> Option<(usize, Option<Request>)> {
         match self {
             Self::Redis => {

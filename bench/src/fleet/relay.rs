@@ -1,4 +1,5 @@
-//! A relay in front of a server, which counts requests and connections, and adds the time of a round trip.
+//! A relay in front of a server, which counts requests and connections, and adds the time of a
+//! round trip.
 //!
 //! It uses threads, since the timers of Tokio are too coarse for a millisecond.
 
@@ -83,7 +84,8 @@ impl Drop for Relay {
     }
 }
 
-/// Requests get the whole delay. That makes no difference for the time from an enqueue to its handler.
+/// Requests get the whole delay. That makes no difference for the time from an enqueue to its
+/// handler.
 fn pass(
     client: &TcpStream,
     server: &str,

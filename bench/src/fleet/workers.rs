@@ -70,7 +70,8 @@ impl Server {
         })
     }
 
-    /// Returns the server's own count, which on Redis has the commands in scripts. Reading it adds a few.
+    /// Returns the server's own count, which on Redis has the commands in scripts. Reading it adds
+    /// a few.
     async fn count(&self) -> Result<f64, Failure> {
         Ok(match self.kind {
             Kind::Redis => {

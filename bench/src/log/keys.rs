@@ -45,7 +45,8 @@ pub(super) async fn backlog(url: &str, keys: usize, rounds: usize) -> Outcome {
     Ok(())
 }
 
-/// Measures an idle subscriber with the default settings beside `keys` finished keys, and beside none.
+/// Measures an idle subscriber with the default settings beside `keys` finished keys, and beside
+/// none.
 pub(super) async fn finished(url: &str, keys: usize) -> Outcome {
     let (none, _) = idle(url, 0).await?;
     let (rows, slowest) = idle(url, keys).await?;

@@ -1,7 +1,7 @@
 //! All targets. There may be 40, so that each miss gets attention: to add one, remove another.
 //!
-//! A bound follows from its reason, and not from the last run. Where two results should be equal, a tenth is left for noise.
-//! A count of calls belongs in a test on virtual time.
+//! A bound follows from its reason, and not from the last run. Where two results should be equal, a
+//! tenth is left for noise. A count of calls belongs in a test on virtual time.
 
 use super::{
     Bound::{AtLeast, AtMost, TimesOtherBuild, TimesStrongestPeer},

@@ -13,7 +13,8 @@ use crate::{
     sample::Failure,
 };
 
-/// The limit of a result. Its units are those of the result, or a factor by which goqueue is as fast as another contender.
+/// The limit of a result. Its units are those of the result, or a factor by which goqueue is as
+/// fast as another contender.
 #[derive(Clone, Copy, Debug)]
 enum Bound {
     AtLeast(f64),
@@ -35,7 +36,8 @@ struct Target {
 }
 
 impl Bound {
-    /// Returns the value that the bound limits, or `None` if the other contender has not taken part.
+    /// Returns the value that the bound limits, or `None` if the other contender has not taken
+    /// part.
     fn value_of(self, figure: &Figure) -> Option<f64> {
         let other = match self {
             Self::AtLeast(_) | Self::AtMost(_) => return Some(figure.value),
@@ -88,7 +90,8 @@ struct Verdict {
     text: String,
 }
 
-/// Compares results with their targets. `backend` is that of the results that do not name their own.
+/// Compares results with their targets. `backend` is that of the results that do not name their
+/// own.
 fn verdicts(backend: Option<&str>, figures: &[Figure]) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
     for figure in figures {
@@ -112,9 +115,11 @@ fn verdicts(backend: Option<&str>, figures: &[Figure]) -> Vec<Verdict> {
     verdicts
 }
 
-/// Prints the targets that the results of this process have missed. Returns an error if there are any, or if results are missing.
+/// Prints the targets that the results of this process have missed. Returns an error if there are
+/// any, or if results are missing.
 ///
-/// In a step of `compare`, it sends the misses to `compare` instead, which fails at the end of its run.
+/// In a step of `compare`, it sends the misses to `compare` instead, which fails at the end of its
+/// run.
 pub(crate) fn judge(backend: Option<&str>) -> Result<(), Failure> {
     let printed = report::take_printed();
     let verdicts = verdicts(backend, &printed.figures);

@@ -30,9 +30,11 @@ pub(crate) enum Workload {
         #[arg(long, default_value_t = 1_000_000)]
         backlog: usize,
     },
-    /// Purge a backlog of jobs of 100 ms, and cancel it as a selection, without and beside a busy worker
+    /// Purge a backlog of jobs of 100 ms, and cancel it as a selection, without and beside a busy
+    /// worker
     Removals(Setup),
-    /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and a change of all jobs (PostgreSQL, MySQL)
+    /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and
+    /// a change of all jobs (PostgreSQL, MySQL)
     Selections(Setup),
 }
 

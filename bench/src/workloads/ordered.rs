@@ -45,7 +45,8 @@ pub(super) async fn run(setup: &Setup, backlog: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is refilled first.
+/// Returns the rate of a round. Each part runs `setup.jobs` of the backlog, which is refilled
+/// first.
 async fn rate(setup: &Setup, backlog: usize) -> Result<f64, Failure> {
     let queue = setup.empty_queue().await?;
     let start = ran();

@@ -39,7 +39,8 @@ impl Removal {
         Ok((began.elapsed().as_secs_f64(), removed))
     }
 
-    /// Like [`time`](Self::time), once a worker with the default settings and connections of its own has finished a job.
+    /// Like [`time`](Self::time), once a worker with the default settings and connections of its
+    /// own has finished a job.
     async fn time_beside_worker(self, queue: &Queue, url: &str) -> Result<(f64, u64), Failure> {
         let (finished, mut first) = mpsc::channel(1);
         let work = move |_: Slow, _: JobContext| async move {

@@ -5,7 +5,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-/// Runs a short contest on SQLite, beside another build that only prints this line. Returns the exit code and the output.
+/// Runs a short contest on SQLite, beside another build that only prints this line. Returns the
+/// exit code and the output.
 fn contest_beside(answer: &str) -> (Option<i32>, String) {
     let other = Path::new(env!("CARGO_TARGET_TMPDIR")).join("other-build");
     fs::write(&other, format!("#!/bin/sh\necho '{answer}'\n")).unwrap();

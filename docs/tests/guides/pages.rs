@@ -54,7 +54,8 @@ fn the_code_of_every_page_is_compiled() {
     }
 }
 
-/// Only rustdoc and mdBook hide lines that start with `# `, and the pages are also read as plain Markdown.
+/// Only rustdoc and mdBook hide lines that start with `# `, and the pages are also read as plain
+/// Markdown.
 #[test]
 fn no_code_has_hidden_lines() {
     for page in pages() {

@@ -43,7 +43,8 @@ pub(crate) struct Resume {
 
 /// Run jobs now that wait for a retry or for their time
 ///
-/// Only the due time changes. A job keeps its attempts, and still waits for earlier jobs with its ordering key.
+/// Only the due time changes. A job keeps its attempts, and still waits for earlier jobs with its
+/// ordering key.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue run-now mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
@@ -91,8 +92,8 @@ impl RunNow {
 
 /// Stop the runs of jobs that hang, so that the jobs are retried
 ///
-/// A run stops within two seconds, and counts as a failed attempt. Its job is retried after its backoff, or becomes a dead letter if that
-/// was its last attempt.
+/// A run stops within two seconds, and counts as a failed attempt. Its job is retried after its
+/// backoff, or becomes a dead letter if that was its last attempt.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue stop-run mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
@@ -127,8 +128,8 @@ impl StopRun {
 
 /// Cancel jobs: waiting ones do not start, and running ones are stopped
 ///
-/// Jobs that are enqueued later are left alone. With only a queue and `--name`, cancelling is a single write to the backend,
-/// however many jobs match.
+/// Jobs that are enqueued later are left alone. With only a queue and `--name`, cancelling is a
+/// single write to the backend, however many jobs match.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue cancel mail 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e
@@ -170,8 +171,9 @@ impl Cancel {
 
 /// Move waiting jobs to another queue or priority
 ///
-/// A job keeps its id, its attempts, its due time, its unique and ordering keys, and its batch. Without a filter, all waiting jobs of the
-/// queue move. To move jobs to another backend, use `goqueue move`.
+/// A job keeps its id, its attempts, its due time, its unique and ordering keys, and its batch.
+/// Without a filter, all waiting jobs of the queue move. To move jobs to another backend, use
+/// `goqueue move`.
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("to").required(true).args(["to_queue", "to_priority"])))]
 #[command(after_help = "Examples:

@@ -39,7 +39,8 @@ pub(crate) struct List {
     /// Only jobs with this outcome: succeeded, discarded, cancelled or dead
     #[arg(long, value_parser = outcome)]
     pub(crate) outcome: Option<FinishedOutcome>,
-    /// Only jobs that ended since this time: `2h` for two hours ago, a date, or a time like 2026-12-24T18:00:00+01:00; in UTC unless it has an offset
+    /// Only jobs that ended since this time: `2h` for two hours ago, a date, or a time like
+    /// 2026-12-24T18:00:00+01:00; in UTC unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: Option<SystemTime>,
     /// Only jobs that ended before this time
@@ -74,7 +75,8 @@ pub(crate) struct Show {
 
 /// Delete the dead letters, finished jobs, and ended batches and workflows with a tag
 ///
-/// Unfinished jobs, batches and workflows are kept and listed. If there are any, the command exits with 1.
+/// Unfinished jobs, batches and workflows are kept and listed. If there are any, the command exits
+/// with 1.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue erase --tag customer:7

@@ -6,8 +6,8 @@ use super::{Output, values::queue_name};
 
 /// Show what ran in the last hour, day or 30 days
 ///
-/// Workers report their runs every 15 seconds, and when they stop. WAIT and DURATION are medians, each followed by the
-/// 95th percentile.
+/// Workers report their runs every 15 seconds, and when they stop. WAIT and DURATION are medians,
+/// each followed by the 95th percentile.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   goqueue history

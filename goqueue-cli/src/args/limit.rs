@@ -19,8 +19,8 @@ pub(super) const EXAMPLES: &str = "Examples:
 pub(crate) enum Limit {
     /// List the limits, which workers are using them, and until when
     ///
-    /// PERMITS is how much of the concurrency is taken: one permit per job that is running or about to run. STARTS is how much of
-    /// the rate is used.
+    /// PERMITS is how much of the concurrency is taken: one permit per job that is running or about
+    /// to run. STARTS is how much of the rate is used.
     #[command(after_help = "Examples:
   goqueue limit list
   goqueue limit list --json | jq '.limits[].holders'")]
@@ -54,8 +54,9 @@ pub(crate) enum Limit {
 
 /// Create or change a limit; workers apply it within two seconds
 ///
-/// A new limit needs --queues. Warns about a queue that has never had a job and has no worker. Omitted options keep their values.
-/// The result overrides the configuration until `goqueue limit reset`.
+/// A new limit needs --queues. Warns about a queue that has never had a job and has no worker.
+/// Omitted options keep their values. The result overrides the configuration until
+/// `goqueue limit reset`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
   goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s

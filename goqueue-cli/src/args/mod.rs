@@ -84,7 +84,8 @@ pub(crate) enum Command {
     Serve(serve::Serve),
     /// List the running workers with their load
     ///
-    /// Workers report themselves every 15 seconds. A worker that was killed disappears after a minute.
+    /// Workers report themselves every 15 seconds. A worker that was killed disappears after a
+    /// minute.
     #[command(after_help = "Examples:
   goqueue workers
   goqueue workers --json | jq '.workers[] | select(.saturation > 0.9).host'")]
@@ -157,7 +158,8 @@ pub(crate) enum Command {
     /// stalled batches and workflows, missing encryption keys, and unencrypted jobs among encrypted
     /// ones.
     ///
-    /// Exits with 1 if there is a problem, with 0 if there are only warnings. Leaves no data behind.
+    /// Exits with 1 if there is a problem, with 0 if there are only warnings. Leaves no data
+    /// behind.
     #[command(after_help = "Examples:
   goqueue doctor
   goqueue doctor --json | jq '.findings[] | select(.status != \"good\")'")]
@@ -189,9 +191,10 @@ pub(crate) struct Confirm {
 
 /// Show job counts, once or continuously
 ///
-/// With --watch, READY/S is the change of READY per second over the last 30 seconds. It is omitted while READY is an estimate.
-/// DEAD/MIN is the change of DEAD per minute. If the output is piped, each update prints one line per queue. If the backend goes
-/// down meanwhile, the command waits for it.
+/// With --watch, READY/S is the change of READY per second over the last 30 seconds. It is omitted
+/// while READY is an estimate. DEAD/MIN is the change of DEAD per minute. If the output is piped,
+/// each update prints one line per queue. If the backend goes down meanwhile, the command waits for
+/// it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue stats mail
@@ -236,7 +239,8 @@ impl Stats {
 pub(crate) struct Peek {
     #[command(flatten)]
     pub(crate) queues: select::Queues,
-    /// Job state: ready, scheduled, retrying, running, or live for all of them. With --running-for, the default is running
+    /// Job state: ready, scheduled, retrying, running, or live for all of them. With --running-for,
+    /// the default is running
     #[arg(long, default_value = "ready", default_value_if("running_for", clap::builder::ArgPredicate::IsPresent, "running"), value_parser = select::states)]
     pub(crate) state: select::States,
     #[command(flatten)]
@@ -345,8 +349,8 @@ pub(crate) enum ConfigCommand {
     Check(Output),
 }
 
-/// Whether this is a subcommand that deletes something, or an argument that makes it delete everything
-/// or skip the confirmation.
+/// Whether this is a subcommand that deletes something, or an argument that makes it delete
+/// everything or skip the confirmation.
 pub(crate) fn is_destructive(name: &str) -> bool {
     fn asks_first(command: &clap::Command, name: &str) -> bool {
         let has_yes = || command.get_arguments().any(|arg| arg.get_id() == "yes");

@@ -62,7 +62,8 @@ pub(crate) struct Conditions {
     /// Only jobs of exactly this group
     #[arg(long, value_name = "KEY", value_parser = some_text)]
     group: Option<String>,
-    /// Only jobs whose last error contains this text, ignoring case; numbers, tags and job keys must match whole: `7` does not match `71`
+    /// Only jobs whose last error contains this text, ignoring case; numbers, tags and job keys
+    /// must match whole: `7` does not match `71`
     #[arg(long, value_name = "TEXT", value_parser = some_text)]
     error: Option<String>,
     /// Only jobs with this value in their payload, such as user.id=42; a number in the path is a

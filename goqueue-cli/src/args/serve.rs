@@ -6,8 +6,8 @@ use clap::Args;
 
 /// Serve the HTTP API, health checks and dashboard, and forward jobs to HTTP endpoints
 ///
-/// Its settings are under `[serve]` and `[forward.NAME]` in the configuration. It needs tokens to listen on more than
-/// loopback.
+/// Its settings are under `[serve]` and `[forward.NAME]` in the configuration. It needs tokens to
+/// listen on more than loopback.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue serve

@@ -8,7 +8,8 @@ use super::{Output, values::duration};
 
 /// Send a value to the jobs that wait for a key
 ///
-/// Jobs that begin to wait later get the value too. If the key already has a value, that value stays and the command exits with 1.
+/// Jobs that begin to wait later get the value too. If the key already has a value, that value
+/// stays and the command exits with 1.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue signal approved:7 --dry-run
@@ -36,7 +37,8 @@ pub(crate) struct Signal {
 
 /// Send a message to one job that receives from a key
 ///
-/// The message is kept for up to 30 days, until a job receives it. The messages of a key arrive in the order of sending.
+/// The message is kept for up to 30 days, until a job receives it. The messages of a key arrive in
+/// the order of sending.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue send review:7 '{\"approved\": false}'

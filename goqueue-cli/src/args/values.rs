@@ -34,7 +34,8 @@ pub(super) fn partition(text: &str) -> Result<PartitionKey, String> {
     PartitionKey::new(text).map_err(expected)
 }
 
-/// Accepts IDs as long as stored ones: the ID of a dead letter is longer than a published one may be.
+/// Accepts IDs as long as stored ones: the ID of a dead letter is longer than a published one may
+/// be.
 pub(super) fn message_id(text: &str) -> Result<MessageId, String> {
     if (1..=MAX_STORED_ID).contains(&text.len()) && !text.chars().any(char::is_control) {
         return Ok(MessageId::from_stored(text));

@@ -28,7 +28,8 @@ pub(crate) struct Web {
     /// Show no payloads, outputs, or values of steps and signals
     #[arg(long)]
     pub(crate) hide_payloads: bool,
-    /// Host name in the browser's address bar, if it is not `localhost` or an IP address; may be repeated
+    /// Host name in the browser's address bar, if it is not `localhost` or an IP address; may be
+    /// repeated
     #[arg(long = "host", value_name = "NAME")]
     pub(crate) hosts: Vec<String>,
 }

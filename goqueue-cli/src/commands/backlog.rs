@@ -76,7 +76,8 @@ pub(super) async fn of_ready(backend: &Backend, lines: &[QueueLine]) -> Vec<back
     })
 }
 
-/// Returns a note for a queue with blocked jobs, such as `ready: 2 can start, 1,968 waiting for a group`.
+/// Returns a note for a queue with blocked jobs, such as
+/// `ready: 2 can start, 1,968 waiting for a group`.
 pub(super) fn note(backlog: &backlog::Backlog) -> Option<String> {
     let parts = blocked(backlog).into_iter();
     let parts = String::from_iter(parts.map(|(by, jobs)| format!(", {jobs} waiting for a {by}")));

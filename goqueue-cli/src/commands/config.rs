@@ -15,7 +15,8 @@ pub(super) fn check(global: &Global, output: Output) -> Result {
         goqueue::driver::check(&other).map_err(|error| Failure::from(error).of_backend(key))?;
     }
 
-    // Checking the server's settings needs a `Queue`. The memory driver gives one without a connection.
+    // Checking the server's settings needs a `Queue`. The memory driver gives one without a
+    // connection.
     let in_memory = config.without_other_backends().with_driver("memory://");
     let unconnected = goqueue::Queue::new(goqueue::memory::MemoryDriver::connect(&in_memory)?);
     goqueue::serve::Server::check(&unconnected)?;

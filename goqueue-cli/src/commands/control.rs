@@ -70,7 +70,8 @@ pub(super) async fn cancel(backend: &Backend, args: &Cancel) -> Result {
             confirm(&format!("this cancels {what}"), args.confirm.yes)?;
 
             let may_match = may_have_job(backend, queue, &name).await?;
-            // The cancellation is stored even without a match, since jobs may be on their way, as in an outbox.
+            // The cancellation is stored even without a match, since jobs may be on their way, as
+            // in an outbox.
             backend.queue().cancel_named(queue.as_str(), &name).await?;
 
             if !may_match || !backend.can_page() {

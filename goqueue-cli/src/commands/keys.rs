@@ -14,7 +14,8 @@ const CHECK: &str = "encryption";
 /// The longest time for reading what is stored.
 const TIME: Duration = Duration::from_secs(30);
 
-/// Reports the use of each encryption key. The check reads all jobs, so it is skipped without `[encryption]`.
+/// Reports the use of each encryption key. The check reads all jobs, so it is skipped without
+/// `[encryption]`.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     let mut names = Vec::new();
     let mut write = String::new();

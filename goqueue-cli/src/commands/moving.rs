@@ -131,7 +131,8 @@ async fn move_to(backend: &Backend, target: &Queue, args: &Move) -> Result {
     Ok(())
 }
 
-/// Returns whether the mover has not read these jobs, and knows of them only from the counts of the source.
+/// Returns whether the mover has not read these jobs, and knows of them only from the counts of the
+/// source.
 fn is_only_counted(left: &Left) -> bool {
     left.example.is_none()
 }

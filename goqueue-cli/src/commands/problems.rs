@@ -4,7 +4,8 @@ use goqueue::{Queue, driver::Finding, web::report::problems::Overview};
 
 const CHECK: &str = "jobs";
 
-/// Each problem is a warning, since the exit code of `doctor` is about the backend and the configuration.
+/// Each problem is a warning, since the exit code of `doctor` is about the backend and the
+/// configuration.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     let failed = |error: &String| Finding::unknown(CHECK, error, "run this again");
     let found = match Overview::read_quickly(queue, None, None).await {
@@ -12,7 +13,8 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
         Err(error) => return vec![failed(&error.to_string())],
     };
 
-    // A full backend is left out: the driver reports that itself, and also says what fills the backend.
+    // A full backend is left out: the driver reports that itself, and also says what fills the
+    // backend.
     let problems = found
         .problems
         .iter()

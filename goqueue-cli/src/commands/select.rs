@@ -1,4 +1,5 @@
-//! Lists and changes the jobs that conditions select, step by step, so that an interrupt loses nothing.
+//! Lists and changes the jobs that conditions select, step by step, so that an interrupt loses
+//! nothing.
 
 use goqueue::{
     select::{Action, Change, SelectedJob, State, Summary},
@@ -137,7 +138,8 @@ impl Run<'_> {
         change
     }
 
-    /// Finds as many selected jobs in these states as fit into memory, and changes none. A dry run counts all.
+    /// Finds as many selected jobs in these states as fit into memory, and changes none. A dry run
+    /// counts all.
     pub(super) async fn find(&self, states: &[State]) -> Result<Change> {
         self.search(self.change(states)).await
     }
@@ -213,7 +215,8 @@ impl Run<'_> {
         Ok(!change.is_done())
     }
 
-    /// Selects, asks, changes and reports. Returns how many jobs were selected and have stayed as they were.
+    /// Selects, asks, changes and reports. Returns how many jobs were selected and have stayed as
+    /// they were.
     pub(super) async fn all(&self, states: &[State]) -> Result<u64> {
         let mut change = self.find(states).await?;
         let is_interrupted = self.ask(&change).await? && self.apply(&mut change).await?;

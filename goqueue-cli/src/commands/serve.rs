@@ -16,7 +16,8 @@ pub(super) async fn run(backend: &Backend, args: &Serve) -> Result {
         );
     }
 
-    // The handler is installed first, so that a signal right after `listening on` is printed stops the server gracefully.
+    // The handler is installed first, so that a signal right after `listening on` is printed stops
+    // the server gracefully.
     let signal = goqueue::shutdown_signal();
     let server = Server::bind(backend.queue(), args.listen).await?;
     output::text(&format!("listening on http://{}\n", server.address()))?;

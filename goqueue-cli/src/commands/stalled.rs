@@ -46,7 +46,8 @@ async fn check(queue: &Queue) -> goqueue::Result<Vec<Finding>> {
     Ok(findings)
 }
 
-/// Adds a warning for each stalled batch or workflow, depending on `kind`, and returns the number that are running.
+/// Adds a warning for each stalled batch or workflow, depending on `kind`, and returns the number
+/// that are running.
 async fn check_all(queue: &Queue, kind: &str, findings: &mut Vec<Finding>) -> goqueue::Result<u64> {
     let is_batch = kind == "batch";
     let mut running = 0;

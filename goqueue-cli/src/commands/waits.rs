@@ -34,7 +34,8 @@ const LISTED: usize = 100;
 struct Signalled<'a> {
     /// The key of the signal.
     key: &'a str,
-    /// Whether the value was stored or, with `--delete`, deleted. False if there was nothing to change, and in a dry run.
+    /// Whether the value was stored or, with `--delete`, deleted. False if there was nothing to
+    /// change, and in a dry run.
     changed: bool,
     /// How many jobs were waiting for the signal.
     waiters: usize,

@@ -2,8 +2,8 @@
 
 use std::{env, io::IsTerminal};
 
-/// Whether to use colours: only on a terminal that supports them, and not if `NO_COLOR` is set to any
-/// value.
+/// Whether to use colours: only on a terminal that supports them, and not if `NO_COLOR` is set to
+/// any value.
 pub(crate) fn has_colour(stream: &impl IsTerminal) -> bool {
     let is_refused = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
         || env::var_os("TERM").is_some_and(|term| term == "dumb");

@@ -12,8 +12,8 @@ use super::{human::plain, style};
 const NOTE_LINES: usize = 3;
 /// The minimum width of the last column on a narrow terminal.
 const NARROWEST: usize = 10;
-/// Placeholder for a last cell that skips the layout. No cell contains it, since control characters are
-/// escaped.
+/// Placeholder for a last cell that skips the layout. No cell contains it, since control characters
+/// are escaped.
 const PLACE: &str = "\u{1}";
 
 /// How a cell is coloured.

@@ -11,7 +11,8 @@ use super::{
     program::PATIENCE,
 };
 
-/// Runs once a year, so that the test decides when. Not registered, since workers of other tests would find it.
+/// Runs once a year, so that the test decides when. Not registered, since workers of other tests
+/// would find it.
 #[derive(Debug, Default, Serialize, Deserialize, Job)]
 #[job(
     name = "report.yearly",

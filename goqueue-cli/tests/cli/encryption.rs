@@ -24,7 +24,8 @@ impl Handler for Letter {
 on_backends!(payloads_are_shown_with_the_key_and_the_doctor_counts_its_uses: sqlite);
 async fn payloads_are_shown_with_the_key_and_the_doctor_counts_its_uses(kind: Kind) {
     let place = Place::new(kind).await;
-    // Runs the command with these keys, of which the first one encrypts. A key is its letter, repeated.
+    // Runs the command with these keys, of which the first one encrypts. A key is its letter,
+    // repeated.
     let with = |keys: &str, args: &[&str]| {
         let mut command = place.command(args);
         for name in keys.chars() {

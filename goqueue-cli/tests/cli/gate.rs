@@ -46,7 +46,8 @@ impl Gate {
         )
     }
 
-    /// Forwards requests until the counts of queue `mail` differ from `before`, and holds the next one.
+    /// Forwards requests until the counts of queue `mail` differ from `before`, and holds the next
+    /// one.
     pub(super) async fn hold_after_change(&mut self, queue: &Queue, before: (u64, u64)) {
         loop {
             let request = timeout(PATIENCE, self.requests.recv())

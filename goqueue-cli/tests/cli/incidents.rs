@@ -1,4 +1,5 @@
-//! The shop of `docs/src/fixing-failing-jobs.md`, and its four incidents. The tests in `rigs/http` use it too.
+//! The shop of `docs/src/fixing-failing-jobs.md`, and its four incidents. The tests in `rigs/http`
+//! use it too.
 //!
 //! Each incident has a second tenant whose names begin like those of the first.
 

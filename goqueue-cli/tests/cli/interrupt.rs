@@ -25,8 +25,8 @@ use super::{
 /// More than three steps of the command.
 const LETTERS: u64 = 610;
 
-/// Runs the command and sends it a signal once it has moved some dead letters. Returns its exit code and
-/// its standard error.
+/// Runs the command and sends it a signal once it has moved some dead letters. Returns its exit
+/// code and its standard error.
 async fn stopped(
     place: &Place,
     queue: &Queue,

@@ -26,8 +26,8 @@ pub(super) enum Kind {
     SqsWithState,
 }
 
-/// Declares a test per backend for an `async fn(Kind)`. `listing` stands for the backends that list waiting
-/// jobs, and keep a unique key as long as its job is live.
+/// Declares a test per backend for an `async fn(Kind)`. `listing` stands for the backends that list
+/// waiting jobs, and keep a unique key as long as its job is live.
 macro_rules! on_backends {
     ($test:ident: all) => { on_backends!($test: listing, sqs, sqs_fifo); };
     ($test:ident: listing $(, $more:ident)*) => {

@@ -68,7 +68,8 @@ fn warning(place: &Place, check: &str) -> String {
     found.unwrap_or_else(|| panic!("{answer:#}")).to_string()
 }
 
-/// Stores the report of a worker of 0.1.5 for the queue `mail`, which has run these jobs for 13 minutes.
+/// Stores the report of a worker of 0.1.5 for the queue `mail`, which has run these jobs for 13
+/// minutes.
 async fn report_worker(queue: &Queue, jobs: &[JobId], running: u64) {
     let now = queue.fleet().await.unwrap().read_at;
     let info = json!({

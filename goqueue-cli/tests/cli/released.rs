@@ -1,4 +1,5 @@
-//! The commands, flags and JSON fields of every release still exist. `cargo xtask fixtures` lists them.
+//! The commands, flags and JSON fields of every release still exist. `cargo xtask fixtures` lists
+//! them.
 
 use std::{collections::BTreeSet, fs};
 

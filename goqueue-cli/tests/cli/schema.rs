@@ -29,8 +29,8 @@ fn documented(command: &str) -> Fields {
     fields
 }
 
-/// Collects the fields of a value. Skips the content of a field that is documented as any JSON, or as an
-/// object with any keys.
+/// Collects the fields of a value. Skips the content of a field that is documented as any JSON, or
+/// as an object with any keys.
 fn seen(value: &Value, path: &str, known: &Fields, into: &mut Fields) {
     let kind = match value {
         Value::Null => "null",
@@ -72,7 +72,8 @@ fn seen(value: &Value, path: &str, known: &Fields, into: &mut Fields) {
     }
 }
 
-/// Returns the fields of the output, and the documented ones without those that may be absent and are.
+/// Returns the fields of the output, and the documented ones without those that may be absent and
+/// are.
 fn found_and_known(command: &str, answers: &[Value]) -> (Fields, Fields) {
     let (mut found, mut known) = (Fields::new(), documented(command));
     for answer in answers {
@@ -106,7 +107,8 @@ pub(super) fn compare_fields(command: &str, answer: &Value) {
     }
 }
 
-/// Adds a problem with a hung run to the output of `queues`. A real one takes 90 seconds; the dashboard's tests have its fields.
+/// Adds a problem with a hung run to the output of `queues`. A real one takes 90 seconds; the
+/// dashboard's tests have its fields.
 fn with_stall(mut queues: Value) -> Value {
     let run = serde_json::json!({ "id": "", "queue": "", "name": "", "run": {} });
     let problems = queues["problems"].as_array_mut().unwrap();

@@ -9,7 +9,8 @@ use super::{
     schema::compare_fields,
 };
 
-/// Enqueues a ready job in `a` and a delayed one in `b` for each of two tenants whose names begin alike.
+/// Enqueues a ready job in `a` and a delayed one in `b` for each of two tenants whose names begin
+/// alike.
 async fn tenants(place: &Place) {
     let queue = place.queue().await;
     for (tenant, id) in [("acme", 7), ("acme-eu", 71)] {

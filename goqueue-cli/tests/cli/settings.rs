@@ -1,4 +1,5 @@
-//! Compares the table of all settings with what the runtime and the drivers accept. This crate has all drivers.
+//! Compares the table of all settings with what the runtime and the drivers accept. This crate has
+//! all drivers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -89,7 +89,8 @@ impl Web {
         serde_json::from_str(&body).unwrap()
     }
 
-    /// Reads a page until it is current: on a stalled machine, the dashboard gives up and reads again later.
+    /// Reads a page until it is current: on a stalled machine, the dashboard gives up and reads
+    /// again later.
     async fn current(&self, link: &str) -> Value {
         let until = Instant::now() + PATIENCE;
         loop {

@@ -1,6 +1,6 @@
-//! `attempt` starts at 1, is incremented when the job is reserved, and survives crashes. Failures and
-//! lost workers have separate limits: a job that kills its process cannot do so forever, and does not
-//! use up the attempts of other jobs.
+//! `attempt` starts at 1, is incremented when the job is reserved, and survives crashes. Failures
+//! and lost workers have separate limits: a job that kills its process cannot do so forever, and
+//! does not use up the attempts of other jobs.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -124,7 +124,8 @@ pub(crate) async fn a_job_that_kills_its_workers_is_dead_lettered(h: &dyn Harnes
     loses(&b, &client, 2).await;
     let mut deliveries = 2;
 
-    // Where a release uses up an attempt, this many releases are allowed on top of the job's attempts.
+    // Where a release uses up an attempt, this many releases are allowed on top of the job's
+    // attempts.
     let spare = if b.can().release_without_attempt {
         0
     } else {

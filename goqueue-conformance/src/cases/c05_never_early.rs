@@ -1,5 +1,5 @@
-//! The backend's clock decides when a job is due. A job is never ready early, and it is ready at most
-//! one poll interval late. An idle queue causes almost no load.
+//! The backend's clock decides when a job is due. A job is never ready early, and it is ready at
+//! most one poll interval late. An idle queue causes almost no load.
 
 use std::{
     sync::Arc,

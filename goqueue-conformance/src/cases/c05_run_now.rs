@@ -1,4 +1,5 @@
-//! A job runs before it is due only after a call of `run_now`, which changes nothing else about the job.
+//! A job runs before it is due only after a call of `run_now`, which changes nothing else about the
+//! job.
 
 use goqueue_core::{Error, JobId, driver::NewJob};
 
@@ -9,7 +10,8 @@ use crate::{
     tools::{Bench, Client, FAR, QUEUE, listed},
 };
 
-/// Returns whether the driver supports `run_now`. If not, checks that its error names the missing capability.
+/// Returns whether the driver supports `run_now`. If not, checks that its error names the missing
+/// capability.
 pub(super) async fn is_supported(b: &Bench<'_>) -> bool {
     match b.queue().job(QUEUE, JobId::new()).run_now().await {
         Ok(false) => return true,

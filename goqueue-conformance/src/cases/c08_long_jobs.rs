@@ -1,5 +1,5 @@
-//! A worker extends the leases of its running jobs. When a lease is lost, the job is cancelled and a
-//! late ack is refused.
+//! A worker extends the leases of its running jobs. When a lease is lost, the job is cancelled and
+//! a late ack is refused.
 
 use std::{sync::Arc, time::Duration};
 
@@ -124,8 +124,8 @@ pub(crate) async fn a_late_ack_is_refused(h: &dyn Harness) {
     loses_its_lease(h, Act::DoneWhenCancelled).await;
 }
 
-/// A worker that cannot extend a lease cancels the job when the lease expires. The result of that run
-/// is not recorded, and another worker runs the job.
+/// A worker that cannot extend a lease cancels the job when the lease expires. The result of that
+/// run is not recorded, and another worker runs the job.
 async fn loses_its_lease(h: &dyn Harness, act: Act) {
     let b = Bench::new(h).await;
     let line = FaultyDriver::new(Arc::clone(&b.driver));

@@ -1,4 +1,5 @@
-//! When a job ends, the next job with the same ordering key runs before jobs that were pushed later.
+//! When a job ends, the next job with the same ordering key runs before jobs that were pushed
+//! later.
 
 use goqueue_core::driver::InspectCapability;
 

@@ -1,6 +1,6 @@
-//! Without ordering keys, a queue with one producer and one consumer is first-in, first-out. Jobs with
-//! the same ordering key run one at a time, in the order of their pushes. Different keys never block
-//! each other.
+//! Without ordering keys, a queue with one producer and one consumer is first-in, first-out. Jobs
+//! with the same ordering key run one at a time, in the order of their pushes. Different keys never
+//! block each other.
 
 use std::{
     collections::{HashMap, HashSet},

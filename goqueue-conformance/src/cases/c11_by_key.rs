@@ -1,6 +1,8 @@
-//! A selection by unique key finds the live jobs that were enqueued with the key, whether they hold it or not.
+//! A selection by unique key finds the live jobs that were enqueued with the key, whether they hold
+//! it or not.
 //!
-//! If the program has chosen a job's ordering key, the job is found through the current holder of its unique key, and so only while some job holds that key.
+//! If the program has chosen a job's ordering key, the job is found through the current holder of
+//! its unique key, and so only while some job holds that key.
 
 use goqueue_core::{
     JobId,

@@ -1,4 +1,5 @@
-//! A new job replaces the waiting job with the same unique key, and the last replacement always runs.
+//! A new job replaces the waiting job with the same unique key, and the last replacement always
+//! runs.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! With `unique_until_started`, each enqueue is followed by a new run. Of the jobs with the same key, at most one waits and at most one runs.
+//! With `unique_until_started`, each enqueue is followed by a new run. Of the jobs with the same
+//! key, at most one waits and at most one runs.
 
 use goqueue_core::{Enqueued, Error, Job, JobContext, JobError, driver::Feature};
 use serde::{Deserialize, Serialize};

@@ -180,8 +180,8 @@ pub(crate) async fn a_lost_reply_ends_the_batch(h: &dyn Harness) {
     partial(h, true).await;
 }
 
-/// Lets the second of three calls fail: the first chunk is stored, the rest is reported as failed, and
-/// nothing is sent again. If `acts` is true, the backend stores the jobs of the failing call.
+/// Lets the second of three calls fail: the first chunk is stored, the rest is reported as failed,
+/// and nothing is sent again. If `acts` is true, the backend stores the jobs of the failing call.
 async fn partial(h: &dyn Harness, acts: bool) {
     const PART: usize = 7;
 

@@ -1,5 +1,5 @@
-//! While the backend is unreachable, enqueueing returns an error and workers keep trying to reconnect.
-//! Success is never reported for a job that was not stored.
+//! While the backend is unreachable, enqueueing returns an error and workers keep trying to
+//! reconnect. Success is never reported for a job that was not stored.
 
 use std::{sync::Arc, time::Duration};
 
@@ -186,8 +186,8 @@ pub(crate) async fn a_job_that_finishes_without_a_connection_is_settled_later(h:
     worker.stop(b.patience()).await;
 }
 
-/// Restarts the backend of an idle worker. Where no server can be restarted, the connection is cut and
-/// restored.
+/// Restarts the backend of an idle worker. Where no server can be restarted, the connection is cut
+/// and restored.
 pub(crate) async fn a_worker_reconnects_to_a_restarted_backend(h: &dyn Harness) {
     let b = Bench::to_restart(h).await;
     let soon = Duration::from_secs(10).max(b.timing.late());

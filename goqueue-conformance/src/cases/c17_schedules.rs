@@ -1,4 +1,5 @@
-//! A schedule enqueues one job for each of its due times, whatever the number of workers, and also if workers are lost.
+//! A schedule enqueues one job for each of its due times, whatever the number of workers, and also
+//! if workers are lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -110,7 +111,8 @@ fn ticks(b: &Bench<'_>) -> BTreeMap<u64, usize> {
         .collect()
 }
 
-/// Three workers have the same schedule. Every few seconds, a worker is lost after it has enqueued a job, and before it has recorded the job in the schedule.
+/// Three workers have the same schedule. Every few seconds, a worker is lost after it has enqueued
+/// a job, and before it has recorded the job in the schedule.
 pub(crate) async fn each_time_has_one_job(h: &dyn Harness) {
     const ROUNDS: u64 = 3;
 
@@ -213,7 +215,8 @@ pub(crate) async fn overlapping_runs_are_skipped(h: &dyn Harness) {
     worker.stop(b.patience()).await;
 }
 
-/// The backend loses its records while a worker is running, and a schedule is deleted while no worker is running.
+/// The backend loses its records while a worker is running, and a schedule is deleted while no
+/// worker is running.
 pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
@@ -226,7 +229,8 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     let before = ticks(&b).len();
 
     if b.timing.is_virtual {
-        // Restoring the schedule takes a minute and is the same code for all drivers, so the real clock skips this check.
+        // Restoring the schedule takes a minute and is the same code for all drivers, so the real
+        // clock skips this check.
         b.elapse(Duration::from_secs(80)).await;
         let after = ticks(&b).len();
         promise!(
@@ -250,8 +254,8 @@ pub(crate) async fn a_lost_schedule_is_stored_again(h: &dyn Harness) {
     }
 }
 
-/// The schedule changes after a worker has enqueued a job, and before it has recorded the job in the schedule. The job is still running when
-/// the schedule is due again.
+/// The schedule changes after a worker has enqueued a job, and before it has recorded the job in
+/// the schedule. The job is still running when the schedule is due again.
 pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     let b = Bench::new(h).await;
     scheduled!(b);
@@ -266,7 +270,8 @@ pub(crate) async fn a_change_does_not_repeat_a_run(h: &dyn Harness) {
     let worker = b.worker_on(line, |w| w.schedule("slow", yearly, slow));
     is_stored(&b).await;
 
-    // Workers poll for changes every five seconds. If a run is more than ten seconds late, they assume that its job may already exist.
+    // Workers poll for changes every five seconds. If a run is more than ten seconds late, they
+    // assume that its job may already exist.
     b.elapse(Duration::from_secs(4)).await;
     control.slow(Op::StateWrite, Duration::from_secs(1));
 
@@ -314,7 +319,8 @@ pub(crate) async fn a_schedule_can_be_paused_and_run_by_hand(h: &dyn Harness) {
         )
         .await;
 
-    // The worker stores the run after it has enqueued the job. Until then, the schedule is still due.
+    // The worker stores the run after it has enqueued the job. Until then, the schedule is still
+    // due.
     b.until("the run is stored", async || {
         queue
             .schedules()

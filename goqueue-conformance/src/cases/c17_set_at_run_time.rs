@@ -40,7 +40,8 @@ async fn has_store(b: &Bench<'_>) -> bool {
     false
 }
 
-/// Returns the times of the runs whose tag begins with this text, in seconds and sorted. A job has its time in its id.
+/// Returns the times of the runs whose tag begins with this text, in seconds and sorted. A job has
+/// its time in its id.
 fn times(b: &Bench<'_>, tag: &str) -> Vec<u64> {
     let time = |id: JobId| Some(id.as_uuid().get_timestamp()?.to_unix().0);
     let runs = b.records.runs().into_iter();

@@ -1,4 +1,5 @@
-//! A push that is repeated after a lost reply may store a job twice. Calls that name its id apply to each copy.
+//! A push that is repeated after a lost reply may store a job twice. Calls that name its id apply
+//! to each copy.
 
 use std::time::Duration;
 

@@ -225,7 +225,8 @@ pub(crate) async fn a_paused_queue_starts_no_job(h: &dyn Harness) {
         .clone()
         .map(|line| b.worker_on(line, |w| w.history(false)));
 
-    // The pause must also apply to workers that already wait for a job, and to jobs that become due or are retried during the pause.
+    // The pause must also apply to workers that already wait for a job, and to jobs that become due
+    // or are retried during the pause.
     b.enqueue(Probe::new("retried", [fail_once(b.lease()), Act::Succeed]))
         .await;
     b.records.ended(1, b.patience()).await;
@@ -379,7 +380,8 @@ pub(crate) async fn jobs_are_cancelled_by_name(h: &dyn Harness) {
     promise!(cancelled.is_ok(), "all jobs of this name are cancelled"; "{cancelled:?}");
     worker.reported(1, b.patience() + IN_EFFECT).await;
 
-    // The worker either reserves a waiting job and reports it, or removes the job when it reviews the queue's cancellations.
+    // The worker either reserves a waiting job and reports it, or removes the job when it reviews
+    // the queue's cancellations.
     for id in ids {
         let has_ended = async || {
             worker.metrics().iter().any(|run| run.id == id)
@@ -405,7 +407,8 @@ pub(crate) async fn jobs_are_cancelled_by_name(h: &dyn Harness) {
     worker.stop(b.patience()).await;
 }
 
-/// The marks of cancelled jobs are removed when the jobs have ended, so any number can be cancelled over time.
+/// The marks of cancelled jobs are removed when the jobs have ended, so any number can be cancelled
+/// over time.
 pub(crate) async fn a_cancelled_job_stays_cancelled_if_it_is_retried(h: &dyn Harness) {
     let b = Bench::new(h).await;
     controlled!(b);

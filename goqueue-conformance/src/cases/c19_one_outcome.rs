@@ -327,8 +327,8 @@ pub(crate) async fn a_requeued_dead_letter_has_not_ended_and_can_be_cancelled(h:
     worker.stop(b.patience()).await;
 }
 
-/// Two workers end the same job, since the first one lost its lease while it stored the outcome. Both accept the
-/// outcome that is stored first.
+/// Two workers end the same job, since the first one lost its lease while it stored the outcome.
+/// Both accept the outcome that is stored first.
 pub(crate) async fn the_first_outcome_wins(h: &dyn Harness) {
     let b = Bench::new(h).await;
     tracked!(b);

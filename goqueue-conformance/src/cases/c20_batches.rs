@@ -39,7 +39,8 @@ async fn batch(p: &Parts<'_>, name: &str, members: Vec<impl IntoEnqueue + Send>)
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
 }
 
-/// Lets every twentieth job be delivered again instead of settling it, as if its worker had been killed just before.
+/// Lets every twentieth job be delivered again instead of settling it, as if its worker had been
+/// killed just before.
 #[derive(Debug)]
 struct Unsettled(Arc<dyn Driver>, AtomicU64);
 

@@ -1,4 +1,5 @@
-//! A call that creates or purges a batch can be repeated, and planned waits do not count towards the time limits of a batch.
+//! A call that creates or purges a batch can be repeated, and planned waits do not count towards
+//! the time limits of a batch.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! A job of a workflow starts after its dependencies, a dead job leaves no other job waiting forever, and a retry skips finished steps.
+//! A job of a workflow starts after its dependencies, a dead job leaves no other job waiting
+//! forever, and a retry skips finished steps.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Over all workers, no more jobs run or start than a limit says, and nothing leaks when a worker dies.
+//! Over all workers, no more jobs run or start than a limit says, and nothing leaks when a worker
+//! dies.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -23,7 +24,8 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A bench with a limit, and a state store: the backend's own store, or a separate store as with `state.url`.
+/// A bench with a limit, and a state store: the backend's own store, or a separate store as with
+/// `state.url`.
 struct Limited<'h> {
     b: Bench<'h>,
     store: Arc<dyn Driver>,
@@ -106,7 +108,8 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
     let l = Limited::new(b, Limit::new([QUEUE]).concurrency(3), gated).await;
     let b = &l.b;
 
-    // On the real clock, a worker that stalls beyond its lease may overlap with another worker. So only the first worker has a short lease, and the others start after it is killed.
+    // On the real clock, a worker that stalls beyond its lease may overlap with another worker. So
+    // only the first worker has a short lease, and the others start after it is killed.
     let short = b.timing.renewable();
     let is_virtual = b.timing.is_virtual;
     let lease = if is_virtual { short } else { FAR };
@@ -163,7 +166,8 @@ pub(crate) async fn no_more_jobs_run_than_the_limit_while_workers_die(harness: &
 
 pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
-    // The workers run in two phases of `phase` starts each. After a phase, no worker runs for `off`.
+    // The workers run in two phases of `phase` starts each. After a phase, no worker runs for
+    // `off`.
     let (count, window, phase, off) = if b.timing.is_virtual {
         (20, SECOND * 2, 100, SECOND * 10)
     } else {
@@ -214,7 +218,9 @@ pub(crate) async fn no_window_has_more_starts_than_the_rate(harness: &dyn Harnes
 
 pub(crate) async fn a_drain_waits_for_a_limit_only_while_there_are_jobs(harness: &dyn Harness) {
     let b = Bench::new(harness).await;
-    // A stalled worker loses the starts that it has reserved, so the rate can only be exact on a paused clock. If the backend cannot count jobs, a drain needs one more start to see that the queue is empty.
+    // A stalled worker loses the starts that it has reserved, so the rate can only be exact on a
+    // paused clock. If the backend cannot count jobs, a drain needs one more start to see that the
+    // queue is empty.
     let exact = 4 + u32::from(b.driver.inspect().is_none());
     let rate =
         Rate::new(if b.timing.is_virtual { exact } else { 1_000 }, FAR).expect("the rate is valid");

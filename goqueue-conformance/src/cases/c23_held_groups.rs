@@ -1,6 +1,8 @@
-//! Blocked jobs are counted separately from jobs that could start, and groups can be listed and held.
+//! Blocked jobs are counted separately from jobs that could start, and groups can be listed and
+//! held.
 //!
-//! A group has as many *places* as its concurrency. A *parked* job was released with a delay and keeps its place.
+//! A group has as many *places* as its concurrency. A *parked* job was released with a delay and
+//! keeps its place.
 
 use std::time::Duration;
 
@@ -20,7 +22,8 @@ use crate::{
 /// A key with characters that mean something in SQL, JSON, Lua patterns and Redis patterns.
 const ODD: &str = "a 'tenant' é\"%*[#+-\\";
 
-/// Creates a bench if the driver shows its groups. Otherwise checks that it refuses, and does not claim exact counts.
+/// Creates a bench if the driver shows its groups. Otherwise checks that it refuses, and does not
+/// claim exact counts.
 async fn bench(h: &dyn Harness) -> Option<Bench<'_>> {
     let b = Bench::new(h).await;
     let shows = b.driver.inspect().and_then(Inspect::blocking).is_some();
@@ -50,7 +53,8 @@ fn group(b: &Bench<'_>, key: &str, count: usize, concurrency: u32) -> EnqueueAll
     b.jobs(key, count).group(key).group_concurrency(concurrency)
 }
 
-/// Waits for exact numbers of jobs that are startable, running, and waiting for a key, a group and a pause.
+/// Waits for exact numbers of jobs that are startable, running, and waiting for a key, a group and
+/// a pause.
 async fn counts(b: &Bench<'_>, expected: [u64; 5]) {
     let what = format!("the counts {expected:?}");
     b.until(&what, async || {
@@ -229,7 +233,8 @@ pub(crate) async fn a_parked_job_keeps_its_place_until_its_group_is_woken(h: &dy
     group(&b, "b", 2, 1).await.expect("enqueue");
     group(&b, "a", 1, 2).delay(PARKED).await.expect("enqueue");
 
-    // These are more jobs than a driver may read in one call, and all are due before the parked jobs.
+    // These are more jobs than a driver may read in one call, and all are due before the parked
+    // jobs.
     let later = b
         .queue()
         .enqueue_all(vec![Probe::succeeding("later"); 1_100]);

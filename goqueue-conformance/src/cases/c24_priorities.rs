@@ -186,7 +186,8 @@ pub(crate) async fn an_urgent_duplicate_raises_the_priority(h: &dyn Harness) {
         first.priority(High).await.expect("enqueue");
     }
 
-    // Each row has a job, its priority, the priority of its duplicate, and the expected priority. The tags `h` and `n` name the expected priority.
+    // Each row has a job, its priority, the priority of its duplicate, and the expected priority.
+    // The tags `h` and `n` name the expected priority.
     let jobs = [
         (b.job("h"), Low, High, High),
         (b.job("h"), Normal, High, High),

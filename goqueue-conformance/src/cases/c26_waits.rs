@@ -1,4 +1,5 @@
-//! A waiting job holds no slot, a signal that was accepted reaches its waiters, and every end of a child reaches its parent.
+//! A waiting job holds no slot, a signal that was accepted reaches its waiters, and every end of a
+//! child reaches its parent.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -166,7 +167,8 @@ async fn enqueue(p: &Parts<'_>, job: Waiter) -> JobId {
     enqueued.expect("the job is stored").id()
 }
 
-/// Returns `None` on a backend where a snooze spends an attempt, after checking that it refuses waits.
+/// Returns `None` on a backend where a snooze spends an attempt, after checking that it refuses
+/// waits.
 pub(super) async fn parts(h: &dyn Harness) -> Option<Parts<'_>> {
     let p = Parts::new(h).await;
     if p.b.can().release_without_attempt {

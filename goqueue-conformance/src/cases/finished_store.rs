@@ -13,7 +13,8 @@ use crate::{check::promise, harness::Harness, tools::Bench};
 const TIME: u64 = 1_800_000_000_001;
 const END: u64 = (1 << 47) - 1;
 
-/// Returns the backend that keeps finished jobs: the backend under test, or a separate backend as with `finished.url`.
+/// Returns the backend that keeps finished jobs: the backend under test, or a separate backend as
+/// with `finished.url`.
 pub(super) async fn keeper(b: &Bench<'_>) -> Arc<dyn Driver> {
     if b.driver.finished().is_some() {
         return Arc::clone(&b.driver);

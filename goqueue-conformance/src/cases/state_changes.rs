@@ -39,7 +39,8 @@ async fn read(store: &dyn StateStore) -> Option<Record> {
     store.read(vec![key()]).await.expect("read").remove(0)
 }
 
-/// Applies a patch, and checks that the record then has `value`. If `value` is `None`, the patch must change nothing.
+/// Applies a patch, and checks that the record then has `value`. If `value` is `None`, the patch
+/// must change nothing.
 async fn check(store: &dyn StateStore, what: &str, patch: RecordPatch, value: Option<&[u8]>) {
     let before = read(store).await;
     let expected = value.map(|value| patch.result(value.to_vec()));
@@ -125,7 +126,8 @@ pub(crate) async fn concurrent_patches_are_not_lost(h: &dyn Harness) {
         let mut own = [b'-'; CALLERS];
         own[at] = b's';
 
-        // Only the default implementation of `patch` needs retries. Each failure means that another caller has succeeded, so `CALLERS` tries are enough.
+        // Only the default implementation of `patch` needs retries. Each failure means that another
+        // caller has succeeded, so `CALLERS` tries are enough.
         for _ in 0..CALLERS {
             let mut patch = patch(b"", &[(at, b"-")], &[(at, b"s")]);
             patch.record = Record::new(own.to_vec());

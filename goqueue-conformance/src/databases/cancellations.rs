@@ -28,7 +28,8 @@ async fn is_live(job: &JobRef) -> bool {
     job.info().await.unwrap().is_some()
 }
 
-/// Cancels due jobs beside busy workers. Each caller cancels a job in a transaction, and ends the transaction with the given statement.
+/// Cancels due jobs beside busy workers. Each caller cancels a job in a transaction, and ends the
+/// transaction with the given statement.
 pub async fn race(
     queue: &Queue,
     of_workers: &Queue,

@@ -1,4 +1,5 @@
-//! Writers change rows and enqueue a job with `unique_until_started` for each change, while workers copy the rows and are killed.
+//! Writers change rows and enqueue a job with `unique_until_started` for each change, while workers
+//! copy the rows and are killed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -140,7 +141,8 @@ async fn change(
     Ok(commits.then_some((version, id)))
 }
 
-/// `begin` starts a transaction. Writers enqueue to `source`, and each worker connects with `target`.
+/// `begin` starts a transaction. Writers enqueue to `source`, and each worker connects with
+/// `target`.
 ///
 /// `GOQUEUE_TEST_CHANGES` sets the number of changes.
 pub async fn check<S: Session>(
@@ -163,7 +165,8 @@ pub async fn check<S: Session>(
         .await
         .unwrap();
 
-    // The first run of row 0 lasts until all writers are done. So none of them can have waited for it.
+    // The first run of row 0 lasts until all writers are done. So none of them can have waited for
+    // it.
     let seen = Arc::<Mutex<Seen>>::default();
     let stall = Arc::new(Notify::new());
     request(source, 0).await.unwrap();

@@ -1,6 +1,8 @@
-//! The extra jobs of `unique_until_started` hold no unique key, but other features treat them as jobs of that key.
+//! The extra jobs of `unique_until_started` hold no unique key, but other features treat them as
+//! jobs of that key.
 //!
-//! A transaction stores an *extra job* instead of waiting for another open transaction that has taken the unique key.
+//! A transaction stores an *extra job* instead of waiting for another open transaction that has
+//! taken the unique key.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,7 +24,8 @@ pub async fn a_selection_by_key_cancels_extra_jobs<D: Database>() {
     let app = Application::<D>::at_read_committed().await;
     let queue = &app.queue;
 
-    // If the program has chosen the ordering key, the extra jobs can only be found through the holder of the unique key.
+    // If the program has chosen the ordering key, the extra jobs can only be found through the
+    // holder of the unique key.
     for (ordering_key, has_holder) in [(None, true), (None, false), (Some("account"), true)] {
         let job = |key| {
             let job = keyed(queue, key, true);
@@ -72,7 +75,8 @@ pub async fn an_urgent_job_raises_the_extra_jobs_before_it<D: Database>() {
     }
     second.commit().await;
 
-    // The urgent job is an extra job itself, takes the key in or outside a transaction, or is a duplicate.
+    // The urgent job is an extra job itself, takes the key in or outside a transaction, or is a
+    // duplicate.
     let mut tx = app.begin().await;
     tx.store(job(36, Priority::High)).await;
     tx.commit().await;
@@ -112,7 +116,8 @@ pub async fn extra_jobs_for_one_time_are_merged<D: Database>() {
     // The jobs become due, although the worker's clock has not reached `time`.
     queue.jobs().ids(ids.clone()).run_now().await.unwrap();
 
-    // This reservation marks the later jobs as blocked now. Otherwise a claim might have them locked during the merge, which would leave them for the next start.
+    // This reservation marks the later jobs as blocked now. Otherwise a claim might have them
+    // locked during the merge, which would leave them for the next start.
     let driver = &**queue.driver();
     let share = QueueShare::new(shorthands::queue("default"), 99);
     let claimed = driver.reserve(ReserveRequest::new(vec![share], 99, LEASE));

@@ -1,4 +1,5 @@
-//! The tests that the PostgreSQL and MySQL drivers share. Not for other drivers: it may change in any release.
+//! The tests that the PostgreSQL and MySQL drivers share. Not for other drivers: it may change in
+//! any release.
 
 #![allow(
     clippy::unwrap_used,
@@ -37,7 +38,8 @@ pub trait Database: Sized + 'static {
     const INSERT_LATE_JOB: &str;
     /// Returns the statements that begin a transaction at an isolation level.
     fn begin_at(level: &str) -> String;
-    /// Returns the settings that change what an isolation level means, as statements that end with a semicolon.
+    /// Returns the settings that change what an isolation level means, as statements that end with
+    /// a semicolon.
     fn session_settings() -> &'static [&'static str] {
         &[""]
     }

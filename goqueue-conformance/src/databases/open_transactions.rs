@@ -1,5 +1,6 @@
-//! A call in a transaction waits or fails only because of another transaction with its key, and an open transaction holds up only
-//! the jobs with its keys. Each test runs at every isolation level, and each transaction reads before it enqueues.
+//! A call in a transaction waits or fails only because of another transaction with its key, and an
+//! open transaction holds up only the jobs with its keys. Each test runs at every isolation level,
+//! and each transaction reads before it enqueues.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -77,7 +78,8 @@ impl<D: Database> Open<D> {
     }
 }
 
-/// Runs a test at each isolation level with each of [`Database::session_settings`], and lists all that fail.
+/// Runs a test at each isolation level with each of [`Database::session_settings`], and lists all
+/// that fail.
 pub async fn at_each_level<D: Database>(test: impl AsyncFn(&Application<D>)) {
     let mut failures = Vec::new();
     for setting in D::session_settings() {
@@ -120,7 +122,8 @@ impl Job for Row {
     }
 }
 
-/// Returns a job with each option, for the queue `q`. All keys end with `owner`, so those of two owners are neighbours in an index.
+/// Returns a job with each option, for the queue `q`. All keys end with `owner`, so those of two
+/// owners are neighbours in an index.
 fn each_option(queue: &Queue, owner: &str) -> Vec<Enqueue> {
     let job = || queue.enqueue(Refresh);
     let unique = |name: &str| job().unique_key(format!("{name} {owner}"));
@@ -278,7 +281,8 @@ pub async fn unique_until_started_waits_for_no_transaction<D: Database>() {
         let newest = tx.store(job()).await.id();
         tx.commit().await;
 
-        // This reservation marks the later jobs as blocked now. Otherwise a claim might have them locked during the merge, which would leave them for the next start.
+        // This reservation marks the later jobs as blocked now. Otherwise a claim might have them
+        // locked during the merge, which would leave them for the next start.
         let driver = &**queue.driver();
         let share = QueueShare::new(shorthands::queue("default"), 99);
         let first = driver

@@ -1,4 +1,5 @@
-//! A transaction that drops a duplicate *pins* the holder of the unique key: that job cannot start before the transaction ends. No other job is delayed.
+//! A transaction that drops a duplicate *pins* the holder of the unique key: that job cannot start
+//! before the transaction ends. No other job is delayed.
 
 use std::{sync::Arc, time::Duration};
 

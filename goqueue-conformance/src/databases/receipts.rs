@@ -10,7 +10,8 @@ use crate::{
     wrap::{FaultyDriver, Op},
 };
 
-/// Returns two deliveries of a new job: the first to a worker that then stops responding, and the second to the worker that takes over.
+/// Returns two deliveries of a new job: the first to a worker that then stops responding, and the
+/// second to the worker that takes over.
 pub async fn two_deliveries(
     queue: &Queue,
     before_the_loss: impl AsyncFnOnce(&JobContext),
@@ -123,7 +124,8 @@ pub async fn of_two_live_deliveries_one_has_the_effect_at_each_isolation_level<D
                 call.await
             };
 
-            // Above READ COMMITTED, the second transaction may fail because its snapshot lacks the receipt, so it is retried.
+            // Above READ COMMITTED, the second transaction may fail because its snapshot lacks the
+            // receipt, so it is retried.
             if answer.is_err() && end == "COMMIT" && !level.starts_with("READ") {
                 D::execute(&mut two, "ROLLBACK").await;
                 begin::<D>(&mut two, level).await;

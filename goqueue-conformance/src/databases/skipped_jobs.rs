@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use super::{Database, shorthands::*};
 
-/// How long a test waits to catch a call that returns too early. A correct call cannot return before the lock is released.
+/// How long a test waits to catch a call that returns too early. A correct call cannot return
+/// before the lock is released.
 pub const MOMENT: Duration = Duration::from_millis(300);
 /// Locks the first job.
 pub const LOCK: &str = "BEGIN; SELECT seq FROM goqueue_jobs WHERE seq = 1 FOR UPDATE";

@@ -7,8 +7,8 @@ use std::{
     process::Command,
 };
 
-/// Fills `data` with a copy of what `create` made there for the first test with this server program.
-/// Copying is much cheaper than creating. The copies are kept in `templates`.
+/// Fills `data` with a copy of what `create` made there for the first test with this server
+/// program. Copying is much cheaper than creating. The copies are kept in `templates`.
 pub fn from_template(templates: &Path, mut server: Command, data: &Path, create: impl FnOnce()) {
     let version = server
         .arg("--version")

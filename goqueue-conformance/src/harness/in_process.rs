@@ -37,7 +37,8 @@ pub struct InProcess {
 type Open = dyn Fn(&Store) -> Arc<dyn Driver> + Send + Sync;
 
 impl InProcess {
-    /// Creates a harness that calls `make` for each store and shares the driver between all handles.
+    /// Creates a harness that calls `make` for each store and shares the driver between all
+    /// handles.
     pub fn new(
         name: impl Into<String>,
         make: impl Fn() -> Arc<dyn Driver> + Send + Sync + 'static,
@@ -51,8 +52,8 @@ impl InProcess {
         }
     }
 
-    /// Creates a harness that opens each handle by the address of its store, a name of ASCII letters,
-    /// digits and `-` that is unique within the process.
+    /// Creates a harness that opens each handle by the address of its store, a name of ASCII
+    /// letters, digits and `-` that is unique within the process.
     pub fn addressed(
         name: impl Into<String>,
         open: impl Fn(&Store) -> Arc<dyn Driver> + Send + Sync + 'static,

@@ -23,7 +23,8 @@ pub use timing::Timing;
 /// takes about a page of code.
 #[async_trait]
 pub trait Harness: Send + Sync {
-    /// Returns the name of the backend for failure messages. It must be unique within a test binary.
+    /// Returns the name of the backend for failure messages. It must be unique within a test
+    /// binary.
     fn name(&self) -> &str;
 
     /// Returns the runtime for a case. An in-process driver needs one thread and a paused clock, a
@@ -45,8 +46,8 @@ pub trait Harness: Send + Sync {
         self.connect(&self.store().await).await
     }
 
-    /// Opens a handle to a store whose connection can be cut. By default the faults are simulated in
-    /// front of the driver. The harness of a service puts a proxy in between.
+    /// Opens a handle to a store whose connection can be cut. By default the faults are simulated
+    /// in front of the driver. The harness of a service puts a proxy in between.
     async fn faulty(&self, store: &Store) -> (Arc<dyn Driver>, Arc<dyn Faults>) {
         let driver = FaultyDriver::new(self.connect(store).await);
         let faults = driver.faults();
@@ -71,8 +72,8 @@ pub trait Harness: Send + Sync {
     /// [`NoServer`] for in-process backends and managed services.
     async fn restart_server(&self, store: &Store) -> Result<(), NoServer>;
 
-    /// Calls [`JobRef::cancel_in`] in a transaction on the database of a store, and commits whatever
-    /// the result is. The default returns `None`, for a backend without transactions.
+    /// Calls [`JobRef::cancel_in`] in a transaction on the database of a store, and commits
+    /// whatever the result is. The default returns `None`, for a backend without transactions.
     async fn cancel_in_transaction(
         &self,
         _store: &Store,
@@ -86,7 +87,8 @@ pub trait Harness: Send + Sync {
         Vec::new()
     }
 
-    /// Deletes the data of all stores of this harness. Called after every case, also after a failure.
+    /// Deletes the data of all stores of this harness. Called after every case, also after a
+    /// failure.
     async fn clean_up(&self) {}
 }
 

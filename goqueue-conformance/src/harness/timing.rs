@@ -18,8 +18,8 @@ pub struct Timing {
     pub tolerance: Duration,
     /// Whether the runtime has a paused clock, so that waiting takes no time.
     pub is_virtual: bool,
-    /// The maximum number of calls per second that an idle worker makes: 2, or more for a driver that
-    /// polls.
+    /// The maximum number of calls per second that an idle worker makes: 2, or more for a driver
+    /// that polls.
     pub idle_calls: u32,
     /// The number of random histories that are compared with the reference model.
     pub histories: u32,
@@ -44,7 +44,8 @@ impl Timing {
         histories: 4,
     };
 
-    /// Returns how late an event may be. Only a paused clock can show that a bound is kept; on the real clock, the limit only ends a case that hangs.
+    /// Returns how late an event may be. Only a paused clock can show that a bound is kept; on the
+    /// real clock, the limit only ends a case that hangs.
     pub(crate) fn late(self) -> Duration {
         if self.is_virtual {
             self.tolerance

@@ -1,5 +1,5 @@
-//! Random histories that are replayed on a driver and on the model, which must give the same results. The
-//! model is the store of the in-memory driver, with a clock that the replay moves.
+//! Random histories that are replayed on a driver and on the model, which must give the same
+//! results. The model is the store of the in-memory driver, with a clock that the replay moves.
 
 mod admin;
 mod history;

@@ -2,8 +2,8 @@
 
 use goqueue_core::driver::Verdict;
 
-/// One operation. Times are in steps. Jobs and leases are selected by number from the existing ones, so
-/// that a history is still valid when some operations are removed.
+/// One operation. Times are in steps. Jobs and leases are selected by number from the existing
+/// ones, so that a history is still valid when some operations are removed.
 #[derive(Clone, Debug)]
 pub(super) enum Op {
     /// Pushes one job.

@@ -34,8 +34,10 @@ pub(super) use same;
 
 /// The replay of one history on a driver and on the model.
 ///
-/// Time is divided into steps. Operations run at the start of a step, and jobs become due in the middle
-/// of one. A real clock does not stand still for the operations. So on a real clock, the replay waits for a duration of one step to pass right after the operation that sets it, and longer durations never end.
+/// Time is divided into steps. Operations run at the start of a step, and jobs become due in the
+/// middle of one. A real clock does not stand still for the operations. So on a real clock, the
+/// replay waits for a duration of one step to pass right after the operation that sets it, and
+/// longer durations never end.
 pub(super) struct Replay<'b> {
     bench: &'b Bench<'b>,
     clients: [Client; 2],

@@ -94,7 +94,8 @@ impl<'h> Bench<'h> {
         self.timing().lease
     }
 
-    /// Returns whether the clock is paused. Only then may a case require that something is not late.
+    /// Returns whether the clock is paused. Only then may a case require that something is not
+    /// late.
     pub(super) fn is_virtual(&self) -> bool {
         self.timing().is_virtual
     }
@@ -209,7 +210,8 @@ impl<'h> Bench<'h> {
 
     /// Requires that nothing is delivered for a while.
     pub(super) async fn nothing(&self, from: &mut Subscription, time: Duration, why: &str) {
-        // On a real clock, no long timeout ends within `time`, so a few polls prove as much as the full wait.
+        // On a real clock, no long timeout ends within `time`, so a few polls prove as much as the
+        // full wait.
         let time = if self.is_virtual() {
             time
         } else {

@@ -25,7 +25,8 @@ pub(super) type Fault = fn(&mut Memory, Step<'_>);
 pub(super) enum Step<'a> {
     Push(&'a mut Vec<NewJob>),
     Pushed(&'a mut Result<Vec<PushOutcome>>),
-    /// How many ready jobs `push_leased` claims in search of the pushed job. With 1, it only finds a job at the front of the queue.
+    /// How many ready jobs `push_leased` claims in search of the pushed job. With 1, it only finds
+    /// a job at the front of the queue.
     PushLeased(&'a mut usize),
     PushedLeased(&'a mut Option<Reserved>),
     Claim(&'a mut ClaimRequest),
@@ -95,8 +96,8 @@ impl Memory {
     }
 }
 
-/// An in-memory driver with a fault. It also has direct dispatch and sends concurrent pushes together, so
-/// that the suite covers both.
+/// An in-memory driver with a fault. It also has direct dispatch and sends concurrent pushes
+/// together, so that the suite covers both.
 pub(super) struct Mutated {
     inner: Arc<dyn Driver>,
     capabilities: Capabilities,

@@ -58,7 +58,8 @@ impl Harness for MutantHarness {
         self.inner.connect(store).await
     }
 
-    /// Adds the fault in front of the connection, too: a mutant may hide that the connection is lost.
+    /// Adds the fault in front of the connection, too: a mutant may hide that the connection is
+    /// lost.
     async fn faulty(&self, store: &Store) -> (Arc<dyn Driver>, Arc<dyn Faults>) {
         let line = FaultyDriver::new(self.connect(store).await);
         let faults = line.faults();

@@ -1,5 +1,5 @@
-//! Faulty drivers that each break one promise, and the cases that must detect it. They prove that the
-//! suite detects faults.
+//! Faulty drivers that each break one promise, and the cases that must detect it. They prove that
+//! the suite detects faults.
 
 mod driver;
 mod harness;

@@ -63,7 +63,8 @@ pub const STATE_MUTANTS: &[Mutant] = &[
         ],
         fault: |_, step| {
             change_records(step, |write| {
-                // The expiry is shorter than the gap between the workers' polls. Otherwise the first worker to poll could renew the record for all.
+                // The expiry is shorter than the gap between the workers' polls. Otherwise the
+                // first worker to poll could renew the record for all.
                 write.expires_in = write.expires_in.map(|_| Duration::from_millis(1));
             });
         },

@@ -1,7 +1,7 @@
 //! Child processes that can be killed. They run the test binary again.
 //!
-//! [`suite!`](crate::suite) generates the additional test `child_entry`. In a child process it runs the
-//! program named in the environment. As a test it checks that child processes work.
+//! [`suite!`](crate::suite) generates the additional test `child_entry`. In a child process it runs
+//! the program named in the environment. As a test it checks that child processes work.
 
 mod entry;
 mod programs;
@@ -26,8 +26,8 @@ const ARGUMENTS: &str = "GOQUEUE_TEST_CHILD_ARGUMENTS";
 /// The prefix of the lines from the program. Other output comes from the test framework.
 const MARK: &str = "goqueue-child: ";
 
-/// A child process. It is killed and reaped when it is dropped. If this process is killed, the child
-/// exits at the end of its standard input.
+/// A child process. It is killed and reaped when it is dropped. If this process is killed, the
+/// child exits at the end of its standard input.
 #[derive(Debug)]
 pub(crate) struct Child {
     process: Process,

@@ -18,8 +18,8 @@ pub(crate) enum Program {
     /// Runs a worker on the store `store` with leases of `lease` milliseconds until it is killed.
     /// Prints `outcome NAME` for each run.
     Worker,
-    /// Runs a worker with a job that never returns and a grace period of an hour, on a separate store,
-    /// until it gets a signal. Prints `stopped` with the numbers of its report.
+    /// Runs a worker with a job that never returns and a grace period of an hour, on a separate
+    /// store, until it gets a signal. Prints `stopped` with the numbers of its report.
     Stubborn,
 }
 

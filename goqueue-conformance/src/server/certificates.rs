@@ -8,8 +8,8 @@ use std::{
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
-/// The files of a new certificate authority and of a certificate that it signed for `localhost` only.
-/// They are deleted on drop.
+/// The files of a new certificate authority and of a certificate that it signed for `localhost`
+/// only. They are deleted on drop.
 #[derive(Debug)]
 pub struct Certificates(PathBuf);
 

@@ -1,5 +1,5 @@
-//! Private servers and proxies with faults, for tests that stop, fill or disconnect a server that other
-//! tests share.
+//! Private servers and proxies with faults, for tests that stop, fill or disconnect a server that
+//! other tests share.
 
 #[cfg(feature = "certificates")]
 mod certificates;

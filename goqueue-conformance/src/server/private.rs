@@ -18,8 +18,8 @@ use super::free_port;
 
 const PROBE_EVERY: Duration = Duration::from_millis(25);
 
-/// A server for one test, with its own port and directory. On drop it is killed and its directory is
-/// deleted.
+/// A server for one test, with its own port and directory. On drop it is killed and its directory
+/// is deleted.
 ///
 /// The tests of the driver define how it is started and when it is ready:
 ///
@@ -45,8 +45,8 @@ pub struct PrivateServer {
 }
 
 impl PrivateServer {
-    /// Reserves a port and creates an empty directory, without starting a server. `name` becomes part
-    /// of the name of the directory.
+    /// Reserves a port and creates an empty directory, without starting a server. `name` becomes
+    /// part of the name of the directory.
     ///
     /// # Panics
     /// When the directory cannot be created.

@@ -57,8 +57,8 @@ struct State {
 }
 
 impl Proxy {
-    /// Starts a proxy on a port of 127.0.0.1 to `server`, a host and a port. A request that contains
-    /// the bytes `call` is a call.
+    /// Starts a proxy on a port of 127.0.0.1 to `server`, a host and a port. A request that
+    /// contains the bytes `call` is a call.
     ///
     /// # Panics
     /// When no port is free.
@@ -82,8 +82,8 @@ impl Proxy {
         proxy
     }
 
-    /// Adds a proxy to another server on a local address such as 127.0.0.2. Faults apply to both, so
-    /// the nodes of a cluster fail together.
+    /// Adds a proxy to another server on a local address such as 127.0.0.2. Faults apply to both,
+    /// so the nodes of a cluster fail together.
     ///
     /// # Panics
     /// When the port is taken.
@@ -225,7 +225,8 @@ async fn ask(
     let mut kept = 0;
 
     while let Ok(read @ 1..) = client.read(&mut buffer[kept..]).await {
-        // The cut is checked after the read, since another thread may cut and send while this loop runs.
+        // The cut is checked after the read, since another thread may cut and send while this loop
+        // runs.
         if cut.has_changed().unwrap_or(true) {
             return;
         }
@@ -270,8 +271,8 @@ async fn answer(
         }
 
         if is_doomed.load(Ordering::SeqCst) {
-            // Read the whole reply, because a server may abort the call when the client is gone, as MySQL
-            // does between two statements of one message.
+            // Read the whole reply, because a server may abort the call when the client is gone, as
+            // MySQL does between two statements of one message.
             while let Ok(Ok(1..)) = timeout(SILENCE, server.read(&mut buffer)).await {}
             return;
         }

@@ -16,8 +16,9 @@ const ONLY: &str = "GOQUEUE_TEST_CASE";
 /// Runs many cases concurrently, for backends whose cases mostly wait: with a clock that counts in
 /// seconds, running them one after the other would take most of an hour.
 ///
-/// `make` creates a harness for each case, `wanted` selects the cases, and `at_once` is the number of
-/// concurrent cases. `GOQUEUE_TEST_CASE` restricts the run to cases whose name contains its value.
+/// `make` creates a harness for each case, `wanted` selects the cases, and `at_once` is the number
+/// of concurrent cases. `GOQUEUE_TEST_CASE` restricts the run to cases whose name contains its
+/// value.
 ///
 /// # Panics
 /// When a case fails, and when no case is selected.

@@ -51,8 +51,8 @@ impl fmt::Debug for Case {
 
 /// Generates a `#[test]` for every case on the backend of a harness, in a module per clause.
 ///
-/// The expression creates a harness and is evaluated in every test. Call the macro at the root of an
-/// integration test, or in a separate module for each harness.
+/// The expression creates a harness and is evaluated in every test. Call the macro at the root of
+/// an integration test, or in a separate module for each harness.
 ///
 /// ```no_run
 /// use std::sync::Arc;
@@ -62,8 +62,9 @@ impl fmt::Debug for Case {
 /// # fn main() {}
 /// ```
 ///
-/// `suite!(harness, only_the_driver)` leaves out the cases of the features that the core builds on a driver's calls, such as batches and
-/// waits. Use it for a further set-up of a driver that has passed the whole suite.
+/// `suite!(harness, only_the_driver)` leaves out the cases of the features that the core builds on
+/// a driver's calls, such as batches and waits. Use it for a further set-up of a driver that has
+/// passed the whole suite.
 #[macro_export]
 macro_rules! suite {
     ($harness:expr $(, $selection:ident)?) => {

@@ -34,8 +34,8 @@ pub(crate) fn table_of(rows: impl Iterator<Item = (String, Vec<&'static str>)>) 
 /// Compares the table in a document with the list of cases.
 ///
 /// # Panics
-/// When they differ, with the command that updates the table, and when the document cannot be read or
-/// lacks the [`MARKS`].
+/// When they differ, with the command that updates the table, and when the document cannot be read
+/// or lacks the [`MARKS`].
 pub fn check_table(document: &Path) {
     check_table_between(document, MARKS, &table());
 }

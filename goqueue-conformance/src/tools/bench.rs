@@ -1,4 +1,5 @@
-//! `Bench`, the fixture of a case: an empty store, with helpers to start workers and to wait for events.
+//! `Bench`, the fixture of a case: an empty store, with helpers to start workers and to wait for
+//! events.
 
 use std::{sync::Arc, time::Duration};
 
@@ -56,7 +57,8 @@ impl<'h> Bench<'h> {
         self.driver.capabilities()
     }
 
-    /// Scales the size of a large case: returns `jobs`, or a fifth of it on a backend whose calls carry only a few jobs.
+    /// Scales the size of a large case: returns `jobs`, or a fifth of it on a backend whose calls
+    /// carry only a few jobs.
     pub(crate) fn many(&self, jobs: usize) -> usize {
         if self.can().batch.full_call > 1 {
             jobs / 5

@@ -291,8 +291,8 @@ impl Client {
         }
     }
 
-    /// Waits until the queue has these numbers of ready, scheduled, running and dead jobs, as far as
-    /// the backend can tell them apart.
+    /// Waits until the queue has these numbers of ready, scheduled, running and dead jobs, as far
+    /// as the backend can tell them apart.
     pub(crate) async fn holds(&self, what: &str, jobs: [u64; 4]) {
         let can = self.driver.capabilities().inspect;
         self.counts(what, |stats| is_counted_as(can, stats, jobs))
@@ -339,8 +339,8 @@ impl Client {
     }
 }
 
-/// Returns whether the stats match these numbers of ready, scheduled, running and dead jobs. Backends
-/// that cannot list their jobs may count a scheduled job as ready or running.
+/// Returns whether the stats match these numbers of ready, scheduled, running and dead jobs.
+/// Backends that cannot list their jobs may count a scheduled job as ready or running.
 pub(crate) fn is_counted_as(can: InspectCapability, told: &QueueStats, jobs: [u64; 4]) -> bool {
     let [ready, scheduled, running, dead] = jobs;
     if can == InspectCapability::Full {

@@ -56,7 +56,8 @@ impl KillableWorker {
     }
 }
 
-/// A driver that remembers the jobs it has claimed, and stops claiming once `kill` has taken that list.
+/// A driver that remembers the jobs it has claimed, and stops claiming once `kill` has taken that
+/// list.
 #[derive(Debug)]
 struct Claimed {
     inner: Arc<dyn Driver>,

@@ -10,7 +10,8 @@ use super::{Bench, Probe};
 use crate::{check::promise, harness::Harness};
 
 impl<'h> Bench<'h> {
-    /// Creates a bench if the driver has a feature. Otherwise checks that the driver's error names the feature.
+    /// Creates a bench if the driver has a feature. Otherwise checks that the driver's error names
+    /// the feature.
     pub(crate) async fn with(harness: &'h dyn Harness, feature: Feature) -> Option<Self> {
         let b = Self::new(harness).await;
         if b.driver.routing_for(feature).is_some() {

@@ -37,8 +37,8 @@ pub enum Op {
     Settle,
     /// `maintain`
     Maintain,
-    /// `read`, `due` and `list` of the state store. Like `StateWrite`, these calls only fail if a fault names their `Op` or the
-    /// connection is cut.
+    /// `read`, `due` and `list` of the state store. Like `StateWrite`, these calls only fail if a
+    /// fault names their `Op` or the connection is cut.
     State,
     /// `write` of the state store
     StateWrite,
@@ -61,8 +61,8 @@ impl Op {
     }
 }
 
-/// Controls a [`FaultyDriver`](super::FaultyDriver). In addition to [`Faults`] it can select one kind of
-/// call. Cheap to clone.
+/// Controls a [`FaultyDriver`](super::FaultyDriver). In addition to [`Faults`] it can select one
+/// kind of call. Cheap to clone.
 #[derive(Clone)]
 pub struct FaultControl(Arc<Inner>);
 
@@ -108,7 +108,8 @@ impl FaultControl {
         self.0.plan.lock().lose.insert(op, calls);
     }
 
-    /// Lets `calls` more calls of any kind reach the backend, and cuts the connection before the reply to the last one.
+    /// Lets `calls` more calls of any kind reach the backend, and cuts the connection before the
+    /// reply to the last one.
     pub fn cut_after(&self, calls: usize) {
         self.0.plan.lock().until_cut = calls;
     }
@@ -154,7 +155,8 @@ impl FaultControl {
             return Fate::LoseReply;
         }
 
-        // Workers read the state every second, which must not use up the faults meant for other calls.
+        // Workers read the state every second, which must not use up the faults meant for other
+        // calls.
         let is_any = !matches!(op, Op::State | Op::StateWrite);
         if used(plan.fail.get_mut(&op)) || is_any && used(Some(&mut plan.fail_any)) {
             Fate::Fail

@@ -94,7 +94,8 @@ pub trait Around: fmt::Debug + Send + Sync + 'static {
         self.inner().finished()
     }
 
-    /// Replaces [`Driver::polling`]. The default returns `None`, so that each poll goes through [`claim`](Self::claim).
+    /// Replaces [`Driver::polling`]. The default returns `None`, so that each poll goes through
+    /// [`claim`](Self::claim).
     fn polling(&self) -> Option<&dyn goqueue_core::driver::Polling> {
         None
     }

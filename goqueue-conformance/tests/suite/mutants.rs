@@ -21,8 +21,8 @@ fn every_routing_mutant_is_detected() {
 
 #[test]
 fn every_case_passes_without_a_fault() {
-    // This case cuts the connection of a worker that waits for jobs. Direct dispatch reaches the worker all
-    // the same, since both are in this process.
+    // This case cuts the connection of a worker that waits for jobs. Direct dispatch reaches the
+    // worker all the same, since both are in this process.
     let is_possible = |name| name != "a_worker_resumes_automatically";
     run_all(without_fault, |case| is_possible(case.name), 4);
 }

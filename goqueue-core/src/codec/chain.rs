@@ -17,7 +17,8 @@ use crate::{
     job::{CODEC, Envelope},
 };
 
-/// The job name that codecs get for values other than payloads. It is empty, since such values pass from job to job, such as the output of a child to its parent.
+/// The job name that codecs get for values other than payloads. It is empty, since such values pass
+/// from job to job, such as the output of a child to its parent.
 const NO_JOB: &str = "";
 
 /// The error of a codec that has not encoded a value.
@@ -27,7 +28,8 @@ pub(crate) type EncodeError = BoxError;
 #[derive(Clone, Default)]
 pub(crate) struct Codecs(Arc<[Arc<dyn PayloadCodec>]>);
 
-// `Config` has these traits in all releases. The list itself never changes, so a panic cannot leave it broken.
+// `Config` has these traits in all releases. The list itself never changes, so a panic cannot leave
+// it broken.
 impl std::panic::UnwindSafe for Codecs {}
 impl std::panic::RefUnwindSafe for Codecs {}
 

@@ -13,8 +13,8 @@ const LEVEL: u8 = 6;
 
 pub(super) static DEFAULT: Compression = Compression::new();
 
-/// A [codec](super) that compresses large values with zlib. It skips values that would not get smaller.
-/// Needs the Cargo feature `compression`.
+/// A [codec](super) that compresses large values with zlib. It skips values that would not get
+/// smaller. Needs the Cargo feature `compression`.
 ///
 /// Every program with the feature `compression` reads such values, also without this codec.
 ///
@@ -47,8 +47,8 @@ impl Compression {
         self
     }
 
-    /// Sets the size in bytes to which a value may inflate. A job that exceeds it becomes a dead letter, so raise it on workers
-    /// first. Larger values are not compressed.
+    /// Sets the size in bytes to which a value may inflate. A job that exceeds it becomes a dead
+    /// letter, so raise it on workers first. Larger values are not compressed.
     #[must_use]
     pub const fn max_size(mut self, bytes: usize) -> Self {
         self.max_size = bytes;

@@ -1,7 +1,8 @@
 //! The stored form of an encoded value: `LABEL,LABEL:DATA`.
 //!
-//! The labels are in the order of encoding. The data is in URL-safe base64 without padding. No writer of JSON escapes any of
-//! these characters, so the text in a JSON string is read without parsing it.
+//! The labels are in the order of encoding. The data is in URL-safe base64 without padding. No
+//! writer of JSON escapes any of these characters, so the text in a JSON string is read without
+//! parsing it.
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
@@ -34,8 +35,8 @@ impl From<String> for Encoded {
 }
 
 impl Envelope {
-    /// Returns whether a [codec](crate::codec) has encoded the payload. [`Queue::payload_of`](crate::Queue::payload_of) decodes
-    /// it.
+    /// Returns whether a [codec](crate::codec) has encoded the payload.
+    /// [`Queue::payload_of`](crate::Queue::payload_of) decodes it.
     #[must_use]
     pub fn is_encoded(&self) -> bool {
         self.requires.iter().any(|word| word == CODEC)

@@ -1,6 +1,7 @@
 //! The codec that encrypts.
 //!
-//! A value is stored as its ciphertext, the tag of 16 bytes and the nonce of 24, so that it is encrypted and decrypted in place.
+//! A value is stored as its ciphertext, the tag of 16 bytes and the nonce of 24, so that it is
+//! encrypted and decrypted in place.
 
 use std::{fmt, fs::File, io, io::Read, path::Path};
 
@@ -20,8 +21,8 @@ pub(crate) fn is_key_name(name: &str) -> bool {
     name.len() <= 64 && is_label(name)
 }
 
-/// A [codec](super) that encrypts with XChaCha20-Poly1305. It writes with one key, and reads with all.
-/// Needs the Cargo feature `encryption`.
+/// A [codec](super) that encrypts with XChaCha20-Poly1305. It writes with one key, and reads with
+/// all. Needs the Cargo feature `encryption`.
 ///
 /// A payload only decrypts for a job with the name that it was enqueued with.
 ///
@@ -47,8 +48,9 @@ struct Key {
 }
 
 impl Keys {
-    /// Creates a codec that encrypts with this key, which has to be random. Its name is stored with each value, and has 1 to 64
-    /// ASCII letters, digits, `.`, `-` and `_`. With any other name, each call that stores a value fails.
+    /// Creates a codec that encrypts with this key, which has to be random. Its name is stored with
+    /// each value, and has 1 to 64 ASCII letters, digits, `.`, `-` and `_`. With any other name,
+    /// each call that stores a value fails.
     #[must_use]
     pub fn new(name: impl AsRef<str>, key: [u8; 32]) -> Self {
         let none = Self {
@@ -66,7 +68,8 @@ impl Keys {
         let cipher = XChaCha20Poly1305::new(&key.into());
         self.has_invalid_name |= !is_key_name(name);
 
-        // The label contains a check value of the key. So a worker that has a different key under this name leaves the jobs to others, instead of treating them as damaged.
+        // The label contains a check value of the key. So a worker that has a different key under
+        // this name leaves the jobs to others, instead of treating them as damaged.
         let check = derive(&cipher, b"goqueue key test", 0) >> 32;
         let label = format!("key.{name}.{check:08x}");
         self.keys.push(Key { label, cipher });
@@ -83,8 +86,8 @@ impl Keys {
     /// Reads a key from a file with 32 bytes in base64, as `openssl rand -base64 32` writes it.
     ///
     /// # Errors
-    /// If the file cannot be read or has no such key. The message has neither the content nor the path, which may be a key
-    /// that was given by mistake.
+    /// If the file cannot be read or has no such key. The message has neither the content nor the
+    /// path, which may be a key that was given by mistake.
     pub fn read(path: impl AsRef<Path>) -> io::Result<[u8; 32]> {
         let mut text = Vec::new();
         File::open(path)?.take(1024).read_to_end(&mut text)?;
@@ -105,8 +108,8 @@ impl Keys {
     }
 }
 
-/// Returns a number that only the holders of the key can compute: the tag of an empty message, with the input as its nonce.
-/// Nothing else is ever encrypted with such a nonce.
+/// Returns a number that only the holders of the key can compute: the tag of an empty message, with
+/// the input as its nonce. Nothing else is ever encrypted with such a nonce.
 fn derive(cipher: &XChaCha20Poly1305, purpose: &[u8; 16], input: u64) -> u64 {
     let mut nonce = XNonce::default();
     nonce[..16].copy_from_slice(purpose);

@@ -19,7 +19,8 @@ const HARMLESS: [&str; 4] = [
     "data did not match any variant of untagged enum ",
 ];
 
-/// Returns the error for a payload that cannot be read as `wanted`. Also for the consumer of the log; not part of the public API.
+/// Returns the error for a payload that cannot be read as `wanted`. Also for the consumer of the
+/// log; not part of the public API.
 #[doc(hidden)]
 pub fn undecodable_payload(
     wanted: &str,
@@ -36,7 +37,8 @@ pub fn undecodable_payload(
     ))
 }
 
-/// Returns the message of a failed deserialization without the value that it quotes. The custom message of a type may quote anything, so it is left out if the value was encoded.
+/// Returns the message of a failed deserialization without the value that it quotes. The custom
+/// message of a type may quote anything, so it is left out if the value was encoded.
 pub(crate) fn without_values(error: &Error, was_encoded: bool) -> String {
     let text = error.to_string();
     if !error.is_data() || HARMLESS.iter().any(|start| text.starts_with(start)) {

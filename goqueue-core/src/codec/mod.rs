@@ -1,8 +1,9 @@
 //! Encryption and compression of payloads, and of the other values that jobs store.
 //!
 //! A *codec* encodes each value before it is stored, and decodes it when it is read. Add one with
-//! [`Queue::with_codec`](crate::Queue::with_codec). The Cargo feature `encryption` adds the codec `Keys`, and the feature
-//! `compression` adds `Compression`. For your own, implement [`PayloadCodec`].
+//! [`Queue::with_codec`](crate::Queue::with_codec). The Cargo feature `encryption` adds the codec
+//! `Keys`, and the feature `compression` adds `Compression`. For your own, implement
+//! [`PayloadCodec`].
 //!
 //! ```
 //! # #[cfg(feature = "encryption")]
@@ -18,13 +19,14 @@
 //!
 //! # What is encoded
 //!
-//! A codec applies to payloads, outputs, progress texts, the values of steps, signals and messages, and the jobs that
-//! schedules, batches and workflows keep. That includes dead letters and finished jobs. All names and keys stay readable,
-//! and so do tags, headers, errors, reasons, logs, times, counts, the size of each value, and the messages of the message
-//! log.
+//! A codec applies to payloads, outputs, progress texts, the values of steps, signals and messages,
+//! and the jobs that schedules, batches and workflows keep. That includes dead letters and finished
+//! jobs. All names and keys stay readable, and so do tags, headers, errors, reasons, logs, times,
+//! counts, the size of each value, and the messages of the message log.
 //!
-//! An encrypted value is a third larger, plus about 100 bytes, and the size limit of the backend applies to that form. If a
-//! payload or an output does not fit its type, the error says what was expected and where, without the value.
+//! An encrypted value is a third larger, plus about 100 bytes, and the size limit of the backend
+//! applies to that form. If a payload or an output does not fit its type, the error says what was
+//! expected and where, without the value.
 //!
 //! # Programs without the key
 //!
@@ -39,8 +41,9 @@
 //!
 //! Likewise, a worker without the feature `compression` leaves compressed jobs to others.
 
-// An encoded value is always marked from outside: by a word in `requires`, or by a field of its own in a record. It is encoded
-// once, where the program hands it over, and is passed on unchanged from there. So only its final reader needs the key.
+// An encoded value is always marked from outside: by a word in `requires`, or by a field of its own
+// in a record. It is encoded once, where the program hands it over, and is passed on unchanged from
+// there. So only its final reader needs the key.
 
 mod chain;
 #[cfg(feature = "compression")]
@@ -68,12 +71,12 @@ use crate::error::BoxError;
 
 /// Turns the bytes of a value into those that are stored, and back.
 ///
-/// Each stored value has the *labels* of the codecs that have changed it. A label names all that is needed to decode it, such as
-/// the format and the key. It has 1 to 100 ASCII letters, digits, `.`, `-` and `_`. A worker on which no codec
-/// [knows](Self::knows) a label leaves the job to others.
+/// Each stored value has the *labels* of the codecs that have changed it. A label names all that is
+/// needed to decode it, such as the format and the key. It has 1 to 100 ASCII letters, digits, `.`,
+/// `-` and `_`. A worker on which no codec [knows](Self::knows) a label leaves the job to others.
 ///
-/// The methods run on the threads of the runtime, so they must not wait for the network. Their errors are stored and logged,
-/// and must not quote the value.
+/// The methods run on the threads of the runtime, so they must not wait for the network. Their
+/// errors are stored and logged, and must not quote the value.
 ///
 /// ```
 /// use goqueue_core::{BoxError, codec::PayloadCodec};
@@ -97,8 +100,8 @@ use crate::error::BoxError;
 /// }
 /// ```
 pub trait PayloadCodec: Send + Sync + 'static {
-    /// Encodes `data` in place, and returns the label to store with it. `None` means that `data` is unchanged. `name` is the
-    /// name of the job for a payload, and empty for other values.
+    /// Encodes `data` in place, and returns the label to store with it. `None` means that `data` is
+    /// unchanged. `name` is the name of the job for a payload, and empty for other values.
     ///
     /// # Errors
     /// Any error fails the call that would have stored the value.
@@ -113,15 +116,17 @@ pub trait PayloadCodec: Send + Sync + 'static {
     /// If the data is damaged. The job becomes a dead letter.
     fn decode(&self, label: &str, name: &str, data: &mut Vec<u8>) -> Result<(), BoxError>;
 
-    /// Returns whether this codec encrypts. Such codecs encode after all others, and only one of them encodes a value.
+    /// Returns whether this codec encrypts. Such codecs encode after all others, and only one of
+    /// them encodes a value.
     fn encrypts(&self) -> bool {
         false
     }
 
     /// Returns a keyed hash of `hash`, always the same for this label. The default returns `hash`.
     ///
-    /// Batches store a hash of the payload of each added job, to recognize it when it is added again. A codec that encrypts should
-    /// implement this, since readers of the backend could otherwise check a guess of the payload.
+    /// Batches store a hash of the payload of each added job, to recognize it when it is added
+    /// again. A codec that encrypts should implement this, since readers of the backend could
+    /// otherwise check a guess of the payload.
     fn keyed_hash(&self, label: &str, hash: u64) -> u64 {
         let _ = label;
         hash

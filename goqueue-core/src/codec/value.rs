@@ -10,13 +10,15 @@ use crate::job::{JobError, to_json};
 
 /// The maximum size of an output as JSON, in bytes: 48 KiB. If it is encrypted, 45 KiB.
 pub const MAX_OUTPUT: usize = 48 * 1024;
-/// The maximum size of such a value once it is encoded. The rest of a record is for its other fields.
+/// The maximum size of such a value once it is encoded. The rest of a record is for its other
+/// fields.
 pub(crate) const MAX_ENCODED: usize = 61 * 1024;
 
 /// For how long a job is left to other workers if this one cannot decode one of its values.
 const WITHOUT_KEY: Duration = Duration::from_secs(30);
 
-/// An output, or the value of a step or a signal. Exactly one field is set. So a release without codecs finds `value` missing, and never mistakes the encoded text for the value.
+/// An output, or the value of a step or a signal. Exactly one field is set. So a release without
+/// codecs finds `value` missing, and never mistakes the encoded text for the value.
 ///
 /// Records with further fields repeat these two, since serde cannot flatten raw JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -49,7 +51,8 @@ impl Default for StoredValue {
 }
 
 impl StoredValue {
-    /// Serializes and encodes the value of a handler. `what` names it in errors, which are permanent unless a codec fails.
+    /// Serializes and encodes the value of a handler. `what` names it in errors, which are
+    /// permanent unless a codec fails.
     pub(crate) fn new(
         codecs: &Codecs,
         what: &str,
@@ -102,7 +105,8 @@ impl StoredValue {
         json.ok_or_else(|| DecodeError::Damaged("expected JSON".into()))
     }
 
-    /// Returns the value for a handler. Without the key, the error snoozes the job. Other errors are permanent.
+    /// Returns the value for a handler. Without the key, the error snoozes the job. Other errors
+    /// are permanent.
     pub(crate) fn decode<T: DeserializeOwned>(
         &self,
         codecs: &Codecs,

@@ -1,6 +1,7 @@
 //! The table `[encryption]`.
 //!
-//! No error message quotes a value of this table: a key may have been given in place of its name or its file.
+//! No error message quotes a value of this table: a key may have been given in place of its name or
+//! its file.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -16,11 +17,13 @@ use crate::codec::Codecs;
     expect(dead_code, reason = "the table is refused")
 )]
 pub(super) struct RawEncryption {
-    /// The names of the keys and their files, such as `{ "2026-12" = "/run/secrets/key" }`. Each file has 32 bytes in
-    /// base64. All keys decrypt. There is one variable for each key: `GOQUEUE_ENCRYPTION__KEYS__NAME`. Default: none.
+    /// The names of the keys and their files, such as `{ "2026-12" = "/run/secrets/key" }`. Each
+    /// file has 32 bytes in base64. All keys decrypt. There is one variable for each key:
+    /// `GOQUEUE_ENCRYPTION__KEYS__NAME`. Default: none.
     #[serde(default)]
     keys: BTreeMap<String, PathBuf>,
-    /// The name of the key that encrypts new values, or `"none"` to store them as they are. Required with keys.
+    /// The name of the key that encrypts new values, or `"none"` to store them as they are.
+    /// Required with keys.
     write: Option<String>,
 }
 

@@ -25,16 +25,17 @@ pub struct FinishedConfig {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RawFinished {
-    /// How long finished jobs are kept: at least 1 s. If unset, none are kept, which saves workers those backend calls.
-    /// Default: off.
+    /// How long finished jobs are kept: at least 1 s. If unset, none are kept, which saves workers
+    /// those backend calls. Default: off.
     #[serde(deserialize_with = "duration::option")]
     keep: Option<Duration>,
-    /// How many finished jobs are kept; the oldest go first. Each earlier attempt of a job counts as one more. It needs
-    /// `finished.keep`. Default: no limit.
+    /// How many finished jobs are kept; the oldest go first. Each earlier attempt of a job counts
+    /// as one more. It needs `finished.keep`. Default: no limit.
     max_jobs: Option<u64>,
     /// A separate backend for finished jobs. SQS needs it. Default: none.
     url: Option<String>,
-    /// A [file with the password](hosted-services.md#credentials-that-change) for `finished.url`. Default: none.
+    /// A [file with the password](hosted-services.md#credentials-that-change) for `finished.url`.
+    /// Default: none.
     password_file: Option<PathBuf>,
 }
 

@@ -9,7 +9,8 @@ use crate::{
     error::config::ConfigError, job::QueueName, sorted::set_of, telemetry::warn_if_misspelt,
 };
 
-/// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a rate, or both.
+/// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a
+/// rate, or both.
 ///
 /// ```
 /// # use goqueue_core::{Queue, Result, limit::Limit};
@@ -124,8 +125,8 @@ impl Limit {
         Err(ConfigError::new(format!("limits.{name}{key}"), problem))
     }
 
-    /// Returns a key that the two limits set to different values, with both values. Rates with different windows
-    /// complement each other.
+    /// Returns a key that the two limits set to different values, with both values. Rates with
+    /// different windows complement each other.
     fn difference(&self, other: &Self) -> Option<(&'static str, String, String)> {
         if let Some((own, theirs)) = self.concurrency.zip(other.concurrency)
             && own != theirs
@@ -141,7 +142,8 @@ impl Limit {
 
 /// Checks the limits of a configuration.
 pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigError> {
-    // Maps a set of queues and a rate's window to a limit that has both. The window `None` stands for the concurrency.
+    // Maps a set of queues and a rate's window to a limit that has both. The window `None` stands
+    // for the concurrency.
     let mut known = BTreeMap::new();
     for (name, limit) in limits {
         limit.check(name, &BTreeMap::new())?;

@@ -16,11 +16,13 @@ use super::{
     expecting = "a table with `queues`, and `concurrency` or `rate`"
 )]
 pub(super) struct RawLimit {
-    /// The queues whose jobs count towards this limit, as a list. In a variable, separate them with commas. Required.
+    /// The queues whose jobs count towards this limit, as a list. In a variable, separate them with
+    /// commas. Required.
     queues: Option<Queues>,
     /// How many jobs of the limit's queues may run at a time. Default: no limit.
     concurrency: Option<u32>,
-    /// How often jobs of the limit's queues may start: `"90/10s"` allows 90 in any 10 seconds. Default: no limit.
+    /// How often jobs of the limit's queues may start: `"90/10s"` allows 90 in any 10 seconds.
+    /// Default: no limit.
     rate: Option<Rate>,
 }
 

@@ -47,7 +47,8 @@ const TABLES: &[&str] = &[
     "encryption",
     "encryption.keys",
 ];
-/// The tables of `goqueue serve`. Other programs accept them unread, so that all can share one file.
+/// The tables of `goqueue serve`. Other programs accept them unread, so that all can share one
+/// file.
 const SERVICE_TABLES: [&str; 2] = ["serve", "forward"];
 /// The maximum nesting of a variable. No setting is nested as deeply, and the `config` crate
 /// recurses once per level.
@@ -73,7 +74,8 @@ pub(super) fn from_environment(
             return Err(ConfigError::new("", problem).into());
         }
 
-        // A trailing line end comes from a `.env` file with CRLF, or from a secret that was stored with one.
+        // A trailing line end comes from a `.env` file with CRLF, or from a secret that was stored
+        // with one.
         let value = match value.to_str() {
             Some(text) if is_service_link(name, text) => continue,
             Some(text) => text.trim_end_matches(['\r', '\n']).into(),
@@ -93,7 +95,8 @@ pub(super) fn from_environment(
     }
 
     let lists = take_lists(&mut settings)?;
-    // Rejects a variable for a whole table before the merge, where it could lose against a variable for a key inside that table.
+    // Rejects a variable for a whole table before the merge, where it could lose against a variable
+    // for a key inside that table.
     for (name, value) in &settings {
         check_table(&key_of(name), &value.as_str().into(), &|_| {
             Some(name.clone())
@@ -163,7 +166,8 @@ pub(super) fn from_toml(text: &str) -> Result<Config> {
     finish(merge(layers, &|_| None)?, &|_| None)
 }
 
-/// Returns whether Kubernetes sets this variable for a service such as `goqueue` or `goqueue-redis`.
+/// Returns whether Kubernetes sets this variable for a service such as `goqueue` or
+/// `goqueue-redis`.
 fn is_service_link(name: &str, value: &str) -> bool {
     let words: Vec<_> = name.split('_').collect();
     let is_address = |words: &[&str]| matches!(words, ["SERVICE", "HOST" | "PORT"]);
@@ -355,7 +359,8 @@ fn check_table(key: &str, given: &Value, origin: Origin<'_>) -> Result<(), Confi
     })
 }
 
-/// Deserializes `value` as a `T` whose keys are under `prefix`. Changes variables to the types of their settings.
+/// Deserializes `value` as a `T` whose keys are under `prefix`. Changes variables to the types of
+/// their settings.
 pub(super) fn read<T: DeserializeOwned>(
     value: &mut Value,
     prefix: &str,
@@ -409,7 +414,8 @@ fn at<'a>(value: &'a mut Value, path: &serde_path_to_error::Path) -> Option<&'a 
     })
 }
 
-/// Reinterprets the text of a variable that has failed to deserialize: without quotes, as a flag, in lower case, or as a number.
+/// Reinterprets the text of a variable that has failed to deserialize: without quotes, as a flag,
+/// in lower case, or as a number.
 fn reread(text: &str, error: &serde_json::Error) -> Option<Value> {
     let error = error.to_string();
     let lower = text.to_ascii_lowercase();

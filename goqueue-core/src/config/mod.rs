@@ -1,7 +1,7 @@
 //! Settings for queues and workers, from a TOML file and `GOQUEUE_*` environment variables.
 //!
-//! [`Config::load`] reads `goqueue.toml`, and then the variables, which override the file. Workers use the settings of
-//! the queue that they are built from.
+//! [`Config::load`] reads `goqueue.toml`, and then the variables, which override the file. Workers
+//! use the settings of the queue that they are built from.
 //!
 //! ```toml
 //! driver = "postgres://app@db.example/shop"
@@ -120,8 +120,8 @@ pub struct Config {
     pub retry: RetryPolicy,
     /// What to do with dead letters.
     pub dead_letter: DeadLetterConfig,
-    /// The URL of another backend that keeps the state which processes share, such as paused queues and
-    /// results (`state.url`). Needed for backends that have no store for it, such as SQS.
+    /// The URL of another backend that keeps the state which processes share, such as paused queues
+    /// and results (`state.url`). Needed for backends that have no store for it, such as SQS.
     pub state: Option<DriverUrl>,
     /// Whether finished jobs are kept, and where.
     pub finished: FinishedConfig,
@@ -132,7 +132,9 @@ pub struct Config {
     tables: DriverTables,
     sources: settings::Sources,
     passwords: password::Passwords,
-    /// Whether the connection only serves to examine the backend, as that of `goqueue doctor` does. Drivers then accept a server that is unsafe for new jobs, such as a Redis that evicts keys. False by default; no file or variable sets it.
+    /// Whether the connection only serves to examine the backend, as that of `goqueue doctor` does.
+    /// Drivers then accept a server that is unsafe for new jobs, such as a Redis that evicts keys.
+    /// False by default; no file or variable sets it.
     pub is_for_diagnosis: bool,
 }
 
@@ -152,7 +154,8 @@ pub struct WorkerConfig {
     pub timeout: Option<Duration>,
     /// How many workers may be lost with a job before it becomes a dead letter.
     pub max_lost_workers: u32,
-    /// How long a job waits for a worker that has its handler and can read its payload, before it becomes a dead letter.
+    /// How long a job waits for a worker that has its handler and can read its payload, before it
+    /// becomes a dead letter.
     pub unknown_job_timeout: Duration,
     /// The queues to serve and their weights. If empty, the queues of the worker's job types and
     /// `default`.
@@ -165,7 +168,8 @@ pub struct WorkerConfig {
     pub reserve_ahead: bool,
     /// Whether a priority is served only while the higher ones of its queue have no ready job.
     pub strict_priorities: bool,
-    /// How often a worker without jobs polls, for servers that bill each request. `None` means the usual intervals.
+    /// How often a worker without jobs polls, for servers that bill each request. `None` means the
+    /// usual intervals.
     pub idle_poll: Option<Duration>,
 }
 
@@ -292,8 +296,8 @@ impl Config {
         self
     }
 
-    /// Returns the configuration without `state.url` and `finished.url`, for a connection that holds no jobs, such as a sink. For
-    /// the drivers; not part of the public API.
+    /// Returns the configuration without `state.url` and `finished.url`, for a connection that
+    /// holds no jobs, such as a sink. For the drivers; not part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub fn without_other_backends(&self) -> Self {
@@ -303,7 +307,8 @@ impl Config {
         config
     }
 
-    /// Adds the origin of a setting, its file or variable, to an error about that setting. Drivers do not know the origin.
+    /// Adds the origin of a setting, its file or variable, to an error about that setting. Drivers
+    /// do not know the origin.
     #[must_use]
     pub fn located(&self, mut error: Error) -> Error {
         let origin = |key: &str| self.sources.of(key).filter(|origin| origin != BY_PROGRAM);
@@ -318,7 +323,8 @@ impl Config {
         error
     }
 
-    /// Deserializes the table of driver `name`, or the table `serve` or `forward`. Returns the default if there is none.
+    /// Deserializes the table of driver `name`, or the table `serve` or `forward`. Returns the
+    /// default if there is none.
     ///
     /// # Errors
     /// As for [`load`](Config::load). Values of keys that may be secrets are not quoted.

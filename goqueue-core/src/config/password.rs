@@ -79,8 +79,8 @@ pub struct PasswordError {
     problem: String,
 }
 
-/// A file or a callback that has the current password. A driver gets it from [`Config::password`], and
-/// calls [`get`](Password::get) for each new connection.
+/// A file or a callback that has the current password. A driver gets it from [`Config::password`],
+/// and calls [`get`](Password::get) for each new connection.
 #[derive(Clone)]
 pub struct Password(Source);
 
@@ -189,7 +189,8 @@ impl fmt::Debug for Password {
 pub(super) struct Passwords {
     /// A later entry overrides an earlier one for the same URL.
     by_url: Vec<(DriverUrl, Password)>,
-    /// The URLs that `driver` has had before. The table of a driver was written for the first URL of its kind.
+    /// The URLs that `driver` has had before. The table of a driver was written for the first URL
+    /// of its kind.
     former: Vec<DriverUrl>,
 }
 
@@ -220,12 +221,12 @@ impl Passwords {
 }
 
 impl Config {
-    /// Gets the password for `driver` from a callback, for each new connection to Redis, PostgreSQL or MySQL.
-    /// It replaces the password of the URL and `password_file`. Call this after
+    /// Gets the password for `driver` from a callback, for each new connection to Redis, PostgreSQL
+    /// or MySQL. It replaces the password of the URL and `password_file`. Call this after
     /// [`with_driver`](Config::with_driver).
     ///
-    /// The callback returns a `String` or a [`Login`]. Several connections may open at once, so it should cache a
-    /// token that is costly to get.
+    /// The callback returns a `String` or a [`Login`]. Several connections may open at once, so it
+    /// should cache a token that is costly to get.
     ///
     /// ```
     /// # use goqueue_core::{BoxError, Config};
@@ -244,8 +245,8 @@ impl Config {
         self.with_password_for(url, callback)
     }
 
-    /// As [`with_password`](Config::with_password), for another URL that this configuration connects to: that of
-    /// `state.url`, or of a sink for dead letters.
+    /// As [`with_password`](Config::with_password), for another URL that this configuration
+    /// connects to: that of `state.url`, or of a sink for dead letters.
     #[must_use]
     pub fn with_password_for<F, T>(
         mut self,
@@ -266,8 +267,9 @@ impl Config {
         self
     }
 
-    /// Returns the configuration with `NAME://` in place of a `driver` that is not set, as for a driver on the program's own pool.
-    /// The password callback and the `password_file` of the driver's table then belong to that server, and reach no other.
+    /// Returns the configuration with `NAME://` in place of a `driver` that is not set, as for a
+    /// driver on the program's own pool. The password callback and the `password_file` of the
+    /// driver's table then belong to that server, and reach no other.
     pub(crate) fn with_own_server(&self, driver_name: &str) -> Self {
         let mut config = self.clone();
         let unset = Self::default().driver;
@@ -284,11 +286,11 @@ impl Config {
         config
     }
 
-    /// Returns where a driver gets the password for `driver`. `None` means that the URL has it. `file` is the
-    /// setting `password_file` of the driver's `table`.
+    /// Returns where a driver gets the password for `driver`. `None` means that the URL has it.
+    /// `file` is the setting `password_file` of the driver's `table`.
     ///
-    /// A callback comes first, then `state.password_file`, then `file`. If the configuration names two servers of
-    /// one kind, `file` does not replace a password in the URL of the second.
+    /// A callback comes first, then `state.password_file`, then `file`. If the configuration names
+    /// two servers of one kind, `file` does not replace a password in the URL of the second.
     ///
     /// # Errors
     /// If `file` is not a usable path, or if a callback was set before the URL.

@@ -1,6 +1,7 @@
 //! The configuration as deserialized, before validation.
 //!
-//! The doc comments of all keys, here and in the other tables, are the rows of `docs/src/settings.md`.
+//! The doc comments of all keys, here and in the other tables, are the rows of
+//! `docs/src/settings.md`.
 
 use std::{
     collections::BTreeMap, fmt::Display, ops::RangeInclusive, path::PathBuf, time::Duration,
@@ -28,8 +29,8 @@ use crate::{
 pub(super) struct RawConfig {
     /// The [URL of the backend](backends.md#connecting). Default: `"memory://"`.
     driver: String,
-    /// How long a call waits for the backend before it fails. Despite its name, it also applies to each call for a
-    /// status, a cancellation, a pause, a step or a batch. Default: `"10s"`.
+    /// How long a call waits for the backend before it fails. Despite its name, it also applies to
+    /// each call for a status, a cancellation, a pause, a step or a batch. Default: `"10s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     enqueue_timeout: Duration,
     worker: RawWorker,
@@ -44,9 +45,11 @@ pub(super) struct RawConfig {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawState {
-    /// Another backend for [the state store](operation-details.md#the-state-store). SQS needs it. Default: none.
+    /// Another backend for [the state store](operation-details.md#the-state-store). SQS needs it.
+    /// Default: none.
     url: Option<String>,
-    /// A [file with the password](hosted-services.md#credentials-that-change) for `state.url`. Default: none.
+    /// A [file with the password](hosted-services.md#credentials-that-change) for `state.url`.
+    /// Default: none.
     password_file: Option<PathBuf>,
 }
 
@@ -72,41 +75,48 @@ impl RawState {
 struct RawWorker {
     /// How many jobs one worker runs at a time: 1 to 100,000. Default: `32`.
     concurrency: usize,
-    /// The queues to serve, with weights of 1 to 1,000. With `{ critical = 6, default = 3, low = 1 }`, busy queues are
-    /// served in the ratio 6 : 3 : 1, and none starves. `GOQUEUE_WORKER__QUEUES="video=3,mail"` replaces the whole list, and
-    /// `GOQUEUE_WORKER__QUEUES__NAME` adds or changes one queue. Default: those of the job types, and `default`.
+    /// The queues to serve, with weights of 1 to 1,000. With
+    /// `{ critical = 6, default = 3, low = 1 }`, busy queues are served in the ratio 6 : 3 : 1, and
+    /// none starves. `GOQUEUE_WORKER__QUEUES="video=3,mail"` replaces the whole list, and
+    /// `GOQUEUE_WORKER__QUEUES__NAME` adds or changes one queue. Default: those of the job types,
+    /// and `default`.
     queues: BTreeMap<String, u32>,
-    /// How many jobs of [a single queue](limits.md#limits-per-worker) one worker runs at a time, as in
-    /// `{ video = 2 }`: 1 to 100,000. Default: no limit beyond `worker.concurrency`.
+    /// How many jobs of [a single queue](limits.md#limits-per-worker) one worker runs at a time, as
+    /// in `{ video = 2 }`: 1 to 100,000. Default: no limit beyond `worker.concurrency`.
     queue_concurrency: BTreeMap<String, usize>,
     /// Serves a queue only while all queues with a higher weight are empty. Default: `false`.
     strict: bool,
-    /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty, instead of in the
-    /// ratio 16 : 4 : 1. Default: `false`.
+    /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty,
+    /// instead of in the ratio 16 : 4 : 1. Default: `false`.
     strict_priorities: bool,
     /// The time limit of one run, for jobs without a `timeout` of their own. Default: no limit.
     #[serde(deserialize_with = "duration::option")]
     timeout: Option<Duration>,
-    /// How long the jobs of a killed worker wait until another worker gets them: 100 ms to 12 h. A worker renews its
-    /// [leases](concepts.md#leases), so jobs may take longer than this. Default: `"60s"`.
+    /// How long the jobs of a killed worker wait until another worker gets them: 100 ms to 12 h. A
+    /// worker renews its [leases](concepts.md#leases), so jobs may take longer than this. Default:
+    /// `"60s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     lease: Duration,
-    /// How long running jobs may continue after the worker is [told to stop](timeouts.md#graceful-shutdown). Then they
-    /// are cancelled and return to their queues. Default: `"20s"`.
+    /// How long running jobs may continue after the worker is
+    /// [told to stop](timeouts.md#graceful-shutdown). Then they are cancelled and return to their
+    /// queues. Default: `"20s"`.
     #[serde(deserialize_with = "duration::deserialize")]
     shutdown_grace: Duration,
-    /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes: at least 1. It becomes a dead
-    /// letter once it has lost that many, and was alone in the last one. Default: `3`.
+    /// How many [workers a job may lose](retries-and-dead-letters.md#lost-workers) to crashes: at
+    /// least 1. It becomes a dead letter once it has lost that many, and was alone in the last one.
+    /// Default: `3`.
     max_lost_workers: u32,
-    /// How long a job with an [unknown name](retries-and-dead-letters.md#unknown-job-names) waits for a worker that has
-    /// its handler, and one with an [unreadable payload](changing-a-job-type.md#old-and-new-workers) for a worker that can read it.
-    /// Then it becomes a dead letter. Default: `"1d"`.
+    /// How long a job with an [unknown name](retries-and-dead-letters.md#unknown-job-names) waits
+    /// for a worker that has its handler, and one with an
+    /// [unreadable payload](changing-a-job-type.md#old-and-new-workers) for a worker that can read
+    /// it. Then it becomes a dead letter. Default: `"1d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     unknown_job_timeout: Duration,
-    /// Whether a worker [reserves short jobs](operation-details.md#reserving-ahead) shortly before it has slots for them. Default: `true`.
+    /// Whether a worker [reserves short jobs](operation-details.md#reserving-ahead) shortly before
+    /// it has slots for them. Default: `true`.
     reserve_ahead: bool,
-    /// The most jobs to [reserve ahead](operation-details.md#reserving-ahead), up to 65,535. With 0, the worker chooses. SQS FIFO queues
-    /// refuse any other number. Default: `0`.
+    /// The most jobs to [reserve ahead](operation-details.md#reserving-ahead), up to 65,535. With
+    /// 0, the worker chooses. SQS FIFO queues refuse any other number. Default: `0`.
     prefetch: u16,
     /// How often a worker without jobs polls, for [servers that bill each
     /// request](operation-details.md#servers-that-bill-each-request): 1 s to 1 h. Default: off.
@@ -122,14 +132,16 @@ struct RawRetry {
     /// The delay after the first failure. Default: `"2s"`.
     #[serde(deserialize_with = "given_duration")]
     initial_delay: Option<Duration>,
-    /// The factor from one delay to the next: at least 1.0, which makes all delays equal. Default: `2.0`.
+    /// The factor from one delay to the next: at least 1.0, which makes all delays equal. Default:
+    /// `2.0`.
     #[serde(deserialize_with = "given_number")]
     multiplier: Option<f64>,
     /// The longest delay. Default: `"6h"`.
     #[serde(deserialize_with = "given_duration")]
     max_delay: Option<Duration>,
-    /// Shortens each delay by a random share of up to this value, so that jobs which failed together are not retried
-    /// together: 0.0 to 1.0. Default: 0.2, or none if you set `initial_delay`, `multiplier` or `max_delay`.
+    /// Shortens each delay by a random share of up to this value, so that jobs which failed
+    /// together are not retried together: 0.0 to 1.0. Default: 0.2, or none if you set
+    /// `initial_delay`, `multiplier` or `max_delay`.
     #[serde(deserialize_with = "given_number")]
     jitter: Option<f64>,
 }
@@ -148,11 +160,11 @@ fn given_duration<'de, D: serde::Deserializer<'de>>(
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawDeadLetter {
-    /// `"store"` keeps the jobs that have failed for good. `"discard"` drops them, and logs an error.
-    /// Default: `"store"`.
+    /// `"store"` keeps the jobs that have failed for good. `"discard"` drops them, and logs an
+    /// error. Default: `"store"`.
     mode: DeadLetterMode,
-    /// How long dead letters are kept. On SQS it is 1 minute to 14 days, and applies to the queues that goqueue
-    /// creates. Default: `"14d"`.
+    /// How long dead letters are kept. On SQS it is 1 minute to 14 days, and applies to the queues
+    /// that goqueue creates. Default: `"14d"`.
     #[serde(deserialize_with = "duration::deserialize")]
     retention: Duration,
 }

@@ -104,7 +104,8 @@ impl Config {
         list.settings
     }
 
-    /// Returns the environment variable that has set a key, or any key inside the table of that name.
+    /// Returns the environment variable that has set a key, or any key inside the table of that
+    /// name.
     pub(crate) fn variable_of(&self, key: &str) -> Option<&str> {
         let is_meant = |other: &str| {
             other

@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-/// Removes white space, a byte-order mark and a pair of quotes around a value. `docker run --env-file` keeps quotes.
+/// Removes white space, a byte-order mark and a pair of quotes around a value.
+/// `docker run --env-file` keeps quotes.
 pub(crate) fn bare(text: &str) -> &str {
     let text = text.trim_start_matches('\u{feff}').trim();
     let unquoted = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
@@ -19,7 +20,8 @@ pub fn parse_flag(text: &str) -> Option<bool> {
     }
 }
 
-/// Returns the problem if a path starts with `~` or a variable, and there is no directory of that name.
+/// Returns the problem if a path starts with `~` or a variable, and there is no directory of that
+/// name.
 #[must_use]
 pub fn unexpanded(path: &Path) -> Option<String> {
     let folder = path.parent()?;

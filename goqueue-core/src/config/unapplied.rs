@@ -19,9 +19,10 @@ impl Config {
         }
     }
 
-    /// Warns once in a process if the program has not loaded this configuration, and [`load`](Self::load) would return other
-    /// settings. `call` names the function that received this configuration, and `cure` the call that would apply those settings. For the log and the drivers; not part
-    /// of the public API.
+    /// Warns once in a process if the program has not loaded this configuration, and
+    /// [`load`](Self::load) would return other settings. `call` names the function that received
+    /// this configuration, and `cure` the call that would apply those settings. For the log and the
+    /// drivers; not part of the public API.
     #[doc(hidden)]
     pub fn warn_of_unread(&self, call: &str, cure: &str) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
@@ -53,8 +54,9 @@ impl Config {
         }
     }
 
-    /// Warns if this configuration differs from `used` in the URL, the driver's table or these further keys, which only apply when a
-    /// driver connects. For the log; not part of the public API.
+    /// Warns if this configuration differs from `used` in the URL, the driver's table or these
+    /// further keys, which only apply when a driver connects. For the log; not part of the public
+    /// API.
     #[doc(hidden)]
     pub fn warn_of_connection_settings(&self, used: &Self, driver: &str, keys: &[&str]) {
         let mut unapplied = self.settings_beyond(used);

@@ -1,4 +1,5 @@
-//! The values that features hold for a job. They are dropped with it, and a job that uses no feature has none.
+//! The values that features hold for a job. They are dropped with it, and a job that uses no
+//! feature has none.
 
 use std::{any::Any, fmt, iter, pin::Pin, sync::OnceLock, time::Duration};
 
@@ -11,7 +12,8 @@ use crate::{codec::StoredValue, job::JobResult};
 /// The future of a handler.
 pub(crate) type HandlerFuture<'a> = Pin<&'a mut (dyn Future<Output = JobResult> + Send + 'a)>;
 
-/// Polls a handler that has begun, with [`RunningJob::poll_handler`](super::RunningJob::poll_handler).
+/// Polls a handler that has begun, with
+/// [`RunningJob::poll_handler`](super::RunningJob::poll_handler).
 pub(crate) trait Conductor: Sync {
     /// Returns the answer for the job, perhaps before the handler has one.
     fn conduct<'a>(
@@ -21,15 +23,16 @@ pub(crate) trait Conductor: Sync {
     ) -> BoxFuture<'a, JobResult>;
 }
 
-/// A value that a feature holds for one delivery of a job. Through these methods it follows the run, so that neither the
-/// worker nor other features have to know its type.
+/// A value that a feature holds for one delivery of a job. Through these methods it follows the
+/// run, so that neither the worker nor other features have to know its type.
 pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
     /// Called just before the middleware. If it returns false, the job is released instead.
     fn begin(&self) -> bool {
         true
     }
 
-    /// Called when the job has passed the middleware, just before the handler. If it returns false, the job is released instead.
+    /// Called when the job has passed the middleware, just before the handler. If it returns false,
+    /// the job is released instead.
     fn start(&self) -> bool {
         true
     }
@@ -46,7 +49,8 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
     /// Called when the handler has ended, or will not be called. May be called twice.
     fn end(&self) {}
 
-    /// Returns the call that gives back what was taken for a handler that has not started. Awaited before the job is settled.
+    /// Returns the call that gives back what was taken for a handler that has not started. Awaited
+    /// before the job is settled.
     fn refund(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
@@ -74,13 +78,14 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
         false
     }
 
-    /// Returns whether an earlier run was suspended, so that the job's age is not its time in the queue.
+    /// Returns whether an earlier run was suspended, so that the job's age is not its time in the
+    /// queue.
     fn has_waited(&self) -> bool {
         false
     }
 
-    /// Returns whether the handler only repeats what an earlier run has done, so that what it reports is out of date. `None` if this
-    /// value does not know.
+    /// Returns whether the handler only repeats what an earlier run has done, so that what it
+    /// reports is out of date. `None` if this value does not know.
     fn is_replaying(&self) -> Option<bool> {
         None
     }
@@ -139,7 +144,8 @@ impl Attachments {
         self.iter().find_map(downcast)
     }
 
-    /// Returns the value of this type, and adds the default if there is none. Concurrent callers get the same value.
+    /// Returns the value of this type, and adds the default if there is none. Concurrent callers
+    /// get the same value.
     pub(crate) fn get_or_default<T: Attachment + Default>(&self) -> &T {
         let node = self.0.get_or_init(|| Node::new(Box::<T>::default()));
         downcast(&*node.value).unwrap_or_else(|| node.rest.get_or_default())

@@ -22,10 +22,12 @@ impl Attachment for Threads {}
 impl JobContext {
     /// Runs blocking code on a thread of Tokio's pool, and returns its result.
     ///
-    /// A timeout or a cancellation cannot stop a thread. So unlike with `spawn_blocking`, the job keeps its slot, its lease, its keys
-    /// and its place in limits until the thread ends. Long work should check [`is_cancelled`](Self::is_cancelled) on a clone of the
-    /// context, which is also true after a timeout. If a thread outlasts the timeout by a lease and ten seconds, the worker is no
-    /// longer [live](crate::WorkerHandle::is_live), since only a restart can free the job.
+    /// A timeout or a cancellation cannot stop a thread. So unlike with `spawn_blocking`, the job
+    /// keeps its slot, its lease, its keys and its place in limits until the thread ends. Long work
+    /// should check [`is_cancelled`](Self::is_cancelled) on a clone of the context, which is also
+    /// true after a timeout. If a thread outlasts the timeout by a lease and ten seconds, the
+    /// worker is no longer [live](crate::WorkerHandle::is_live), since only a restart can free the
+    /// job.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobResult};
@@ -59,7 +61,8 @@ impl JobContext {
 }
 
 impl RunningJob {
-    /// Returns a future that waits for the threads that a handler has left behind, if there are any. They count as hanging after `left`.
+    /// Returns a future that waits for the threads that a handler has left behind, if there are
+    /// any. They count as hanging after `left`.
     pub(crate) fn abandon_threads(&self, left: Duration) -> Option<BoxFuture<'_, ()>> {
         let threads = self.attachments.get::<Threads>()?;
         threads.tracker.close();

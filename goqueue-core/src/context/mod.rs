@@ -1,4 +1,5 @@
-//! What a handler can use while it runs: the job's id, attempt and headers, shared state, and the queue.
+//! What a handler can use while it runs: the job's id, attempt and headers, shared state, and the
+//! queue.
 //!
 //! Every handler gets a [`JobContext`]. To share a value such as a connection pool, pass it to
 //! [`WorkerBuilder::state`](crate::WorkerBuilder::state), and get it by its type:
@@ -102,8 +103,9 @@ impl JobContext {
         }))
     }
 
-    /// Takes over logging the failure of this run from the worker. Returns false for a job that may have been replaced, since only the
-    /// worker learns whether it is retried. For `LogLayer`; not part of the public API.
+    /// Takes over logging the failure of this run from the worker. Returns false for a job that may
+    /// have been replaced, since only the worker learns whether it is retried. For `LogLayer`; not
+    /// part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub fn take_failure_log(&self) -> bool {
@@ -161,8 +163,9 @@ impl JobContext {
         self.0.running.lease().queue.as_str()
     }
 
-    /// Returns the number of this delivery, starting at 1. Deliveries whose worker was lost count here, but not
-    /// towards [`max_attempts`](JobContext::max_attempts), and do not lengthen the next retry delay.
+    /// Returns the number of this delivery, starting at 1. Deliveries whose worker was lost count
+    /// here, but not towards [`max_attempts`](JobContext::max_attempts), and do not lengthen the
+    /// next retry delay.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.0.running.attempt()
@@ -180,7 +183,8 @@ impl JobContext {
         self.0.running.run_number() >= self.max_attempts()
     }
 
-    /// Returns the timeout of this run: that of the job or its type, or else the worker's. `None` if there is none.
+    /// Returns the timeout of this run: that of the job or its type, or else the worker's. `None`
+    /// if there is none.
     #[must_use]
     pub fn timeout(&self) -> Option<Duration> {
         self.0.plan.timeout
@@ -204,7 +208,8 @@ impl JobContext {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.0.envelope.enqueued_at)
     }
 
-    /// Returns the current time. Use it instead of `SystemTime::now`, so that a `TestQueue` can move it.
+    /// Returns the current time. Use it instead of `SystemTime::now`, so that a `TestQueue` can
+    /// move it.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.0.queue.now()
@@ -244,15 +249,17 @@ impl JobContext {
         self.0.state.get()
     }
 
-    /// Waits until this run should stop because its job was cancelled, an operator has stopped it, its lease was lost, or the
-    /// worker's shutdown grace is over. The handler's future is dropped shortly afterwards. [`stopping`](Self::stopping) resolves
-    /// earlier in a shutdown, and returns the reason. A [step](Self::step) that begins afterwards does not run after a
-    /// shutdown or the loss of the lease.
+    /// Waits until this run should stop because its job was cancelled, an operator has stopped it,
+    /// its lease was lost, or the worker's shutdown grace is over. The handler's future is dropped
+    /// shortly afterwards. [`stopping`](Self::stopping) resolves earlier in a shutdown, and returns
+    /// the reason. A [step](Self::step) that begins afterwards does not run after a shutdown or the
+    /// loss of the lease.
     pub fn cancelled(&self) -> WaitForCancellationFuture<'_> {
         self.0.running.handler_token().cancelled()
     }
 
-    /// Returns whether this run should stop, or has ended while a [thread](Self::blocking) of it goes on.
+    /// Returns whether this run should stop, or has ended while a [thread](Self::blocking) of it
+    /// goes on.
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         let running = &self.0.running;

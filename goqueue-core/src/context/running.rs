@@ -34,7 +34,8 @@ thread_local! {
 pub(crate) enum Polled {
     /// The handler, with its own waker.
     Directly,
-    /// Something in the handler that gives each future a waker of its own, such as `FuturesUnordered`.
+    /// Something in the handler that gives each future a waker of its own, such as
+    /// `FuturesUnordered`.
     InSet,
     /// A layer, or another task.
     Outside,
@@ -57,11 +58,13 @@ pub(crate) struct RunningJob {
     stopped: Mutex<Option<Interruption>>,
     /// Cancelled when the job is stopped. Created on first use, since most jobs never need it.
     token: OnceLock<CancellationToken>,
-    /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run), after which the job is settled as usual.
+    /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run), after which the job is
+    /// settled as usual.
     handler_token: OnceLock<CancellationToken>,
     /// Set when the job gets a slot. Until then it is only reserved ahead, and has no run to stop.
     has_started: AtomicBool,
-    /// Set by the worker's poll when an operator stops the run. The executor then records a failed attempt.
+    /// Set by the worker's poll when an operator stops the run. The executor then records a failed
+    /// attempt.
     is_run_stopped: AtomicBool,
     /// Whether the backend refuses to settle the job.
     pub(crate) is_refused: AtomicBool,
@@ -86,7 +89,8 @@ pub(crate) enum Interruption {
     LeaseLost,
     Cancelled,
     Shutdown,
-    /// The job has lost something that it needs to run, such as a permit. It is released, unless it still finishes.
+    /// The job has lost something that it needs to run, such as a permit. It is released, unless it
+    /// still finishes.
     Revoked,
     /// The job has passed the middleware, but its handler will not be called. It is released.
     Uncalled,
@@ -148,8 +152,8 @@ impl RunningJob {
         }))
     }
 
-    /// Frees the envelope of a job that has ended. This is much cheaper on the thread that has allocated it than on the
-    /// one that settles the job.
+    /// Frees the envelope of a job that has ended. This is much cheaper on the thread that has
+    /// allocated it than on the one that settles the job.
     pub(crate) fn drop_envelope(&self) {
         self.envelope.lock().take();
     }
@@ -174,12 +178,14 @@ impl RunningJob {
 
     pub(crate) fn free_slot(&self) {
         let mut slots = self.slots.lock();
-        // The queue's slot is freed first, since freeing the worker's slot starts the next reservation.
+        // The queue's slot is freed first, since freeing the worker's slot starts the next
+        // reservation.
         slots.1 = None;
         slots.0 = None;
     }
 
-    /// Polls the handler. During the poll, futures can find out with `is_in_handler` and `polled` that they are part of it.
+    /// Polls the handler. During the poll, futures can find out with `is_in_handler` and `polled`
+    /// that they are part of it.
     pub(crate) fn poll_handler<F: Future + ?Sized>(
         &self,
         handler: Pin<&mut F>,
@@ -197,7 +203,8 @@ impl RunningJob {
         handler.poll(&mut Context::from_waker(waker))
     }
 
-    /// Returns whether the caller is inside the future of the handler, and not in a layer or another task.
+    /// Returns whether the caller is inside the future of the handler, and not in a layer or
+    /// another task.
     pub(crate) fn is_in_handler(&self) -> bool {
         POLLED.get().0 == ptr::from_ref(self).addr()
     }
@@ -221,12 +228,14 @@ impl RunningJob {
         conductor.map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Wakes the handler's task, so that it asks the attachments again whether one takes over the handler.
+    /// Wakes the handler's task, so that it asks the attachments again whether one takes over the
+    /// handler.
     pub(crate) fn wake_handler(&self) {
         self.handler.wake();
     }
 
-    /// Returns the rest of the timeout, if an attachment has moved its start. Called when the original timeout has expired.
+    /// Returns the rest of the timeout, if an attachment has moved its start. Called when the
+    /// original timeout has expired.
     pub(crate) fn more_time(&self, timeout: Duration) -> Option<Duration> {
         let start = self
             .attachments
@@ -286,7 +295,8 @@ impl RunningJob {
         token
     }
 
-    /// Cancels the handler, if the job has started. The job keeps its lease, and the run counts as a failure.
+    /// Cancels the handler, if the job has started. The job keeps its lease, and the run counts as
+    /// a failure.
     pub(crate) fn stop_run(&self) {
         if self.has_started.load(Ordering::Acquire) {
             self.is_run_stopped.store(true, Ordering::Release);
@@ -306,8 +316,8 @@ impl RunningJob {
         *self.expires_at.lock() = until;
     }
 
-    /// Cancels the handler. The first reason is kept, with two exceptions: a job without a lease can no longer be
-    /// settled, and one whose handler is not called cannot finish.
+    /// Cancels the handler. The first reason is kept, with two exceptions: a job without a lease
+    /// can no longer be settled, and one whose handler is not called cannot finish.
     pub(crate) fn stop(&self, reason: Interruption) {
         use Interruption::{LeaseLost, Revoked, Shutdown, Uncalled};
 
@@ -324,7 +334,8 @@ impl RunningJob {
         }
     }
 
-    /// Releases a job that has passed the middleware. The worker ignores the returned error, which layers do not count as a failure.
+    /// Releases a job that has passed the middleware. The worker ignores the returned error, which
+    /// layers do not count as a failure.
     pub(crate) fn leave_uncalled(&self) -> JobError {
         self.stop(Interruption::Uncalled);
         JobError::snooze(Duration::ZERO)

@@ -1,7 +1,8 @@
 //! Dead letters: jobs that failed for good.
 //!
-//! A job becomes a dead letter when it has used all its attempts, or when its handler returns a permanent error.
-//! [`DeadReason`] lists all causes. By default the backend keeps dead letters, so you can fix the cause and retry them:
+//! A job becomes a dead letter when it has used all its attempts, or when its handler returns a
+//! permanent error. [`DeadReason`] lists all causes. By default the backend keeps dead letters, so
+//! you can fix the cause and retry them:
 //!
 //! ```
 //! # use goqueue_core::{Queue, Result, select::State};
@@ -64,8 +65,8 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// Returns the ordering key and the unique key from the stored bytes. A sink whose dead letters can be requeued needs
-    /// them.
+    /// Returns the ordering key and the unique key from the stored bytes. A sink whose dead letters
+    /// can be requeued needs them.
     #[must_use]
     pub fn keys(&self) -> (Option<String>, Option<String>) {
         let envelope = Envelope::decode(&self.body).ok();
@@ -109,8 +110,8 @@ impl DeadLetter {
 /// Each driver crate has an implementation that accepts jobs of any driver. [`sink_fn`] creates one
 /// from a function.
 ///
-/// A call that panics is repeated too. Until a call succeeds, the job keeps its slot. If the worker stops before that,
-/// the job goes back to its queue and runs once more.
+/// A call that panics is repeated too. Until a call succeeds, the job keeps its slot. If the worker
+/// stops before that, the job goes back to its queue and runs once more.
 #[async_trait]
 pub trait DeadLetters: Send + Sync + 'static {
     /// Stores one dead letter.

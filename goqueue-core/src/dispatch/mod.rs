@@ -48,12 +48,14 @@ pub struct Dispatcher {
     priorities: Arc<Priorities>,
     alarms: watch::Sender<()>,
     pub(crate) overdraft: Overdraft,
-    /// Set when the driver connects, and read by `Queue::new`. It is here and not behind a method of `Driver`, because a wrapper
-    /// has to pass on the dispatcher. If a wrapper left out such a method, its queue would store payloads without encryption.
+    /// Set when the driver connects, and read by `Queue::new`. It is here and not behind a method
+    /// of `Driver`, because a wrapper has to pass on the dispatcher. If a wrapper left out such a
+    /// method, its queue would store payloads without encryption.
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
 }
 
-// This auto trait is part of the released API, but the fields do not imply it. No code of the program runs while a field is locked.
+// This auto trait is part of the released API, but the fields do not imply it. No code of the
+// program runs while a field is locked.
 impl std::panic::UnwindSafe for Dispatcher {}
 
 impl Dispatcher {
@@ -63,8 +65,8 @@ impl Dispatcher {
         Self::default()
     }
 
-    /// Returns a dispatcher with the same reservations and pushes, for another connection to the same store. For the memory driver;
-    /// not part of the public API.
+    /// Returns a dispatcher with the same reservations and pushes, for another connection to the
+    /// same store. For the memory driver; not part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub fn for_other_connection(&self) -> Self {
@@ -99,8 +101,8 @@ impl Dispatcher {
         self.waiters.wake(queue);
     }
 
-    /// Takes a text that a process has sent with [`Polling::announce`](crate::driver::Polling::announce). Ignores any
-    /// other text.
+    /// Takes a text that a process has sent with
+    /// [`Polling::announce`](crate::driver::Polling::announce). Ignores any other text.
     pub fn receive(&self, text: &str) {
         for notice in text.lines().filter_map(Notice::parse) {
             let may_be_earlier = self.queues.lock().receive(&notice);
@@ -131,7 +133,8 @@ impl Dispatcher {
 }
 
 impl dyn Driver {
-    /// Tells the dormant workers of this process that a timer was set. Others find it with their next poll.
+    /// Tells the dormant workers of this process that a timer was set. Others find it with their
+    /// next poll.
     pub(crate) fn announce_alarm(&self) {
         self.dispatcher().alarms.send_replace(());
     }

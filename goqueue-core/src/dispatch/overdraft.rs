@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 /// The bytes of the jobs that were stored beyond the backend's limit, less those of the jobs that
 /// have ended since.
 ///
-/// The memory usage that the backend reports cannot serve as the bound. That usage also grows with the errors
-/// of the jobs that fail at the bound, and then no job could end any more.
+/// The memory usage that the backend reports cannot serve as the bound. That usage also grows with
+/// the errors of the jobs that fail at the bound, and then no job could end any more.
 #[derive(Debug, Default)]
 pub(crate) struct Overdraft(AtomicUsize);
 

@@ -1,13 +1,15 @@
 //! The order in which the processes that wait for a queue react to a new job.
 //!
-//! A notification reaches all of them, and one claim is enough. So only the first process claims at once, and the others
-//! wait for a time that grows with their rank. A process that then finds the queue empty announces this in a [`Notice`],
-//! and the others do not claim at all. If the first one is busy or gone, or leaves jobs behind, the next ones follow.
+//! A notification reaches all of them, and one claim is enough. So only the first process claims at
+//! once, and the others wait for a time that grows with their rank. A process that then finds the
+//! queue empty announces this in a [`Notice`], and the others do not claim at all. If the first one
+//! is busy or gone, or leaves jobs behind, the next ones follow.
 //!
-//! Processes only know each other from these notices. Each has an id, which grows with the time at which it began to wait.
-//! The order is that of falling ids, in a circle, and begins after the process that last took a job. So jobs are spread
-//! evenly, and a new process is first without knowing any other. Each of the others sends a notice with its next poll, so that
-//! the new process learns of it. A process that knows too few others only claims early.
+//! Processes only know each other from these notices. Each has an id, which grows with the time at
+//! which it began to wait. The order is that of falling ids, in a circle, and begins after the
+//! process that last took a job. So jobs are spread evenly, and a new process is first without
+//! knowing any other. Each of the others sends a notice with its next poll, so that the new process
+//! learns of it. A process that knows too few others only claims early.
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +23,8 @@ use crate::{job::QueueName, system};
 const MAX_PEERS: usize = 1_024;
 /// The most marks that are remembered.
 const MAX_MARKS: usize = 16;
-/// The minimum length of a step of waiting, per known process. The server sends the notification and the notice to the processes one by one, and PostgreSQL wakes a server process for each.
+/// The minimum length of a step of waiting, per known process. The server sends the notification
+/// and the notice to the processes one by one, and PostgreSQL wakes a server process for each.
 const FAN_OUT: Duration = Duration::from_micros(400);
 
 /// Tells other processes that a queue was empty.
@@ -81,8 +84,9 @@ pub(super) struct Peers {
     newest: u64,
     /// The id at which the order begins.
     first: u64,
-    /// The marks of the last notification, and of the notices since. A *mark* names a message, and all processes compute
-    /// the same one. So a notice shows whether its sender had received all notifications when it found the queue empty.
+    /// The marks of the last notification, and of the notices since. A *mark* names a message, and
+    /// all processes compute the same one. So a notice shows whether its sender had received all
+    /// notifications when it found the queue empty.
     marks: Vec<u64>,
     /// Whether a notice is needed even if no other process is known.
     must_announce: bool,
@@ -113,7 +117,8 @@ impl Peers {
         self.marks.push(mark);
     }
 
-    /// Applies a notice, which may come from this process. Returns whether its sender had received all notifications so far.
+    /// Applies a notice, which may come from this process. Returns whether its sender had received
+    /// all notifications so far.
     pub(super) fn receive(&mut self, notice: &Notice) -> bool {
         if self.own != Some(notice.sender) {
             self.others.insert(notice.sender);
@@ -138,7 +143,8 @@ impl Peers {
         is_current
     }
 
-    /// Returns the notice for an empty queue, if other processes need one. They may be waiting for it if `is_awaited`.
+    /// Returns the notice for an empty queue, if other processes need one. They may be waiting for
+    /// it if `is_awaited`.
     pub(super) fn notice(
         &mut self,
         queue: &QueueName,
@@ -168,8 +174,8 @@ impl Peers {
         step.max(fan_out) * self.steps()
     }
 
-    /// Returns for how many steps this process leaves a job to others: none for the first one, one for the second, two for
-    /// the next 4, three for the next 16, and four for the rest.
+    /// Returns for how many steps this process leaves a job to others: none for the first one, one
+    /// for the second, two for the next 4, three for the next 16, and four for the rest.
     fn steps(&self) -> u32 {
         let is_ahead = self.is_ahead();
         match self.others.iter().filter(|id| is_ahead(**id)).count() {
@@ -181,7 +187,8 @@ impl Peers {
         }
     }
 
-    /// Forgets the processes that have left a job to this one. They are known again with their next notice.
+    /// Forgets the processes that have left a job to this one. They are known again with their next
+    /// notice.
     pub(super) fn forget_those_ahead(&mut self) {
         let is_ahead = self.is_ahead();
         self.others.retain(|id| !is_ahead(*id));

@@ -99,7 +99,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Records that a queue is empty. If `next` is `None`, the claim may have failed, so notifications are not relied on.
+    /// Records that a queue is empty. If `next` is `None`, the claim may have failed, so
+    /// notifications are not relied on.
     fn found_empty(&mut self, queue: &QueueName, question: Question, next: Option<Duration>) {
         let interval = self.polling.poll_interval();
         let is_notified = next.is_some() && self.polling.is_notified(queue);

@@ -1,7 +1,7 @@
 //! Shares the claims of a queue out among its priorities.
 //!
-//! Priorities only matter while a queue has a backlog. Then the driver is asked now and then which of them have jobs.
-//! Unless there are several, claims stay as they are.
+//! Priorities only matter while a queue has a backlog. Then the driver is asked now and then which
+//! of them have jobs. Unless there are several, claims stay as they are.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +18,8 @@ use crate::{
 
 /// The weights of high, normal and low.
 const WEIGHTS: [i32; 3] = [16, 4, 1];
-/// The shortest and the longest time between two polls. In between, they take a hundredth of the time.
+/// The shortest and the longest time between two polls. In between, they take a hundredth of the
+/// time.
 const INTERVAL: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
 
 #[derive(Debug, Default)]
@@ -32,10 +33,11 @@ struct State {
     valid_until: Option<Instant>,
     /// Whether the last claim left no job.
     is_drained: bool,
-    /// Whether a priority has just run out of jobs. The others fill the room without a poll, which could report locked
-    /// jobs again and again.
+    /// Whether a priority has just run out of jobs. The others fill the room without a poll, which
+    /// could report locked jobs again and again.
     is_refilling: bool,
-    /// The credits of split shares, and those of whole ones. They are apart, since a whole share may be hundreds of jobs.
+    /// The credits of split shares, and those of whole ones. They are apart, since a whole share
+    /// may be hundreds of jobs.
     credits: [[i32; 3]; 2],
     /// The number of workers that always take the highest priority first.
     strict_workers: usize,
@@ -68,7 +70,8 @@ impl State {
         !self.is_refilling && (self.strict_workers > 0 || !self.is_drained && is_outdated())
     }
 
-    /// Splits a share by smooth weighted round-robin. Returns the claims to make. If it `is_whole`, one priority gets all of it.
+    /// Splits a share by smooth weighted round-robin. Returns the claims to make. If it `is_whole`,
+    /// one priority gets all of it.
     fn split(&mut self, share: usize, is_whole: bool) -> Vec<(Option<Priority>, usize)> {
         self.is_refilling = false;
         match self.ready[..] {
@@ -121,8 +124,8 @@ impl State {
 impl dyn Driver {
     /// Like [`claim`](Driver::claim), with each share split among the priorities that have jobs.
     ///
-    /// If the caller `is_rapid`, it claims again within a few round trips. The priorities then take turns in whole claims, which
-    /// saves calls.
+    /// If the caller `is_rapid`, it claims again within a few round trips. The priorities then take
+    /// turns in whole claims, which saves calls.
     pub(super) async fn claim_by_priority(
         &self,
         request: ClaimRequest,

@@ -22,7 +22,8 @@ use crate::{
     retry::TransientBackoff,
 };
 
-/// The single jobs that wait for their call. Each runtime has its own list, so that a stalled runtime does not delay the others.
+/// The single jobs that wait for their call. Each runtime has its own list, so that a stalled
+/// runtime does not delay the others.
 #[derive(Debug, Default)]
 pub(super) struct Pushes(Mutex<HashMap<runtime::Id, State>>);
 
@@ -79,7 +80,8 @@ impl Pushes {
         mem::replace(&mut state.pending, rest)
     }
 
-    /// Ends a call, unless jobs are pending. Returns true if they are; the caller then has to send them.
+    /// Ends a call, unless jobs are pending. Returns true if they are; the caller then has to send
+    /// them.
     fn end_call(&self, runtime: runtime::Id) -> bool {
         let mut runtimes = self.0.lock();
         let Some(state) = runtimes.get_mut(&runtime) else {
@@ -97,7 +99,8 @@ impl Pushes {
         false
     }
 
-    /// Ends a call of a runtime that has ended. Drops its pending jobs, which returns an error to their callers.
+    /// Ends a call of a runtime that has ended. Drops its pending jobs, which returns an error to
+    /// their callers.
     fn give_up(&self, runtime: runtime::Id) {
         if let Some(state) = self.0.lock().get_mut(&runtime) {
             state.pending.clear();
@@ -157,7 +160,8 @@ impl dyn Driver {
         })
     }
 
-    /// Repeats the release of a job that has missed its reservation, until the `duration` of its lease has passed.
+    /// Repeats the release of a job that has missed its reservation, until the `duration` of its
+    /// lease has passed.
     async fn repeat_release(self: Arc<Self>, lease: Lease, duration: Duration) {
         let began = Instant::now();
         let mut backoff = TransientBackoff::new();

@@ -1,9 +1,11 @@
-//! What waiting reservations know about their queues, for drivers with [`Polling`](crate::driver::Polling).
+//! What waiting reservations know about their queues, for drivers with
+//! [`Polling`](crate::driver::Polling).
 //!
-//! A queue that was found empty is left out of claims until it is woken, a notification names it, or a poll finds a job.
-//! So a job costs the same beside any number of empty queues.
+//! A queue that was found empty is left out of claims until it is woken, a notification names it,
+//! or a poll finds a job. So a job costs the same beside any number of empty queues.
 //!
-//! A *notice* tells other processes that a queue was found empty. `peers.rs` explains notices, and the order in which processes react to a new job.
+//! A *notice* tells other processes that a queue was found empty. `peers.rs` explains notices, and
+//! the order in which processes react to a new job.
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
@@ -12,8 +14,8 @@ use tokio::time::Instant;
 use super::peers::{Notice, Peers};
 use crate::{driver::QueueShare, job::QueueName};
 
-/// One step of waiting for other processes lasts this many polls: the time in which one of them claims a job, finds no
-/// other, and announces that.
+/// One step of waiting for other processes lasts this many polls: the time in which one of them
+/// claims a job, finds no other, and announces that.
 const POLLS_PER_STEP: u32 = 6;
 /// The shortest and the longest step.
 const STEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
@@ -44,7 +46,8 @@ struct Entry {
     is_awaited: bool,
     /// Whether this process has claimed jobs since the queue was last known to be empty.
     has_taken: bool,
-    /// Whether this process has waited in vain for the processes ahead of it. If it then finds a job, it forgets those processes.
+    /// Whether this process has waited in vain for the processes ahead of it. If it then finds a
+    /// job, it forgets those processes.
     is_late: bool,
 }
 
@@ -70,7 +73,8 @@ impl Entry {
         since.map(|since| since + self.peers.patience(step))
     }
 
-    /// Returns when to poll. While it is the turn of others, a poll would only race them for the job, and repeat their notice.
+    /// Returns when to poll. While it is the turn of others, a poll would only race them for the
+    /// job, and repeat their notice.
     fn polls_at(&self, step: Duration) -> Option<Instant> {
         match self.notified_at {
             Some(_) => self.reacts_at(self.poll_at, step),
@@ -145,7 +149,8 @@ impl Queues {
         let now = Instant::now();
         let step = self.step();
 
-        // A process that claims anyway leaves no queue to others, since that would break the order of its queues.
+        // A process that claims anyway leaves no queue to others, since that would break the order
+        // of its queues.
         let is_busy = self.of(shares).any(|entry| entry.needs_claim(now, step));
         let patience = if is_busy { Duration::ZERO } else { step };
 
@@ -268,7 +273,8 @@ impl Queues {
         }
     }
 
-    /// Applies a notice. Never postpones a poll. Returns whether a reservation may have to ask earlier.
+    /// Applies a notice. Never postpones a poll. Returns whether a reservation may have to ask
+    /// earlier.
     pub(super) fn receive(&mut self, notice: &Notice) -> bool {
         let Some(entry) = self.entries.get_mut(&notice.queue) else {
             return false;
@@ -277,7 +283,8 @@ impl Queues {
         let due_at = notice.due_in.map(after);
         if entry.peers.receive(notice) {
             (entry.notified_at, entry.due_at) = (None, due_at);
-            // Otherwise a worker that was full would send an outdated notice later, and move the order back to workers that are still full.
+            // Otherwise a worker that was full would send an outdated notice later, and move the
+            // order back to workers that are still full.
             (entry.is_awaited, entry.has_taken) = (false, false);
         } else {
             // The queue was empty a moment ago, so no job has waited for long.

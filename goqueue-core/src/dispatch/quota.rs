@@ -44,7 +44,8 @@ impl dyn Driver {
 }
 
 impl Dispatcher {
-    /// Calls `wake` now, and whenever the queue may have new jobs. Runs until it is dropped, and accepts no direct dispatch.
+    /// Calls `wake` now, and whenever the queue may have new jobs. Runs until it is dropped, and
+    /// accepts no direct dispatch.
     pub(crate) async fn listen(&self, queue: &QueueName, wake: impl Fn()) {
         let queues = vec![QueueShare::new(queue.clone(), 0)];
         let waiting = self

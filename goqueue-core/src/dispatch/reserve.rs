@@ -22,8 +22,8 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 /// How long to wait for such a job.
 const LONGEST_LOCK: Duration = Duration::from_secs(60);
-/// How long claimed jobs may wait while further claims find none, because thousands of jobs are blocked
-/// by their ordering key.
+/// How long claimed jobs may wait while further claims find none, because thousands of jobs are
+/// blocked by their ordering key.
 const LONGEST_SEARCH: Duration = Duration::from_millis(100);
 
 /// A request for jobs, as a worker makes it.
@@ -80,10 +80,10 @@ pub(super) struct Found {
 impl dyn Driver {
     /// Reserves up to `request.max` jobs under a lease and increments their attempts.
     ///
-    /// Each queue may first fill its share. Then the remaining room is filled with other ready jobs.
-    /// If no job is ready, the call waits for the first one until `request.wait` has passed or
-    /// `request.cancel` is cancelled. The result may be empty. If `request.wait` is zero, it is only
-    /// empty if no job is ready: the call then waits for jobs that are ready but locked.
+    /// Each queue may first fill its share. Then the remaining room is filled with other ready
+    /// jobs. If no job is ready, the call waits for the first one until `request.wait` has passed
+    /// or `request.cancel` is cancelled. The result may be empty. If `request.wait` is zero, it is
+    /// only empty if no job is ready: the call then waits for jobs that are ready but locked.
     ///
     /// Do not drop the future: it is then unknown whether the call reserved jobs.
     ///
@@ -105,8 +105,9 @@ impl dyn Driver {
         found
     }
 
-    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave. If a job arrives by direct
-    /// dispatch during a claim, the result can have one job too many, which the caller has to release.
+    /// Like [`reserve`](Self::reserve), but `weights` divides the room that the shares leave. If a
+    /// job arrives by direct dispatch during a claim, the result can have one job too many, which
+    /// the caller has to release.
     pub(crate) async fn reserve_by(
         &self,
         request: ReserveRequest,
@@ -203,8 +204,8 @@ impl dyn Driver {
         }
     }
 
-    /// Returns whether an empty result would be wrong. A caller that does not wait, such as a drain,
-    /// takes it to mean that no job is ready.
+    /// Returns whether an empty result would be wrong. A caller that does not wait, such as a
+    /// drain, takes it to mean that no job is ready.
     async fn must_claim_again(&self, request: &ReserveRequest) -> Result<bool> {
         let asks_for_nothing = request.max == 0 || request.queues.is_empty();
         if !request.wait.is_zero() || asks_for_nothing || request.cancel.is_cancelled() {
@@ -305,8 +306,9 @@ pub(super) fn warn_of_unreleased(lease: &Lease, error: &Error) {
 struct Shares(Vec<QueueShare>);
 
 impl Shares {
-    /// Returns the queues to claim from next, each with the maximum number of jobs. The sum is at most `room`. Once all
-    /// shares are used, `weights` divides the room again. Empty when there is no room or all queues are empty.
+    /// Returns the queues to claim from next, each with the maximum number of jobs. The sum is at
+    /// most `room`. Once all shares are used, `weights` divides the room again. Empty when there is
+    /// no room or all queues are empty.
     fn next(&mut self, mut room: usize, weights: &mut Weights) -> Vec<QueueShare> {
         if room > 0 && self.0.iter().all(|from| from.share == 0) {
             weights.divide(room, &mut self.0);

@@ -146,8 +146,9 @@ impl Waiting<'_> {
     }
 
     /// Ends the wait with the result `found`. A job that was passed directly in the meantime comes
-    /// first, since the producer may have pushed the others after it, and replaces an error. If there
-    /// are then more than `max` jobs, the last one is returned separately and must be released.
+    /// first, since the producer may have pushed the others after it, and replaces an error. If
+    /// there are then more than `max` jobs, the last one is returned separately and must be
+    /// released.
     #[must_use = "the job is under a lease"]
     pub(super) fn end(
         self,

@@ -1,8 +1,9 @@
 //! Divides the free slots of a worker among its queues.
 //!
-//! This is smooth weighted round-robin. For each slot, the queues that compete for it earn one credit together, in
-//! proportion to their weights. The queue with the most credit gets the slot, and pays one credit. If that queue turns out
-//! to be empty, the others compete for the slot again in the same way. So an empty queue saves up no credit.
+//! This is smooth weighted round-robin. For each slot, the queues that compete for it earn one
+//! credit together, in proportion to their weights. The queue with the most credit gets the slot,
+//! and pays one credit. If that queue turns out to be empty, the others compete for the slot again
+//! in the same way. So an empty queue saves up no credit.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -12,8 +13,8 @@ use crate::{
     sorted::Order,
 };
 
-/// The most credit that a queue saves up while it runs as many jobs as it may. Without savings, a queue that is only full now
-/// and then would stay below its weight.
+/// The most credit that a queue saves up while it runs as many jobs as it may. Without savings, a
+/// queue that is only full now and then would stay below its weight.
 const MAX_SAVINGS: f64 = 32.0;
 
 /// The weights and credits of some queues.
@@ -62,7 +63,8 @@ impl Weights {
         Self::new(&Vec::from_iter(queues), true)
     }
 
-    /// Begins a reservation for `free` slots. Returns the queues that are served and have room, each with its share.
+    /// Begins a reservation for `free` slots. Returns the queues that are served and have room,
+    /// each with its share.
     pub(crate) fn shares(
         &mut self,
         free: usize,
@@ -104,7 +106,8 @@ impl Weights {
         }
     }
 
-    /// Adds one slot to a share. A queue without a share is empty, paused or full. Returns false if no queue has room.
+    /// Adds one slot to a share. A queue without a share is empty, paused or full. Returns false if
+    /// no queue has room.
     fn give_slot(&mut self, shares: &mut [Option<&mut usize>]) -> bool {
         let is_full = |at: usize, queue: &Entry| queue.room <= *shares[at].as_deref().unwrap_or(&0);
         let may_win = |at: usize, queue: &Entry| shares[at].is_some() && !is_full(at, queue);
@@ -116,8 +119,9 @@ impl Weights {
         let earners = all().filter(|(at, queue)| earns(*at, queue));
         let total: f64 = earners.map(|(_, queue)| f64::from(queue.weight)).sum();
 
-        // All credits add up to zero, so the savings of a full queue are debts of its rivals. The comparison spreads these debts
-        // by weight. Equal parts would give extra slots to a queue of low weight.
+        // All credits add up to zero, so the savings of a full queue are debts of its rivals. The
+        // comparison spreads these debts by weight. Equal parts would give extra slots to a queue
+        // of low weight.
         let rivals = || all().filter(|(at, queue)| may_win(*at, queue));
         let credits: f64 = rivals().map(|(_, queue)| queue.credit).sum();
         let weights: f64 = rivals().map(|(_, queue)| f64::from(queue.weight)).sum();
@@ -147,7 +151,8 @@ impl Weights {
         self.queues[self.positions[queue]].room
     }
 
-    /// Orders the jobs of a reservation so that each part of them has the ratio of the weights. A queue's jobs keep their order.
+    /// Orders the jobs of a reservation so that each part of them has the ratio of the weights. A
+    /// queue's jobs keep their order.
     pub(crate) fn interleave(&self, jobs: &mut Vec<Reserved>) {
         if self.strict || self.queues.len() == 1 {
             return;

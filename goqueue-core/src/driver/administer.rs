@@ -59,7 +59,8 @@ impl fmt::Display for FindingStatus {
 }
 
 impl Finding {
-    /// The [`check`](Self::check) of whether the backend answers. If it finds a problem, `goqueue doctor` does not try to connect again.
+    /// The [`check`](Self::check) of whether the backend answers. If it finds a problem,
+    /// `goqueue doctor` does not try to connect again.
     pub const REACHABLE: &'static str = "reachable";
 
     /// Creates a finding without a problem.
@@ -155,7 +156,8 @@ pub async fn diagnose(config: &Config) -> Result<Vec<Finding>> {
     }
 }
 
-/// Returns the statements that migrate the tables from the schema version `from`, or create them if that is 0. Does not connect.
+/// Returns the statements that migrate the tables from the schema version `from`, or create them if
+/// that is 0. Does not connect.
 ///
 /// # Errors
 /// [`Error::Unsupported`] if the backend has no schema, or an error of the configuration.

@@ -1,6 +1,7 @@
 //! The calls that show which jobs are blocked by an ordering key or a group.
 //!
-//! A group has a limited number of *places*. Only a job that has a place can be claimed, and the other jobs of the group are blocked.
+//! A group has a limited number of *places*. Only a job that has a place can be claimed, and the
+//! other jobs of the group are blocked.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::{
     job::{GroupId, JobId, QueueName},
 };
 
-/// What a driver with ordering keys or [group limits](super::Feature::GroupLimits) tells about the jobs that they block.
+/// What a driver with ordering keys or [group limits](super::Feature::GroupLimits) tells about the
+/// jobs that they block.
 ///
 /// No call may take longer beside a larger backlog, beyond the bounds that it is given.
 #[async_trait]
@@ -27,8 +29,8 @@ pub trait Blocking: Send + Sync {
     /// Returns where a live job stands in its group, or among the jobs with its ordering key.
     async fn standing(&self, queue: &QueueName, id: JobId) -> Result<Option<Standing>>;
 
-    /// Returns the groups in which a job has a place, and whether these are all. It may stop after `most`, and then adds up
-    /// to as many that have blocked jobs. A group may be repeated.
+    /// Returns the groups in which a job has a place, and whether these are all. It may stop after
+    /// `most`, and then adds up to as many that have blocked jobs. A group may be repeated.
     async fn group_ids(&self, queue: &QueueName, most: usize) -> Result<(Vec<GroupId>, bool)>;
 
     /// Counts the jobs of each group. Each count may stop at `most`.
@@ -39,12 +41,13 @@ pub trait Blocking: Send + Sync {
         most: u64,
     ) -> Result<Vec<GroupCounts>>;
 
-    /// Returns for each group the body of its first blocked job, or else of one with a place, if that is cheap to find.
+    /// Returns for each group the body of its first blocked job, or else of one with a place, if
+    /// that is cheap to find.
     async fn group_jobs(&self, queue: &QueueName, groups: &[GroupId])
     -> Result<Vec<Option<Bytes>>>;
 
-    /// Makes those jobs of a group due that are scheduled and have a place. It may leave out those that are not due `within`
-    /// this time.
+    /// Makes those jobs of a group due that are scheduled and have a place. It may leave out those
+    /// that are not due `within` this time.
     async fn wake_group(&self, queue: &QueueName, group: GroupId, within: Duration) -> Result<()>;
 }
 
@@ -77,7 +80,8 @@ impl ReadyCounts {
         }
     }
 
-    /// Creates the result from counts that stopped after [`QuickStats::LIMIT`] free jobs, and after as many blocked ones.
+    /// Creates the result from counts that stopped after [`QuickStats::LIMIT`] free jobs, and after
+    /// as many blocked ones.
     #[must_use]
     pub fn limited(counts: [u64; 4]) -> Self {
         let [free, _, by_key, by_group] = counts;
@@ -95,7 +99,8 @@ pub enum Standing {
     Placed,
     /// The job waits for a place in its group.
     BehindGroup,
-    /// An earlier job has the same ordering key. Has the id of the job whose turn it is, if that is cheap to find.
+    /// An earlier job has the same ordering key. Has the id of the job whose turn it is, if that is
+    /// cheap to find.
     BehindKey(Option<JobId>),
 }
 

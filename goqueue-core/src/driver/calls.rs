@@ -44,7 +44,8 @@ impl NewJob {
         self.delay.is_zero() && self.ordering_key.is_none() && self.unique.is_none()
     }
 
-    /// Returns whether the job frees its unique key when it starts. This decodes the body of a job with both kinds of keys.
+    /// Returns whether the job frees its unique key when it starts. This decodes the body of a job
+    /// with both kinds of keys.
     #[must_use]
     pub fn is_unique_until_started(&self) -> bool {
         self.unique.is_some()
@@ -52,8 +53,9 @@ impl NewJob {
             && Envelope::decode(&self.body).is_ok_and(|job| job.is_unique_until_started())
     }
 
-    /// Returns a job that [is unique until started](Self::is_unique_until_started) as an *extra job*, which takes no unique key. A
-    /// transaction stores that if it cannot get the key at once. Workers merge such jobs.
+    /// Returns a job that [is unique until started](Self::is_unique_until_started) as an *extra
+    /// job*, which takes no unique key. A transaction stores that if it cannot get the key at once.
+    /// Workers merge such jobs.
     #[must_use]
     pub fn to_extra(&self) -> Self {
         let fields = self.body.strip_suffix(b"}");
@@ -67,8 +69,9 @@ impl NewJob {
         }
     }
 
-    /// Returns whether the job was accepted earlier, and has waited elsewhere: a callback, a job of a workflow, or a member
-    /// that a worker unpacks. A full backend should store it, or may never drain. This decodes the body.
+    /// Returns whether the job was accepted earlier, and has waited elsewhere: a callback, a job of
+    /// a workflow, or a member that a worker unpacks. A full backend should store it, or may never
+    /// drain. This decodes the body.
     #[must_use]
     pub fn is_promised(&self) -> bool {
         let job = Envelope::decode(&self.body).ok();
@@ -111,8 +114,9 @@ pub enum Position {
 pub enum PushOutcome {
     /// The job was stored.
     Stored,
-    /// The job was not stored, since the job with this id holds its unique key. If that job waits with a lower priority, a driver
-    /// with priorities [raises](crate::job::Route::raised) it to that of the duplicate.
+    /// The job was not stored, since the job with this id holds its unique key. If that job waits
+    /// with a lower priority, a driver with priorities [raises](crate::job::Route::raised) it to
+    /// that of the duplicate.
     Duplicate(JobId),
     /// The job was not stored because of this error.
     Refused(Error),
@@ -126,15 +130,17 @@ pub struct ClaimRequest {
     pub queues: Vec<QueueShare>,
     /// The duration of the leases.
     pub lease: Duration,
-    /// How long the caller has been without jobs. For [`Claim::next`] of drivers that poll, and for a
-    /// cheaper query when there is most likely no job.
+    /// How long the caller has been without jobs. For [`Claim::next`] of drivers that poll, and for
+    /// a cheaper query when there is most likely no job.
     pub idle: Duration,
     /// How long the caller continues to wait if there is no job. Zero if it does not wait.
     pub wait: Duration,
-    /// Takes only jobs of this priority. `None` takes any, high ones first where that costs nothing.
+    /// Takes only jobs of this priority. `None` takes any, high ones first where that costs
+    /// nothing.
     pub priority: Option<Priority>,
-    /// Takes no further job of a queue once the bodies from that queue have this size, and then sets [`Claim::has_more`].
-    /// It is at least 1. A worker that reserves ahead sets it to bound its memory, since it does not know the size of the next jobs.
+    /// Takes no further job of a queue once the bodies from that queue have this size, and then
+    /// sets [`Claim::has_more`]. It is at least 1. A worker that reserves ahead sets it to bound
+    /// its memory, since it does not know the size of the next jobs.
     pub max_bytes: Option<usize>,
     /// Whether an empty result ends a drain. A driver whose claims ask only some of its servers has
     /// to ask all of them, even if that takes longer.

@@ -26,8 +26,8 @@ pub struct Capabilities {
     pub unique: UniqueCapability,
     /// Whether jobs can be enqueued in the caller's transaction.
     pub transactional_enqueue: bool,
-    /// Whether [`push_leased`](super::Driver::push_leased) stores a job directly under a lease. Saves
-    /// a round trip if a worker of the same process waits for it.
+    /// Whether [`push_leased`](super::Driver::push_leased) stores a job directly under a lease.
+    /// Saves a round trip if a worker of the same process waits for it.
     pub direct_dispatch: bool,
     /// Whether a released or snoozed job gets its attempt back.
     pub release_without_attempt: bool,
@@ -41,8 +41,9 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
-    /// Returns the capabilities of a backend without optional ones, with delays of up to a year, 1,000 jobs
-    /// per call and jobs of up to 1 MiB. Drivers add theirs with `..Capabilities::minimal("name")`.
+    /// Returns the capabilities of a backend without optional ones, with delays of up to a year,
+    /// 1,000 jobs per call and jobs of up to 1 MiB. Drivers add theirs with
+    /// `..Capabilities::minimal("name")`.
     #[must_use]
     pub const fn minimal(driver: &'static str) -> Self {
         Self {
@@ -100,15 +101,16 @@ pub struct BatchLimits {
     /// The number of jobs that one billed call can reserve or settle. With a backlog, a worker
     /// waits briefly until it can fill such a call. 1 if calls are not billed.
     pub full_call: usize,
-    /// The number of pushes of single jobs that each runtime has in progress at once. Further single
-    /// jobs are sent together when one of these ends. `usize::MAX` sends each job immediately, for
-    /// backends where calls are cheap.
+    /// The number of pushes of single jobs that each runtime has in progress at once. Further
+    /// single jobs are sent together when one of these ends. `usize::MAX` sends each job
+    /// immediately, for backends where calls are cheap.
     pub single_pushes: usize,
 }
 
 impl BatchLimits {
-    /// Returns a test for the jobs of one push, in order: given the size of the next body, it says whether that job still
-    /// fits. The first job always fits. Once a job does not fit, no later one does.
+    /// Returns a test for the jobs of one push, in order: given the size of the next body, it says
+    /// whether that job still fits. The first job always fits. Once a job does not fit, no later
+    /// one does.
     pub(crate) fn fitting(self) -> impl FnMut(usize) -> bool {
         let mut jobs = 0;
         let mut bytes = 0;

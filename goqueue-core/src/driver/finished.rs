@@ -7,17 +7,20 @@ use crate::{error::Result, job::JobId};
 
 /// Keeps the runs of jobs, apart from the queues. A run is added once and never changed.
 ///
-/// The runtime puts a job together from its runs, applies further filters, and ignores a run that was added twice.
+/// The runtime puts a job together from its runs, applies further filters, and ignores a run that
+/// was added twice.
 #[async_trait]
 pub trait FinishedStore: Send + Sync {
-    /// Stores up to 500 runs in order. Gives each the next [`seq`](RunPosition::seq), and ignores the value that the run came with.
+    /// Stores up to 500 runs in order. Gives each the next [`seq`](RunPosition::seq), and ignores
+    /// the value that the run came with.
     ///
     /// # Errors
     /// If the backend cannot be reached. The same applies to all methods of this trait.
     async fn add_runs(&self, runs: &[StoredRun]) -> Result<()>;
 
-    /// Returns up to `limit` runs before a position, the latest first: all, or those with this value in a field. The cost
-    /// must not depend on the number of other runs. The outcome `succeeded` is never asked for, so it needs no index.
+    /// Returns up to `limit` runs before a position, the latest first: all, or those with this
+    /// value in a field. The cost must not depend on the number of other runs. The outcome
+    /// `succeeded` is never asked for, so it needs no index.
     async fn list_runs(
         &self,
         with: Option<(RunField, &str)>,
@@ -25,11 +28,12 @@ pub trait FinishedStore: Send + Sync {
         limit: usize,
     ) -> Result<Vec<RunHead>>;
 
-    /// Returns the last `most` runs that were added for each of up to 100 different jobs, in any order.
+    /// Returns the last `most` runs that were added for each of up to 100 different jobs, in any
+    /// order.
     async fn read_runs(&self, jobs: &[JobId], most: usize) -> Result<Vec<StoredRun>>;
 
-    /// Returns up to `limit` of the oldest runs that ended before a time, and up to `limit` of the first runs whose `seq` is
-    /// at least `keep` below the highest. A run may be among both.
+    /// Returns up to `limit` of the oldest runs that ended before a time, and up to `limit` of the
+    /// first runs whose `seq` is at least `keep` below the highest. A run may be among both.
     async fn old_runs(
         &self,
         ended_before: u64,

@@ -33,8 +33,9 @@ pub trait Inspect: Send + Sync {
         self.stats(queue).await.map(QuickStats::exact)
     }
 
-    /// Returns jobs in one state: waiting jobs of one priority in the order they will run, and running jobs in the order their
-    /// leases expire. Ready jobs of different priorities may come in any order.
+    /// Returns jobs in one state: waiting jobs of one priority in the order they will run, and
+    /// running jobs in the order their leases expire. Ready jobs of different priorities may come
+    /// in any order.
     async fn peek(
         &self,
         queue: &QueueName,
@@ -42,8 +43,8 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<JobInfo>>;
 
-    /// Like [`peek`](Inspect::peek), but skips only a bounded number of jobs in other states. So a page may be short or
-    /// empty although there is a next one. The default calls `peek`.
+    /// Like [`peek`](Inspect::peek), but skips only a bounded number of jobs in other states. So a
+    /// page may be short or empty although there is a next one. The default calls `peek`.
     async fn quick_peek(
         &self,
         queue: &QueueName,
@@ -53,8 +54,9 @@ pub trait Inspect: Send + Sync {
         self.peek(queue, state, page).await
     }
 
-    /// Returns one live job. If a repeated push has stored it twice and one copy is running, returns that copy.
-    /// Supported with [`InspectCapability::Full`](super::InspectCapability::Full). The default returns
+    /// Returns one live job. If a repeated push has stored it twice and one copy is running,
+    /// returns that copy. Supported with
+    /// [`InspectCapability::Full`](super::InspectCapability::Full). The default returns
     /// [`Error::Unsupported`].
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         let _ = (queue, id);
@@ -68,8 +70,9 @@ pub trait Inspect: Send + Sync {
         Err(unsupported::<Self>("removing a job by its id"))
     }
 
-    /// Like [`remove`](Inspect::remove), for a job that has succeeded without a lease: its unique key stays taken until its hold is
-    /// over, as after an acknowledgement. The default returns [`Error::Unsupported`], and such a job then stays until it is claimed.
+    /// Like [`remove`](Inspect::remove), for a job that has succeeded without a lease: its unique
+    /// key stays taken until its hold is over, as after an acknowledgement. The default returns
+    /// [`Error::Unsupported`], and such a job then stays until it is claimed.
     async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         let _ = (queue, id);
         Err(unsupported::<Self>(
@@ -77,9 +80,10 @@ pub trait Inspect: Send + Sync {
         ))
     }
 
-    /// Makes the [`Scheduled`](JobState::Scheduled) jobs among `ids` due now, and returns their number. Changes
-    /// nothing else: a job keeps its attempts and its keys, and stays behind earlier jobs with its ordering key. All copies
-    /// of a job become due, and count as one. The default returns [`Error::Unsupported`].
+    /// Makes the [`Scheduled`](JobState::Scheduled) jobs among `ids` due now, and returns their
+    /// number. Changes nothing else: a job keeps its attempts and its keys, and stays behind
+    /// earlier jobs with its ordering key. All copies of a job become due, and count as one. The
+    /// default returns [`Error::Unsupported`].
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
         let _ = (queue, ids);
         Err(unsupported::<Self>("running a job now"))
@@ -116,8 +120,8 @@ pub trait Inspect: Send + Sync {
     /// number removed.
     async fn purge(&self, queue: &QueueName) -> Result<u64>;
 
-    /// Returns how many connections this process may open and the server accepts, if the server has a limit that a few
-    /// workers can reach.
+    /// Returns how many connections this process may open and the server accepts, if the server has
+    /// a limit that a few workers can reach.
     ///
     /// # Errors
     /// If the backend cannot be reached.
@@ -125,8 +129,8 @@ pub trait Inspect: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the calls that show blocked jobs and groups. Without them, all ready jobs count as startable, and groups can
-    /// neither be listed nor held.
+    /// Returns the calls that show blocked jobs and groups. Without them, all ready jobs count as
+    /// startable, and groups can neither be listed nor held.
     fn blocking(&self) -> Option<&dyn Blocking> {
         None
     }
@@ -231,7 +235,8 @@ pub struct JobInfo {
     /// Time until the job is due or, if it is running, until its lease expires. Zero if that has
     /// passed.
     pub due_in: Duration,
-    /// The error of the last run, if that has failed. A [release](super::Verdict::Release) with a delay clears it.
+    /// The error of the last run, if that has failed. A [release](super::Verdict::Release) with a
+    /// delay clears it.
     pub last_error: Option<String>,
     /// The stored bytes.
     pub body: Bytes,

@@ -41,7 +41,8 @@ pub struct Lease {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct LeaseToken(Token, Place);
 
-/// Whether a job that is released with a delay keeps its place in its group. Comparisons and hashes of tokens ignore it.
+/// Whether a job that is released with a delay keeps its place in its group. Comparisons and hashes
+/// of tokens ignore it.
 #[derive(Clone, Default)]
 enum Place {
     #[default]
@@ -63,8 +64,9 @@ impl Hash for Place {
 }
 
 impl Lease {
-    /// Returns an equal lease, under which a job that is released with a delay loses its place in its group, even if the
-    /// group has a rate. Workers use it for every job that does not wait for its group.
+    /// Returns an equal lease, under which a job that is released with a delay loses its place in
+    /// its group, even if the group has a rate. Workers use it for every job that does not wait for
+    /// its group.
     #[must_use]
     pub fn without_place(mut self) -> Self {
         self.token.1 = Place::GivenUp;
@@ -77,8 +79,9 @@ impl Lease {
         matches!(self.token.1, Place::GivenUp)
     }
 
-    /// Returns an equal lease, under which a job that is released with a delay keeps its place in its group, even if the
-    /// group has no rate. Workers use it for jobs that wait for the rate or the hold of their group.
+    /// Returns an equal lease, under which a job that is released with a delay keeps its place in
+    /// its group, even if the group has no rate. Workers use it for jobs that wait for the rate or
+    /// the hold of their group.
     #[must_use]
     pub fn with_place(mut self) -> Self {
         self.token.1 = Place::Kept;

@@ -11,7 +11,8 @@
 //! # }
 //! ```
 //!
-//! Guide: `docs/src/writing-a-driver.md`, which has a complete [`Driver`]. `docs/src/backends.md` compares the included ones.
+//! Guide: `docs/src/writing-a-driver.md`, which has a complete [`Driver`]. `docs/src/backends.md`
+//! compares the included ones.
 //!
 //! # What a driver does
 //!
@@ -96,8 +97,9 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// Returns the capabilities of the backend. They never change during the life of the driver.
     fn capabilities(&self) -> &Capabilities;
 
-    /// Returns the dispatcher of this driver, which it wakes when jobs become ready. A wrapper returns that of the wrapped driver,
-    /// and so also passes on its [configuration](crate::queue::keep_config).
+    /// Returns the dispatcher of this driver, which it wakes when jobs become ready. A wrapper
+    /// returns that of the wrapped driver, and so also passes on its
+    /// [configuration](crate::queue::keep_config).
     fn dispatcher(&self) -> &Dispatcher;
 
     /// Checks that the backend is reachable.
@@ -126,11 +128,12 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         }
     }
 
-    /// Stores jobs as [`push`](Driver::push) does, but in the program's open transaction. For drivers
-    /// with the capability [`transactional_enqueue`](Capabilities::transactional_enqueue).
+    /// Stores jobs as [`push`](Driver::push) does, but in the program's open transaction. For
+    /// drivers with the capability [`transactional_enqueue`](Capabilities::transactional_enqueue).
     ///
     /// # Errors
-    /// As for [`push`](Driver::push). The default returns [`Unsupported`](crate::Error::Unsupported).
+    /// As for [`push`](Driver::push). The default returns
+    /// [`Unsupported`](crate::Error::Unsupported).
     async fn push_in(
         &self,
         _connection: &mut transaction::Connection<'_>,
@@ -146,12 +149,12 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         Err(crate::error::Error::Unsupported { driver, capability })
     }
 
-    /// Removes a job as [`Inspect::remove`] does, but in the program's open transaction. Waits while
-    /// another transaction has locked the job, and leaves no lock on a job that stays.
+    /// Removes a job as [`Inspect::remove`] does, but in the program's open transaction. Waits
+    /// while another transaction has locked the job, and leaves no lock on a job that stays.
     ///
     /// # Errors
-    /// That of [`check_removable`](transaction::check_removable), before anything has changed, or that
-    /// of the backend. The default returns [`Unsupported`](crate::Error::Unsupported).
+    /// That of [`check_removable`](transaction::check_removable), before anything has changed, or
+    /// that of the backend. The default returns [`Unsupported`](crate::Error::Unsupported).
     async fn remove_in(
         &self,
         _connection: &mut transaction::Connection<'_>,
@@ -168,8 +171,9 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         Err(crate::error::Error::Unsupported { driver, capability })
     }
 
-    /// Checks that the backend accepts new work, before a batch or workflow with jobs for these queues is stored. For
-    /// backends that can be full, and then still store records and [promised](NewJob::is_promised) jobs.
+    /// Checks that the backend accepts new work, before a batch or workflow with jobs for these
+    /// queues is stored. For backends that can be full, and then still store records and
+    /// [promised](NewJob::is_promised) jobs.
     ///
     /// # Errors
     /// If the backend is full.
@@ -215,14 +219,16 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// If the call failed as a whole.
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>>;
 
-    /// Gives each valid lease another token, so that calls with the old one have no effect, however late they arrive. Nothing else
-    /// about its job changes.
+    /// Gives each valid lease another token, so that calls with the old one have no effect, however
+    /// late they arrive. Nothing else about its job changes.
     ///
-    /// Returns one new lease for each old one. The new lease is valid if the old one was, or if an earlier call has replaced it. So
-    /// the new token has to follow from the old one, and must differ from those of other deliveries.
+    /// Returns one new lease for each old one. The new lease is valid if the old one was, or if an
+    /// earlier call has replaced it. So the new token has to follow from the old one, and must
+    /// differ from those of other deliveries.
     ///
     /// # Errors
-    /// If the call failed as a whole. Repeating it is safe. The default returns [`Unsupported`](crate::Error::Unsupported).
+    /// If the call failed as a whole. Repeating it is safe. The default returns
+    /// [`Unsupported`](crate::Error::Unsupported).
     #[deprecated(since = "0.1.6", note = "workers no longer call it")]
     async fn replace_tokens(&self, _leases: Vec<Lease>) -> Result<Vec<Lease>> {
         Err(crate::error::Error::Unsupported {
@@ -231,8 +237,9 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         })
     }
 
-    /// Replaces the body of a leased job with one that has the same id, keys and route, and counts this delivery as its first,
-    /// with no lost ones. The lease stays valid. The change may wait until the job is released.
+    /// Replaces the body of a leased job with one that has the same id, keys and route, and counts
+    /// this delivery as its first, with no lost ones. The lease stays valid. The change may wait
+    /// until the job is released.
     ///
     /// # Errors
     /// If the call failed. The default returns [`Unsupported`](crate::Error::Unsupported).
@@ -275,8 +282,8 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         None
     }
 
-    /// Takes the backend that is configured as `state.url`, for a driver that has to share notes with other processes and
-    /// cannot store them itself.
+    /// Takes the backend that is configured as `state.url`, for a driver that has to share notes
+    /// with other processes and cannot store them itself.
     fn share_state_through(&self, _backend: std::sync::Arc<dyn Driver>) {}
 
     /// Returns the store for finished jobs, if the backend has one.
@@ -289,24 +296,26 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns the calls for groups, priorities and debouncing. Without them, jobs with these options are refused.
+    /// Returns the calls for groups, priorities and debouncing. Without them, jobs with these
+    /// options are refused.
     fn routing(&self) -> Option<&dyn Routing> {
         None
     }
 
-    /// Returns the calls with which waiting workers avoid claims from empty queues. Without them, each poll and each
-    /// notification makes all of them claim from all their queues.
+    /// Returns the calls with which waiting workers avoid claims from empty queues. Without them,
+    /// each poll and each notification makes all of them claim from all their queues.
     fn polling(&self) -> Option<&dyn Polling> {
         None
     }
 
-    /// Returns the time of a clock that a test moves, which [`Queue::now`](crate::Queue::now) then returns in place of the
-    /// system's time.
+    /// Returns the time of a clock that a test moves, which [`Queue::now`](crate::Queue::now) then
+    /// returns in place of the system's time.
     fn test_time(&self) -> Option<std::time::SystemTime> {
         None
     }
 
-    /// Returns the long poll, if workers have to wait for jobs at the backend. Other backends are asked again at the time that they have reported for their next job.
+    /// Returns the long poll, if workers have to wait for jobs at the backend. Other backends are
+    /// asked again at the time that they have reported for their next job.
     fn long_poll(&self) -> Option<&dyn LongPoll> {
         None
     }
@@ -316,15 +325,16 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
 #[async_trait]
 pub trait LongPoll: Send + Sync {
     /// Waits for the first job of any of the queues, until `request.wait` has passed or
-    /// `request.cancel` is cancelled. Returns at most `request.max` jobs. Jobs beyond the share of their queue may be
-    /// released.
+    /// `request.cancel` is cancelled. Returns at most `request.max` jobs. Jobs beyond the share of
+    /// their queue may be released.
     ///
     /// # Errors
     /// If the backend cannot be reached.
     async fn wait_for_jobs(&self, request: ReserveRequest) -> Result<Vec<Reserved>>;
 
-    /// Returns how many jobs a waiting reservation may claim before it calls [`wait_for_jobs`](Self::wait_for_jobs).
-    /// A driver that cannot put jobs back for free keeps room for those that its earlier polls may still receive.
+    /// Returns how many jobs a waiting reservation may claim before it calls
+    /// [`wait_for_jobs`](Self::wait_for_jobs). A driver that cannot put jobs back for free keeps
+    /// room for those that its earlier polls may still receive.
     fn room(&self, request: &ReserveRequest) -> usize {
         request.max
     }

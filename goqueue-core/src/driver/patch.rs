@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::{Record, RecordKey, RecordWrite, WriteCondition};
 
-/// The argument of [`StateStore::patch`](super::StateStore::patch). Positions count bytes from 0. In each list they ascend, and
-/// no two parts overlap.
+/// The argument of [`StateStore::patch`](super::StateStore::patch). Positions count bytes from 0.
+/// In each list they ascend, and no two parts overlap.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RecordPatch {
@@ -51,7 +51,8 @@ impl RecordPatch {
         }
     }
 
-    /// Returns the write that applies the patch to the stored record. `None` if the record lacks the expected bytes, or is too short.
+    /// Returns the write that applies the patch to the stored record. `None` if the record lacks
+    /// the expected bytes, or is too short.
     #[must_use]
     pub fn to_write(&self, stored: Option<&Record>) -> Option<RecordWrite> {
         let mut record = self.record.clone();

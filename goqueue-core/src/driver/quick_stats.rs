@@ -35,8 +35,8 @@ impl QuickStats {
         Self { stats, estimated }
     }
 
-    /// Creates a result from counts that stopped after [`LIMIT`](Self::LIMIT) due jobs, and after as
-    /// many others.
+    /// Creates a result from counts that stopped after [`LIMIT`](Self::LIMIT) due jobs, and after
+    /// as many others.
     #[must_use]
     pub fn limited(stats: QueueStats) -> Self {
         let mut estimated = Vec::new();
@@ -99,7 +99,8 @@ impl StateSample {
     pub fn rows(first: u64, last: u64) -> (u64, Vec<u64>) {
         let step = last.saturating_sub(first) / PROBES + 1;
 
-        // Evenly spaced rows could all belong to one queue, if the jobs of several queues alternate.
+        // Evenly spaced rows could all belong to one queue, if the jobs of several queues
+        // alternate.
         let row = |part: u64| {
             let mut hasher = DefaultHasher::new();
             hasher.write_u64(part);

@@ -16,19 +16,22 @@ use crate::{
 pub enum Feature {
     /// The groups of a queue take turns.
     Groups,
-    /// Only a job with a *place* in its group is claimed, and a group has as many places as its concurrency. A job asks
-    /// for one when it is due, and is blocked until it gets one. When a job gives up its place, the next one joins the
-    /// end of the queue.
+    /// Only a job with a *place* in its group is claimed, and a group has as many places as its
+    /// concurrency. A job asks for one when it is due, and is blocked until it gets one. When a job
+    /// gives up its place, the next one joins the end of the queue.
     GroupLimits,
     /// Claims follow [`ClaimRequest::priority`](super::ClaimRequest::priority), and
     /// [`ready_priorities`](Routing::ready_priorities) is implemented.
     Priorities,
-    /// [`key_holder`](Routing::key_holder) and [`free_key`](Routing::free_key) are implemented, as well as ordering keys
-    /// and [`Inspect::remove`](super::Inspect::remove).
+    /// [`key_holder`](Routing::key_holder) and [`free_key`](Routing::free_key) are implemented, as
+    /// well as ordering keys and [`Inspect::remove`](super::Inspect::remove).
     Replace,
-    /// A transaction *pins* the job that it has dropped a duplicate for, until it ends: a job that waits, or any job if the duplicate
-    /// [is unique until started](super::NewJob::is_unique_until_started). [`start_holders`](Routing::start_holders) tells of that. A pin
-    /// must not delay the calls for other jobs. Later transactions must not keep a job from starting that a worker has postponed.
+    /// A transaction *pins* the job that it has dropped a duplicate for, until it ends: a job that
+    /// waits, or any job if the duplicate
+    /// [is unique until started](super::NewJob::is_unique_until_started).
+    /// [`start_holders`](Routing::start_holders) tells of that. A pin must not delay the calls for
+    /// other jobs. Later transactions must not keep a job from starting that a worker has
+    /// postponed.
     Pins,
 }
 
@@ -48,8 +51,9 @@ pub struct KeyHolder {
 
 /// A search for the live jobs that were enqueued with a unique key, but do not hold it.
 ///
-/// Such a job has started with `unique_until_started`, has been replaced, or is an [extra job](super::NewJob::to_extra). It has an
-/// ordering key, so only the jobs with such a key have to be read.
+/// Such a job has started with `unique_until_started`, has been replaced, or is an
+/// [extra job](super::NewJob::to_extra). It has an ordering key, so only the jobs with such a key
+/// have to be read.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct KeySearch<'a> {
@@ -71,18 +75,20 @@ impl KeySearch<'_> {
     }
 }
 
-/// What a driver adds for groups, priorities and debouncing. The driver reads the group and the priority of a job with
-/// [`Route::of`](crate::job::Route::of).
+/// What a driver adds for groups, priorities and debouncing. The driver reads the group and the
+/// priority of a job with [`Route::of`](crate::job::Route::of).
 #[async_trait]
 pub trait Routing: Send + Sync {
     /// Returns whether the driver has a feature. Must be false for those that it does not know.
     fn supports(&self, feature: Feature) -> bool;
 
-    /// Sorts jobs that have become due by their priority, if the backend needs that, and returns the priorities that
-    /// have ready jobs. Called up to ten times a second while a queue has a backlog.
+    /// Sorts jobs that have become due by their priority, if the backend needs that, and returns
+    /// the priorities that have ready jobs. Called up to ten times a second while a queue has a
+    /// backlog.
     ///
     /// # Errors
-    /// If the backend cannot be reached. Unless a method says otherwise, its default returns [`Error::Unsupported`].
+    /// If the backend cannot be reached. Unless a method says otherwise, its default returns
+    /// [`Error::Unsupported`].
     async fn ready_priorities(&self, _queue: &QueueName) -> Result<ReadyPriorities> {
         Err(unsupported::<Self>("priority"))
     }
@@ -92,28 +98,34 @@ pub trait Routing: Send + Sync {
         Err(unsupported::<Self>("replace"))
     }
 
-    /// Returns the jobs with the ordering key of a search that it [matches](KeySearch::matches), in any order. It may leave out
-    /// those that hold their unique key. The default returns none, so a selection by unique key finds only the holders.
+    /// Returns the jobs with the ordering key of a search that it [matches](KeySearch::matches), in
+    /// any order. It may leave out those that hold their unique key. The default returns none, so a
+    /// selection by unique key finds only the holders.
     async fn search_keys(&self, _search: &KeySearch<'_>) -> Result<Vec<JobId>> {
         Ok(Vec::new())
     }
 
-    /// Frees a unique key if this job holds it, and ends the key's hold. The job stays, in whatever state.
+    /// Frees a unique key if this job holds it, and ends the key's hold. The job stays, in whatever
+    /// state.
     async fn free_key(&self, _queue: &QueueName, _key: &str, _holder: JobId) -> Result<()> {
         Err(unsupported::<Self>("replace"))
     }
 
-    /// Returns for each job whether no transaction has [pinned](Feature::Pins) it. An unpinned job that [frees its key](KeyHolder::frees_key) loses the key in this call, and no transaction can pin that job later. With `waits`, the call may wait a few seconds for a transaction.
+    /// Returns for each job whether no transaction has [pinned](Feature::Pins) it. An unpinned job
+    /// that [frees its key](KeyHolder::frees_key) loses the key in this call, and no transaction
+    /// can pin that job later. With `waits`, the call may wait a few seconds for a transaction.
     ///
-    /// The default is right for a backend without transactions, or whose transactions exclude all other writers.
+    /// The default is right for a backend without transactions, or whose transactions exclude all
+    /// other writers.
     async fn start_holders(&self, jobs: &[KeyHolder], _waits: bool) -> Result<Vec<bool>> {
         let frees = jobs.iter().filter(|job| job.frees_key);
         try_join_all(frees.map(|job| self.free_key(&job.queue, &job.key, job.id))).await?;
         Ok(vec![true; jobs.len()])
     }
 
-    /// Returns the bodies of those among the first `limit` jobs of an ordering key that have never had their turn, and hold no unique
-    /// key. It may leave out large ones. Only for drivers that store [extra jobs](super::NewJob::to_extra); the default returns none.
+    /// Returns the bodies of those among the first `limit` jobs of an ordering key that have never
+    /// had their turn, and hold no unique key. It may leave out large ones. Only for drivers that
+    /// store [extra jobs](super::NewJob::to_extra); the default returns none.
     async fn blocked_jobs(
         &self,
         _queue: &QueueName,
@@ -123,8 +135,8 @@ pub trait Routing: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Removes jobs that [`blocked_jobs`](Self::blocked_jobs) has returned, unless they are locked or have had their turn by now.
-    /// Returns the number removed.
+    /// Removes jobs that [`blocked_jobs`](Self::blocked_jobs) has returned, unless they are locked
+    /// or have had their turn by now. Returns the number removed.
     async fn remove_blocked(&self, _queue: &QueueName, _ids: &[JobId]) -> Result<usize> {
         Ok(0)
     }
@@ -139,7 +151,8 @@ fn unsupported<D: ?Sized>(capability: &'static str) -> Error {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ReadyPriorities {
-    /// The priorities with ready jobs, highest first. `Normal` may be left out if it is the only one.
+    /// The priorities with ready jobs, highest first. `Normal` may be left out if it is the only
+    /// one.
     pub priorities: Vec<Priority>,
     /// Whether jobs are left to sort, so that the call is repeated before the next claim.
     pub has_unsorted: bool,
@@ -159,15 +172,16 @@ impl ReadyPriorities {
 }
 
 impl GroupRoute {
-    /// Returns whether a job keeps its place in the group after a settlement: if it is ready again at once, or waits
-    /// for the rate or a hold, as the next job would.
+    /// Returns whether a job keeps its place in the group after a settlement: if it is ready again
+    /// at once, or waits for the rate or a hold, as the next job would.
     #[must_use]
     pub fn keeps_place_under(&self, lease: &Lease, verdict: &Verdict) -> bool {
         let has_rate = lease.is_with_place() || (self.has_rate && !lease.is_without_place());
         Self { has_rate, ..*self }.keeps_place(verdict)
     }
 
-    /// Like [`keeps_place_under`](Self::keeps_place_under), but treats every delay in a group with a rate as a wait for that rate, even a snooze.
+    /// Like [`keeps_place_under`](Self::keeps_place_under), but treats every delay in a group with
+    /// a rate as a wait for that rate, even a snooze.
     #[must_use]
     pub fn keeps_place(&self, verdict: &Verdict) -> bool {
         matches!(verdict, Verdict::Release { delay } if self.has_rate || delay.is_zero())

@@ -18,7 +18,9 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Connects to `state.url` and `finished.url`. If `finished.url` cannot be reached, the queue connects on first use, so that an outage of that backend does not keep programs from starting.
+    /// Connects to `state.url` and `finished.url`. If `finished.url` cannot be reached, the queue
+    /// connects on first use, so that an outage of that backend does not keep programs from
+    /// starting.
     pub(crate) async fn connect(driver: &dyn Driver, config: &Config) -> Result<Self> {
         let mut setup = Self {
             config: config.clone(),

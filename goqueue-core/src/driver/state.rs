@@ -17,8 +17,8 @@ pub const MAX_RECORD: usize = 64 * 1024;
 
 /// Small records that all processes share: paused queues, cancelled jobs, schedules, results.
 ///
-/// Every call is a single step. Callers that wait for a change ask again. Times are given as durations
-/// and judged by the clock of the backend. No call contains the same key twice.
+/// Every call is a single step. Callers that wait for a change ask again. Times are given as
+/// durations and judged by the clock of the backend. No call contains the same key twice.
 #[async_trait]
 pub trait StateStore: Send + Sync {
     /// Returns the records with these keys, in order. `None` if there is none or it has expired.
@@ -30,16 +30,17 @@ pub trait StateStore: Send + Sync {
     /// Changes records, each one completely or not at all, and returns one outcome for each.
     async fn write(&self, writes: Vec<RecordWrite>) -> Result<Vec<WriteOutcome>>;
 
-    /// Returns those of these records whose time to wake has come. Each is returned to one caller only, and
-    /// again after `hold`, unless it was written in the meantime.
+    /// Returns those of these records whose time to wake has come. Each is returned to one caller
+    /// only, and again after `hold`, unless it was written in the meantime.
     async fn due(&self, keys: Vec<RecordKey>, hold: Duration) -> Result<DueRecords>;
 
     /// Lists the records of a kind that never expire, sorted by id.
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>>;
 
-    /// Lists the records of all kinds, in any order, for a [`Mover`](crate::mover::Mover). Each is returned as the write
-    /// that creates it, with the times that are left. A record may be listed twice, and a page may be empty although
-    /// there is a next one. The default returns [`Error::Unsupported`].
+    /// Lists the records of all kinds, in any order, for a [`Mover`](crate::mover::Mover). Each is
+    /// returned as the write that creates it, with the times that are left. A record may be listed
+    /// twice, and a page may be empty although there is a next one. The default returns
+    /// [`Error::Unsupported`].
     async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
         let _ = page;
         Err(Error::Unsupported {
@@ -48,11 +49,14 @@ pub trait StateStore: Send + Sync {
         })
     }
 
-    /// Stores a record in the program's open transaction unless there is one with its key, and returns whether it did. Waits
-    /// for another transaction that has stored the key. A record that has expired may count until it is removed. For
-    /// [`JobContext::once_in`](crate::JobContext::once_in) and [`Signal::store_in`](crate::wait::Signal::store_in).
+    /// Stores a record in the program's open transaction unless there is one with its key, and
+    /// returns whether it did. Waits for another transaction that has stored the key. A record that
+    /// has expired may count until it is removed. For
+    /// [`JobContext::once_in`](crate::JobContext::once_in) and
+    /// [`Signal::store_in`](crate::wait::Signal::store_in).
     ///
-    /// The default returns [`Error::Unsupported`], and so does a store on another kind of database, without using the connection.
+    /// The default returns [`Error::Unsupported`], and so does a store on another kind of database,
+    /// without using the connection.
     async fn insert_in(
         &self,
         connection: &mut Connection<'_>,
@@ -76,10 +80,12 @@ pub trait StateStore: Send + Sync {
             .map(drop)
     }
 
-    /// Overwrites some bytes of a record, or creates it, and returns it as it then is. Returns `None` and changes nothing if the
-    /// record is not as expected. A store that does this in one step lets many callers change different bytes at the same time.
+    /// Overwrites some bytes of a record, or creates it, and returns it as it then is. Returns
+    /// `None` and changes nothing if the record is not as expected. A store that does this in one
+    /// step lets many callers change different bytes at the same time.
     ///
-    /// The default reads the record and writes it back. It also returns `None` if another caller has written in between.
+    /// The default reads the record and writes it back. It also returns `None` if another caller
+    /// has written in between.
     async fn patch(&self, patch: RecordPatch) -> Result<Option<Record>> {
         let stored = self.read(vec![patch.key.clone()]).await?.pop().flatten();
         let Some(write) = patch.to_write(stored.as_ref()) else {
@@ -91,20 +97,23 @@ pub trait StateStore: Send + Sync {
         Ok(record.filter(|_| is_done))
     }
 
-    /// Returns up to how many writes of one call keep their order, even if the call fails or its caller is killed: none takes
-    /// effect before the earlier ones. A transaction has this property. The default is 1.
+    /// Returns up to how many writes of one call keep their order, even if the call fails or its
+    /// caller is killed: none takes effect before the earlier ones. A transaction has this
+    /// property. The default is 1.
     fn ordered_writes(&self) -> usize {
         1
     }
 
-    /// Sends up to 4,000 ASCII letters and digits to all that have [`announcements`](StateStore::announcements). They tell
-    /// which records have changed, so that callers need not wait for their next poll. The default does nothing.
+    /// Sends up to 4,000 ASCII letters and digits to all that have
+    /// [`announcements`](StateStore::announcements). They tell which records have changed, so that
+    /// callers need not wait for their next poll. The default does nothing.
     async fn announce_changes(&self, text: String) -> Result<()> {
         let _ = text;
         Ok(())
     }
 
-    /// Subscribes to the texts that any process [announces](StateStore::announce_changes) from now on. The default returns `None`.
+    /// Subscribes to the texts that any process [announces](StateStore::announce_changes) from now
+    /// on. The default returns `None`.
     async fn announcements(&self) -> Result<Option<Box<dyn Announcements>>> {
         Ok(None)
     }
@@ -113,8 +122,8 @@ pub trait StateStore: Send + Sync {
 /// A subscription from [`StateStore::announcements`]. Dropping it ends it.
 #[async_trait]
 pub trait Announcements: Send {
-    /// Waits for the next text. Texts may get lost. Returns `None` when the subscription has ended, for example with its
-    /// connection.
+    /// Waits for the next text. Texts may get lost. Returns `None` when the subscription has ended,
+    /// for example with its connection.
     async fn next(&mut self) -> Option<String>;
 }
 
@@ -129,7 +138,8 @@ pub enum Lifetime {
 }
 
 impl Lifetime {
-    /// Returns the [`expires_in`](RecordWrite::expires_in) and the [`wakes_in`](RecordWrite::wakes_in) of such a record.
+    /// Returns the [`expires_in`](RecordWrite::expires_in) and the
+    /// [`wakes_in`](RecordWrite::wakes_in) of such a record.
     #[must_use]
     pub fn times(self) -> [Option<Duration>; 2] {
         match self {
@@ -175,8 +185,8 @@ impl RecordKey {
 /// A stored value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Changes with each write. Chosen at random by the writer, below 2^63, so that a record that was deleted
-    /// and created again never has a former version.
+    /// Changes with each write. Chosen at random by the writer, below 2^63, so that a record that
+    /// was deleted and created again never has a former version.
     pub version: u64,
     /// The value, up to [`MAX_RECORD`] bytes.
     pub value: Bytes,
@@ -202,8 +212,8 @@ pub struct RecordWrite {
     pub condition: WriteCondition,
     /// The new value; `None` deletes the record.
     pub record: Option<Record>,
-    /// The time after which the record no longer exists. `None` keeps it forever. It must not be lost earlier.
-    /// With five years or more, a store may keep it until it is deleted.
+    /// The time after which the record no longer exists. `None` keeps it forever. It must not be
+    /// lost earlier. With five years or more, a store may keep it until it is deleted.
     pub expires_in: Option<Duration>,
     /// The time after which [`due`](StateStore::due) returns the record. `None` means never.
     pub wakes_in: Option<Duration>,
@@ -250,6 +260,7 @@ pub struct DueRecords {
     pub now: SystemTime,
     /// For each key, its record if it is due and no other caller has it.
     pub records: Vec<Option<Record>>,
-    /// The time until the next of the other records is due, including those that another caller has.
+    /// The time until the next of the other records is due, including those that another caller
+    /// has.
     pub next: Option<Duration>,
 }

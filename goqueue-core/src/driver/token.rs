@@ -1,7 +1,7 @@
 //! Random numbers that tell leases, or versions of a record, apart.
 
-/// Returns a positive random number to store with a lease. It has 62 random bits, and no seed that a program sets
-/// affects it.
+/// Returns a positive random number to store with a lease. It has 62 random bits, and no seed that
+/// a program sets affects it.
 #[must_use]
 pub fn random_token() -> i64 {
     // The second half of a UUID starts with the bits `10`, so the result is never zero.

@@ -80,7 +80,8 @@ fn failed(driver: &'static str, source: BoxError) -> Error {
     }
 }
 
-/// A transaction of sqlx 0.9 on PostgreSQL or MySQL, any [`SqlClient`], or a pointer to one of them.
+/// A transaction of sqlx 0.9 on PostgreSQL or MySQL, any [`SqlClient`], or a pointer to one of
+/// them.
 ///
 /// `Kind` only keeps the implementations apart, and is inferred.
 #[diagnostic::on_unimplemented(
@@ -112,7 +113,8 @@ impl<T: DerefMut<Target: Transaction<Kind>>, Kind> Transaction<Pointer<Kind>> fo
 }
 
 /// What a job can be stored in: a [`Transaction`], or a connection of sqlx 0.9, as in `&mut *tx`.
-// This is separate from `Transaction`, because a transaction of sqlx dereferences to its connection. With one trait, it would have two implementations.
+// This is separate from `Transaction`, because a transaction of sqlx dereferences to its
+// connection. With one trait, it would have two implementations.
 #[diagnostic::on_unimplemented(
     message = "goqueue cannot enqueue in `{Self}`",
     note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
@@ -169,7 +171,8 @@ impl fmt::Debug for Connection<'_> {
     }
 }
 
-/// Checks that a job may be removed in a transaction, for [`Driver::remove_in`](super::Driver::remove_in).
+/// Checks that a job may be removed in a transaction, for
+/// [`Driver::remove_in`](super::Driver::remove_in).
 ///
 /// # Errors
 /// [`Error::Unsupported`] if the job has an ordering key or a group. A worker that ends the job

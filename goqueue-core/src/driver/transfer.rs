@@ -21,8 +21,8 @@ pub trait Transfer: Send + Sync {
     /// If the backend cannot be reached.
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>>;
 
-    /// Like [`push`](super::Driver::push), for jobs of one queue. Those in `attempts` are stored with their earlier
-    /// deliveries, in the same step.
+    /// Like [`push`](super::Driver::push), for jobs of one queue. Those in `attempts` are stored
+    /// with their earlier deliveries, in the same step.
     ///
     /// # Errors
     /// As for `push`. The default returns [`Error::Unsupported`].
@@ -37,18 +37,20 @@ pub trait Transfer: Send + Sync {
     /// Returns a sink that stores dead letters in this backend.
     fn sink(&self) -> Box<dyn DeadLetters>;
 
-    /// Moves all of these jobs to the end of another queue in one atomic step, or none. Returns whether it has moved them.
+    /// Moves all of these jobs to the end of another queue in one atomic step, or none. Returns
+    /// whether it has moved them.
     ///
-    /// A job keeps its due time, its attempts, its last error and the keys that it holds, with the hold of its unique key. The jobs
-    /// of an ordering key keep their order. The body is [renamed](MovedJob::renamed). It returns false in each of these cases:
+    /// A job keeps its due time, its attempts, its last error and the keys that it holds, with the
+    /// hold of its unique key. The jobs of an ordering key keep their order. The body is
+    /// [renamed](MovedJob::renamed). It returns false in each of these cases:
     ///
     /// - A job is missing, running or [pinned](super::Feature::Pins), or cannot be renamed.
     /// - The unique key of a job is taken in the target.
     /// - The source has a further job with one of their ordering keys.
     ///
     /// # Errors
-    /// If the backend cannot be reached. A driver that cannot move jobs returns [`Error::Unsupported`], also for an empty list. The
-    /// default does so.
+    /// If the backend cannot be reached. A driver that cannot move jobs returns
+    /// [`Error::Unsupported`], also for an empty list. The default does so.
     async fn move_jobs(&self, from: &QueueName, to: &QueueName, jobs: &[MovedJob]) -> Result<bool> {
         let _ = (from, to, jobs);
         Err(Error::Unsupported {
@@ -57,8 +59,9 @@ pub trait Transfer: Send + Sync {
         })
     }
 
-    /// Gives the waiting jobs among `ids` [another priority](crate::job::Route::with_priority), and returns how many have
-    /// changed. A job keeps its due time, and its place among the jobs of its ordering key or its group.
+    /// Gives the waiting jobs among `ids` [another priority](crate::job::Route::with_priority), and
+    /// returns how many have changed. A job keeps its due time, and its place among the jobs of its
+    /// ordering key or its group.
     ///
     /// # Errors
     /// If the backend cannot be reached. The default returns [`Error::Unsupported`].
@@ -82,8 +85,8 @@ pub trait Transfer: Send + Sync {
 pub struct MovedJob {
     /// The id of the job.
     pub id: JobId,
-    /// Where the name of its queue begins in its body, with the opening quote, in bytes before the end. It counts from the end
-    /// because a new priority may change the length of the beginning.
+    /// Where the name of its queue begins in its body, with the opening quote, in bytes before the
+    /// end. It counts from the end because a new priority may change the length of the beginning.
     pub name_from_end: usize,
 }
 
@@ -94,7 +97,8 @@ impl MovedJob {
         Self { id, name_from_end }
     }
 
-    /// Returns the body with the name of the new queue, or `None` if it does not have the former name in quotes at that place.
+    /// Returns the body with the name of the new queue, or `None` if it does not have the former
+    /// name in quotes at that place.
     #[must_use]
     pub fn renamed(&self, body: &[u8], from: &QueueName, to: &QueueName) -> Option<Vec<u8>> {
         let (before, rest) = body.split_at(body.len().checked_sub(self.name_from_end)?);
@@ -105,8 +109,8 @@ impl MovedJob {
 
 /// One pass over the jobs of a queue, including delayed and blocked ones.
 ///
-/// A job with an ordering key is only returned after all earlier live jobs of that key, and after the one
-/// that is running. A pass that removes jobs may miss others, which the next pass finds.
+/// A job with an ordering key is only returned after all earlier live jobs of that key, and after
+/// the one that is running. A pass that removes jobs may miss others, which the next pass finds.
 #[async_trait]
 pub trait Export: Send {
     /// Returns the next page of jobs, which is empty at the end. The jobs stay in the queue.
@@ -122,9 +126,11 @@ pub trait Export: Send {
     /// As for [`next`](Export::next).
     async fn remove(&mut self, positions: &[usize]) -> Result<usize>;
 
-    /// Returns whether the last call of [`remove`](Export::remove) is known to have deleted the job at this position of the page.
+    /// Returns whether the last call of [`remove`](Export::remove) is known to have deleted the job
+    /// at this position of the page.
     ///
-    /// The default returns false. A purge then looks up all jobs of a page of which a worker has taken one, which is slow.
+    /// The default returns false. A purge then looks up all jobs of a page of which a worker has
+    /// taken one, which is slow.
     fn has_removed(&self, _position: usize) -> bool {
         false
     }

@@ -29,8 +29,8 @@ pub struct DriverUrl(Arc<str>);
 impl DriverUrl {
     /// Creates a URL from any text. It is validated when connecting.
     ///
-    /// Removes white space and quotes around it. As in sqlx, `sqlite:FILE` stands for `sqlite://FILE`, and
-    /// `mariadb://` for `mysql://`.
+    /// Removes white space and quotes around it. As in sqlx, `sqlite:FILE` stands for
+    /// `sqlite://FILE`, and `mariadb://` for `mysql://`.
     pub fn new(url: impl AsRef<str>) -> Self {
         let url = bare(url.as_ref());
         let (scheme, rest) = url.split_once(':').unwrap_or_default();
@@ -78,7 +78,8 @@ impl DriverUrl {
             .collect()
     }
 
-    /// Connects with the registered driver for the scheme, and not to `state.url` or `finished.url`.
+    /// Connects with the registered driver for the scheme, and not to `state.url` or
+    /// `finished.url`.
     pub(crate) async fn connect(&self, config: &Config) -> Result<Arc<dyn Driver>> {
         let connected = (entry_of(config)?.connect)(config.without_other_backends()).await;
         connected.map_err(|error| config.located(error))
@@ -89,7 +90,8 @@ impl DriverUrl {
         let scheme = self.scheme();
         let has_scheme = |entry: &&DriverEntry| entry.schemes.contains(&scheme.as_str());
 
-        // A driver may be registered both as disabled and as compiled in. The compiled entry goes first.
+        // A driver may be registered both as disabled and as compiled in. The compiled entry goes
+        // first.
         let mut found: Vec<_> = entries().filter(has_scheme).collect();
         found.order_by_key(|entry| entry.missing_feature.is_some());
 
@@ -184,8 +186,8 @@ impl From<&str> for DriverUrl {
 /// The future returned by connecting.
 pub type ConnectFuture = Pin<Box<dyn Future<Output = Result<Arc<dyn Driver>>> + Send>>;
 
-/// A registered driver. The crate of each driver submits one through `inventory`. A program can also
-/// pass a driver to [`Queue::new`](crate::Queue::new) without registering it.
+/// A registered driver. The crate of each driver submits one through `inventory`. A program can
+/// also pass a driver to [`Queue::new`](crate::Queue::new) without registering it.
 pub struct DriverEntry {
     pub(super) schemes: &'static [&'static str],
     /// The Cargo feature that enables this driver, if it is not compiled in.
@@ -199,8 +201,8 @@ pub struct DriverEntry {
 }
 
 impl DriverEntry {
-    /// Registers `connect` for `schemes`, in lower case. The first one is also the name of the driver's
-    /// table in `goqueue.toml`; see [`Config::driver_table`].
+    /// Registers `connect` for `schemes`, in lower case. The first one is also the name of the
+    /// driver's table in `goqueue.toml`; see [`Config::driver_table`].
     #[must_use]
     pub const fn new(
         schemes: &'static [&'static str],
@@ -238,7 +240,8 @@ impl DriverEntry {
         self
     }
 
-    /// Adds a check for a database that connecting would create; see [`check_exists`](super::check_exists()).
+    /// Adds a check for a database that connecting would create; see
+    /// [`check_exists`](super::check_exists()).
     #[must_use]
     pub const fn with_check_exists(mut self, check: fn(&Config) -> Result<()>) -> Self {
         self.check_exists = Some(check);

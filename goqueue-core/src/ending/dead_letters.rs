@@ -1,4 +1,5 @@
-//! Deletes dead letters. The outcomes of their jobs are already recorded, so no intention (see `mod.rs`) is stored. If the caller is lost, workers find the leftover records later.
+//! Deletes dead letters. The outcomes of their jobs are already recorded, so no intention (see
+//! `mod.rs`) is stored. If the caller is lost, workers find the leftover records later.
 
 use super::{Cause, Ends, Ties};
 use crate::{

@@ -1,4 +1,5 @@
-//! The *intention*: a record that names jobs before they are removed, so that a worker can finish the work of a caller that is lost. See `mod.rs`.
+//! The *intention*: a record that names jobs before they are removed, so that a worker can finish
+//! the work of a caller that is lost. See `mod.rs`.
 
 use std::{mem, time::Duration};
 
@@ -13,7 +14,8 @@ use crate::{
     system::random_number,
 };
 
-/// The kind of an intention's record. It stays behind in a move, and a worker of the source backend completes it.
+/// The kind of an intention's record. It stays behind in a move, and a worker of the source backend
+/// completes it.
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "ending",
     owner: Owner::None,
@@ -35,7 +37,8 @@ pub(super) fn write(key: RecordKey, ends: &Ends, pause: Duration) -> Write {
     Write::set(key, ends).listed().wakes_in(pause)
 }
 
-/// Jobs that are about to end. If this is dropped, a worker tells the listeners about the jobs that are gone.
+/// Jobs that are about to end. If this is dropped, a worker tells the listeners about the jobs that
+/// are gone.
 pub(crate) struct Intention {
     pub(super) queue: Queue,
     pub(super) ends: Ends,
@@ -54,7 +57,8 @@ impl Intention {
         }
     }
 
-    /// Stores the intention, in several records if it is large. Makes no call if no listener wants any of the jobs.
+    /// Stores the intention, in several records if it is large. Makes no call if no listener wants
+    /// any of the jobs.
     pub(crate) async fn store(queue: &Queue, ends: Ends) -> Result<Self> {
         let Some(store) = queue.optional_store() else {
             return Ok(Self::unstored(queue, ends));
@@ -120,7 +124,8 @@ impl Intention {
         Ok(removals)
     }
 
-    /// Like [`remove`](Self::remove), with one call. The jobs are at these positions of the last page. Returns the number removed.
+    /// Like [`remove`](Self::remove), with one call. The jobs are at these positions of the last
+    /// page. Returns the number removed.
     pub(super) async fn remove_from(
         &mut self,
         export: &mut dyn Export,
@@ -136,8 +141,9 @@ impl Intention {
         let stays = |_: &mut Ties| !each.next().is_some_and(|at| export.has_removed(*at));
         self.unconfirmed = Vec::from_iter(self.ends.jobs.extract_if(.., stays));
         if self.ends.jobs.len() == removed {
-            // Most likely workers have taken the others. But a driver that has repeated its call may have removed some of them without
-            // reporting it, so those that a listener wants are looked up.
+            // Most likely workers have taken the others. But a driver that has repeated its call
+            // may have removed some of them without reporting it, so those that a listener wants
+            // are looked up.
             let is_wanted = |job: &Ties| queue.end_listeners().any(|one| one.wants(queue, job));
             self.unconfirmed.retain(is_wanted);
         }

@@ -1,27 +1,34 @@
 //! The one way in which a job ends outside a worker.
 //!
-//! No call changes a job and a record at once. So the caller stores an [`Intention`], removes the jobs, tells every
-//! [listener](OnEnd), and deletes the intention. If the caller fails or is lost, the intention wakes, and a worker tells the listeners
-//! of those jobs that are gone (`repair.rs`). A worker or a mover may have taken them instead, so an end that is stored wins.
+//! No call changes a job and a record at once. So the caller stores an [`Intention`], removes the
+//! jobs, tells every [listener](OnEnd), and deletes the intention. If the caller fails or is lost,
+//! the intention wakes, and a worker tells the listeners of those jobs that are gone (`repair.rs`).
+//! A worker or a mover may have taken them instead, so an end that is stored wins.
 
 // # One end
 //
-// A worker ends a job through its recorders. Everyone else goes through `ending/`, whatever the *cause*: a cancellation, a purge, a
-// replacement.
+// A worker ends a job through its recorders. Everyone else goes through `ending/`, whatever the
+// *cause*: a cancellation, a purge, a replacement.
 //
-// 1. The caller looks the jobs up, to learn what *ties* each to records: a tracked outcome, a batch, a parent, earlier runs.
-// 2. It stores an *intention* with these ties, unless there are none (`intention.rs`). That record is a timer.
+// 1. The caller looks the jobs up, to learn what *ties* each to records: a tracked outcome, a
+//    batch, a parent, earlier runs.
+// 2. It stores an *intention* with these ties, unless there are none (`intention.rs`). That record
+//    is a timer.
 // 3. It removes the jobs, tells the *listeners* in `wiring.rs`, and deletes the intention.
-// 4. If the caller is lost, a worker gets the intention, and tells the listeners of those jobs that are gone (`repair.rs`). A worker or a
-//    mover may have been first, so a listener leaves an end that is stored, and no steps are deleted.
+// 4. If the caller is lost, a worker gets the intention, and tells the listeners of those jobs that
+//    are gone (`repair.rs`). A worker or a mover may have been first, so a listener leaves an end
+//    that is stored, and no steps are deleted.
 //
-// `cancel_in` does steps 2 and 3 in the program's transaction, and tells the listeners when the intention becomes visible (`transaction.rs`).
+// `cancel_in` does steps 2 and 3 in the program's transaction, and tells the listeners when the
+// intention becomes visible (`transaction.rs`).
 //
-// A purge removes a page of jobs with each call, and so does a selection of at least a tenth of its queue (`pages.rs`). The driver says
-// which jobs of the page it has removed, so a worker that takes one of them costs no lookups of the others.
+// A purge removes a page of jobs with each call, and so does a selection of at least a tenth of its
+// queue (`pages.rs`). The driver says which jobs of the page it has removed, so a worker that takes
+// one of them costs no lookups of the others.
 //
-// Cancelling a name or a batch is one write. Workers then end its jobs page by page (`control/review.rs`, `batch/end/cancel.rs`). A batch
-// finds them by their ids, which follow from its own (`batch/end/find.rs`).
+// Cancelling a name or a batch is one write. Workers then end its jobs page by page
+// (`control/review.rs`, `batch/end/cancel.rs`). A batch finds them by their ids, which follow from
+// its own (`batch/end/find.rs`).
 
 mod dead_letters;
 mod intention;
@@ -69,8 +76,8 @@ pub enum Cause {
     Purged,
     /// By a job with the option `replace`.
     Replaced,
-    /// A member of a batch that was never completed has left its work to a member of another one, or a mover has found the
-    /// job's unique key taken.
+    /// A member of a batch that was never completed has left its work to a member of another one,
+    /// or a mover has found the job's unique key taken.
     Duplicate,
     /// Their dead letters were deleted. They have had their outcomes before.
     Deleted,
@@ -158,10 +165,12 @@ pub(crate) struct Ends {
     /// When the jobs were last seen, by the clock of the caller.
     pub(crate) seen_at: u64,
     pub(crate) jobs: Vec<Ties>,
-    /// Whether the jobs are known to have ended for this cause. Otherwise it is only known that they are gone.
+    /// Whether the jobs are known to have ended for this cause. Otherwise it is only known that
+    /// they are gone.
     #[serde(skip)]
     pub(crate) is_certain: bool,
-    /// Whether the report comes from the caller that has removed the jobs. If it comes from a worker later, a mover may have taken them instead.
+    /// Whether the report comes from the caller that has removed the jobs. If it comes from a
+    /// worker later, a mover may have taken them instead.
     #[serde(skip)]
     pub(crate) is_fresh: bool,
 }
@@ -201,12 +210,14 @@ pub(crate) trait OnEnd: Sync {
     /// Returns whether this job needs a stored intention.
     fn wants(&self, queue: &Queue, job: &Ties) -> bool;
 
-    /// Returns whether jobs are removed although that intention cannot be stored, and whether it works without a state store.
+    /// Returns whether jobs are removed although that intention cannot be stored, and whether it
+    /// works without a state store.
     fn is_optional(&self) -> bool {
         false
     }
 
-    /// Called with all ended jobs, including those that this listener does not want. Must be safe to repeat, and must not overwrite an end that is already stored.
+    /// Called with all ended jobs, including those that this listener does not want. Must be safe
+    /// to repeat, and must not overwrite an end that is already stored.
     fn ended<'a>(&'a self, queue: &'a Queue, ends: &'a Ends) -> BoxFuture<'a, Result<()>>;
 }
 
@@ -253,13 +264,15 @@ impl Queue {
         intention.tell().await.map(|()| removals)
     }
 
-    /// Removes a job from its queue without telling the listeners, which learn of its end in another way.
+    /// Removes a job from its queue without telling the listeners, which learn of its end in
+    /// another way.
     pub(crate) async fn remove_copy(&self, name: &QueueName, id: JobId) -> Result<Removal> {
         let remove = self.driver_inspect()?.remove(name, id);
         self.within_deadline(REMOVE, remove).await
     }
 
-    /// Returns whether a job is live or a dead letter, in this queue or in one to which it has moved from there.
+    /// Returns whether a job is live or a dead letter, in this queue or in one to which it has
+    /// moved from there.
     pub(crate) async fn has_job(&self, name: &QueueName, job: JobId) -> Result<bool> {
         Ok(self.has_job_in(name, job).await? || self.moved_to(name, job).await?.is_some())
     }

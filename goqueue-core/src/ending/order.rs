@@ -1,4 +1,5 @@
-//! The order in which several jobs are removed, so that none of them starts or fails because another one was removed first.
+//! The order in which several jobs are removed, so that none of them starts or fails because
+//! another one was removed first.
 
 use crate::job::Envelope;
 
@@ -7,14 +8,16 @@ pub(crate) const STAGES: u8 = Stage::ReadyChild as u8 + 1;
 
 /// All jobs of one stage are removed before any of the next.
 ///
-/// A job with an ordering key or a group may block others, or be blocked. Blocked jobs count as ready. A job that is not ready may
-/// be a parent, whose children are cancelled with it. Children come last, since a parent fails if its child is removed first.
+/// A job with an ordering key or a group may block others, or be blocked. Blocked jobs count as
+/// ready. A job that is not ready may be a parent, whose children are cancelled with it. Children
+/// come last, since a parent fails if its child is removed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     Ready,
     Waiting,
     Blocking,
-    /// A blocking job that runs. Only the cancellation of a selection tells these apart, since it may work in several parts.
+    /// A blocking job that runs. Only the cancellation of a selection tells these apart, since it
+    /// may work in several parts.
     Running,
     WaitingChild,
     BlockedChild,

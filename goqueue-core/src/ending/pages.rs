@@ -1,4 +1,5 @@
-//! Ends the jobs of a queue page by page, with one removal for each page. That is much faster than workers can take them.
+//! Ends the jobs of a queue page by page, with one removal for each page. That is much faster than
+//! workers can take them.
 
 use super::{Cause, Ends, Intention, Stage, Ties, order::takes_turns, stage_of};
 use crate::{
@@ -8,15 +9,16 @@ use crate::{
     queue::Queue,
 };
 
-/// One call removes this many jobs, or a quarter of the chosen ones if that is more. Its caller can be interrupted between two calls,
-/// but each reads the queue from its start.
+/// One call removes this many jobs, or a quarter of the chosen ones if that is more. Its caller can
+/// be interrupted between two calls, but each reads the queue from its start.
 const PER_CALL: usize = 5_000;
 /// A pass is made if the queue has at most this many jobs for each chosen one.
 const SPARSEST: u64 = 10;
 /// Fewer jobs are not worth a pass.
 pub(crate) const FEW_JOBS: usize = 100;
 
-/// Returns the positions and the ties of the waiting jobs on a page that `is_meant` accepts. Its second argument says whether the job is due.
+/// Returns the positions and the ties of the waiting jobs on a page that `is_meant` accepts. Its
+/// second argument says whether the job is due.
 pub(super) fn choose(
     page: &[ExportedJob],
     mut is_meant: impl FnMut(&Ties, bool) -> bool,
@@ -37,11 +39,12 @@ pub(super) fn choose(
 }
 
 impl Queue {
-    /// Cancels some of `count` jobs of one stage (see `order.rs`) as a purge would, and returns their ids. Only does so if they are at least a tenth of
-    /// their queue, since a pass reads the other jobs too, and makes Redis drop its index of ids.
+    /// Cancels some of `count` jobs of one stage (see `order.rs`) as a purge would, and returns
+    /// their ids. Only does so if they are at least a tenth of their queue, since a pass reads the
+    /// other jobs too, and makes Redis drop its index of ids.
     ///
-    /// A pass removes the oldest jobs first, which could start a blocked job or fail a parent. So it leaves children, and jobs with an
-    /// ordering key or a group, to the caller.
+    /// A pass removes the oldest jobs first, which could start a blocked job or fail a parent. So
+    /// it leaves children, and jobs with an ordering key or a group, to the caller.
     pub(crate) async fn cancel_pages(
         &self,
         name: &QueueName,

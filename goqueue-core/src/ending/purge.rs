@@ -1,7 +1,8 @@
 //! Purges a queue page by page.
 //!
-//! The driver's own purge does not say which jobs it has removed, so no listener could be told. Only jobs that were read are removed.
-//! It goes through the queue again for each stage of `order.rs` in which it has seen a job.
+//! The driver's own purge does not say which jobs it has removed, so no listener could be told.
+//! Only jobs that were read are removed. It goes through the queue again for each stage of
+//! `order.rs` in which it has seen a job.
 
 use std::time::Duration;
 
@@ -44,7 +45,8 @@ pub(crate) async fn purge(
         return remove_all(queue, name, has_batches).await;
     }
 
-    // A backend that cannot list its jobs cannot tell an empty queue from one whose jobs are out of reach. Its counts can, although they lag.
+    // A backend that cannot list its jobs cannot tell an empty queue from one whose jobs are out of
+    // reach. Its counts can, although they lag.
     let inspect = queue.driver_inspect()?;
     let before = inspect.stats(name).await?;
     let purged = remove_all(queue, name, has_batches).await?;
@@ -73,7 +75,8 @@ pub(crate) async fn purge(
     })
 }
 
-/// Uses the driver's own purge only if `has_batches` is false, since a batch would wait forever for the members that it removes.
+/// Uses the driver's own purge only if `has_batches` is false, since a batch would wait forever for
+/// the members that it removes.
 async fn remove_all(
     queue: &Queue,
     name: &QueueName,
@@ -125,12 +128,14 @@ impl Purge<'_> {
         Intention::store(self.queue, Ends::new(self.name, Cause::Purged, jobs)).await
     }
 
-    /// Returns whether a job stays because this purge, or one beside it, may have released it, such as the callback of a purged batch.
+    /// Returns whether a job stays because this purge, or one beside it, may have released it, such
+    /// as the callback of a purged batch.
     fn is_released(&self, job: &Ties) -> bool {
         let is_dependent =
             (job.batch.as_ref()).is_some_and(|of| matches!(of.role, Role::Dependent(_)));
 
-        // A job of the millisecond in which the purge has started may be older, so it only stays if a removal has preceded it.
+        // A job of the millisecond in which the purge has started may be older, so it only stays if
+        // a removal has preceded it.
         let is_later =
             job.enqueued_at > self.started || self.recorded.is_some_and(|at| job.enqueued_at >= at);
 
@@ -161,7 +166,8 @@ impl Purge<'_> {
         }
     }
 
-    /// Removes the jobs that one pass finds. Returns whether it may have missed some. Ends although producers continue.
+    /// Removes the jobs that one pass finds. Returns whether it may have missed some. Ends although
+    /// producers continue.
     async fn pass(&mut self, transfer: &dyn Transfer) -> Result<bool> {
         let Some(mut export) = transfer.export(self.name).await? else {
             return Ok(false);
@@ -192,7 +198,8 @@ impl Purge<'_> {
         Ok(has_older)
     }
 
-    /// Removes the waiting jobs that a listing finds, with a call for each. Returns whether it has removed any.
+    /// Removes the waiting jobs that a listing finds, with a call for each. Returns whether it has
+    /// removed any.
     async fn one_by_one(&mut self) -> Result<bool> {
         let before = self.purged;
         let inspect = self.queue.driver_inspect()?;
@@ -233,7 +240,8 @@ impl Purge<'_> {
         intention.tell().await
     }
 
-    /// Purges by reserving and acknowledging jobs, for a backend that shows jobs only to the caller that reserves them.
+    /// Purges by reserving and acknowledging jobs, for a backend that shows jobs only to the caller
+    /// that reserves them.
     async fn by_reserving(&mut self, ready: u64) -> Result<()> {
         let mut with_members = Vec::new();
         let mut kept = Vec::new();
@@ -288,7 +296,8 @@ impl Purge<'_> {
             with_members.push(intention);
         }
 
-        // Batches learn of their purged members only now, so that their callbacks are not purged as well.
+        // Batches learn of their purged members only now, so that their callbacks are not purged as
+        // well.
         for intention in with_members {
             intention.tell().await?;
         }

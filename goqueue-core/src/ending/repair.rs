@@ -21,7 +21,8 @@ const HOLD: Duration = Duration::from_secs(15);
 const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 const PAGE: usize = 8;
 
-/// Finishes the intentions that are due and that no other worker holds. Returns the time until the next one is due.
+/// Finishes the intentions that are due and that no other worker holds. Returns the time until the
+/// next one is due.
 pub(crate) async fn finish_due(queue: &Queue) -> Result<Option<Duration>> {
     let Some(store) = queue.optional_store() else {
         return Ok(None);
@@ -58,7 +59,8 @@ pub(crate) async fn finish_earlier(queue: &Queue, job: JobId) -> Result<()> {
     };
 
     for (key, record) in store.list(KIND, page).await?.items {
-        // An intention with several jobs is skipped, since its caller may still be removing the others.
+        // An intention with several jobs is skipped, since its caller may still be removing the
+        // others.
         if key.id.starts_with(&prefix)
             && let Some(ends) = Versioned::<Ends>::decode_or_warn(&key, &record)
             && ends.value.jobs.len() == 1

@@ -1,10 +1,10 @@
 //! Debouncing: a new job takes the unique key of an earlier one.
 //!
-//! The earlier job is only removed after the new one is stored, so a crash at any point loses neither. Both have the
-//! same ordering key: if the earlier one is running, the new one follows it.
+//! The earlier job is only removed after the new one is stored, so a crash at any point loses
+//! neither. Both have the same ordering key: if the earlier one is running, the new one follows it.
 //!
-//! Concurrent calls have no order. So a caller that is overtaken by another one does not try again: its job counts as
-//! replaced by that one, without ever being stored.
+//! Concurrent calls have no order. So a caller that is overtaken by another one does not try again:
+//! its job counts as replaced by that one, without ever being stored.
 
 use std::slice;
 
@@ -21,7 +21,8 @@ use crate::{
     queue::{Enqueued, Prepared, Queue, answer},
 };
 
-/// Returns the key of the intention that says that a running job was replaced. It stays for as long as that job does.
+/// Returns the key of the intention that says that a running job was replaced. It stays for as long
+/// as that job does.
 fn replaced_key(job: JobId) -> RecordKey {
     intention::key(job, "replaced")
 }
@@ -61,7 +62,8 @@ async fn store(queue: &Queue, job: &NewJob, replaced: &mut Replaced) -> Result<E
                     }
                 }
 
-                // The intention is stored before the key is freed, since nothing else would lead a repeated call to the holder.
+                // The intention is stored before the key is freed, since nothing else would lead a
+                // repeated call to the holder.
                 let intention = intend(queue, &job.queue, found).await;
                 routing.free_key(&job.queue, &unique.key, holder).await?;
                 replaced.holders.push((holder, intention));
@@ -85,19 +87,22 @@ async fn intend(queue: &Queue, name: &QueueName, job: Option<Ties>) -> Intention
 fn overtaken(job: &NewJob, other: &Envelope, now: u64) -> Option<Envelope> {
     let own = Envelope::decode(&job.body).ok()?;
 
-    // Concurrent calls take about equally long. A job from before that is a dead letter that was retried, or one that was moved.
+    // Concurrent calls take about equally long. A job from before that is a dead letter that was
+    // retried, or one that was moved.
     let taken = now.saturating_sub(own.enqueued_at);
     let is_concurrent = own.enqueued_at <= other.enqueued_at.saturating_add(taken);
     (other.is_debounced && is_concurrent).then_some(own)
 }
 
 impl Intention {
-    /// Ends the job, whose successor is stored. Returns whether it is running, and is left to its worker.
+    /// Ends the job, whose successor is stored. Returns whether it is running, and is left to its
+    /// worker.
     async fn replace(mut self) -> Result<bool> {
         let ends = self.ends.clone();
         let is_running = self.remove().await? == [Removal::Running];
 
-        // Marks a running job as replaced. A job that was enqueued without `replace` gets no mark, and is retried if it fails.
+        // Marks a running job as replaced. A job that was enqueued without `replace` gets no mark,
+        // and is retried if it fails.
         if let Some(job) = ends.jobs.first().and_then(|ties| ties.job.as_ref())
             && let Some(store) = self
                 .queue
@@ -112,7 +117,8 @@ impl Intention {
         self.tell().await.map(|()| is_running)
     }
 
-    /// Continues for a caller that has failed, or has found the job running. Returns whether the record is still needed.
+    /// Continues for a caller that has failed, or has found the job running. Returns whether the
+    /// record is still needed.
     pub(super) async fn resume_replacing(&mut self) -> Result<bool> {
         let queue = &self.queue;
         let name = &self.ends.queue;
@@ -169,7 +175,8 @@ impl Queue {
         Ok(stored)
     }
 
-    /// Returns whether a later job has taken the unique key of this one, even if that job is gone by now.
+    /// Returns whether a later job has taken the unique key of this one, even if that job is gone
+    /// by now.
     pub(crate) async fn is_replaced(&self, job: &Envelope) -> Result<bool> {
         if !job.is_debounced {
             return Ok(false);
@@ -182,8 +189,8 @@ impl Queue {
         }
     }
 
-    /// Returns whether a waiting job was replaced, and may block the new one. With an ordering key of its own, it does even
-    /// if it was enqueued without `replace`.
+    /// Returns whether a waiting job was replaced, and may block the new one. With an ordering key
+    /// of its own, it does even if it was enqueued without `replace`.
     pub(crate) async fn blocks_replacement(&self, job: &Envelope) -> Result<bool> {
         if job.is_debounced || job.ordering_key.is_none() {
             return self.is_replaced(job).await;
@@ -202,7 +209,8 @@ impl Queue {
             || new.is_some_and(|new| Envelope::decode(&new.body).is_ok_and(|new| new.is_debounced)))
     }
 
-    /// Returns whether a job that can be replaced no longer has its unique key, even if no other job has it.
+    /// Returns whether a job that can be replaced no longer has its unique key, even if no other
+    /// job has it.
     pub(crate) async fn has_lost_key(&self, job: &Envelope) -> Result<bool> {
         let can_tell = self.driver().routing_for(Feature::Replace).is_some();
         Ok(job.is_debounced && can_tell && self.key_holder(job).await? != Some(job.id))

@@ -1,7 +1,8 @@
 //! Ends a job in the program's own transaction.
 //!
 //! The transaction removes the job and stores the intention. This process tells the listeners when
-//! it notices the commit. If the process exits first, a worker tells them. `mod.rs` explains intentions and listeners.
+//! it notices the commit. If the process exits first, a worker tells them. `mod.rs` explains
+//! intentions and listeners.
 
 use std::time::Duration;
 

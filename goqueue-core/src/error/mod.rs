@@ -1,7 +1,7 @@
 //! The errors of calls to goqueue, such as connecting and enqueueing.
 //!
-//! [`Error::is_transient`] tells whether the same call may succeed later. Handlers return another type,
-//! [`JobError`](crate::JobError).
+//! [`Error::is_transient`] tells whether the same call may succeed later. Handlers return another
+//! type, [`JobError`](crate::JobError).
 //!
 //! ```
 //! # use goqueue_core::{Error, Job, Queue};
@@ -253,8 +253,8 @@ pub enum Error {
 
     /// The backend or the connection to it failed.
     ///
-    /// The message includes the error of the client library. So the method `source` does not return that error, which
-    /// would make reports print it again. Use the field to downcast it.
+    /// The message includes the error of the client library. So the method `source` does not return
+    /// that error, which would make reports print it again. Use the field to downcast it.
     #[error("driver `{driver}` failed to {operation}: {}", describe(&**r#source))]
     Backend {
         /// The driver's name.
@@ -322,7 +322,8 @@ pub enum Error {
     #[error("cannot retry job {0}: its batch or workflow is cancelled")]
     CancelledBatch(crate::job::JobId),
 
-    /// The dead letter was not requeued, and stays, since a worker would drop the job without running it.
+    /// The dead letter was not requeued, and stays, since a worker would drop the job without
+    /// running it.
     #[error("cannot retry job {0}: its deadline has passed; enqueue a new job instead")]
     Expired(JobId),
 }

@@ -17,7 +17,8 @@ pub enum BatchState {
     Running,
     /// All jobs have succeeded.
     Succeeded,
-    /// All jobs have ended, but not all have succeeded. It continues if a dead letter is retried and succeeds.
+    /// All jobs have ended, but not all have succeeded. It continues if a dead letter is retried
+    /// and succeeds.
     Failed,
     /// It was cancelled as a whole.
     Cancelled,
@@ -89,12 +90,14 @@ pub struct BatchStatus {
     pub pending: u64,
     /// The same as `pending` if the deadline has passed, and 0 otherwise.
     pub missing: u64,
-    /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was killed. The counts lack the jobs that are not stored.
+    /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was
+    /// killed. The counts lack the jobs that are not stored.
     pub is_incomplete: bool,
-    /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique key. The jobs also count
-    /// as `cancelled`.
+    /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique
+    /// key. The jobs also count as `cancelled`.
     pub duplicates: u64,
-    /// The jobs that a workflow's handlers have added with `cx.batch()`. They are in none of the other counts.
+    /// The jobs that a workflow's handlers have added with `cx.batch()`. They are in none of the
+    /// other counts.
     pub fan_out: FanOut,
     /// When it was created, in milliseconds since the Unix epoch.
     pub created_at: u64,

@@ -7,8 +7,8 @@ use serde::{
     de::{Error, Visitor},
 };
 
-/// Parses a duration with its units, such as `30s` or `1h 30m`. Units may be in capitals, except that `M` means months.
-/// Returns `None` for anything else, also for the ambiguous `1H30M`.
+/// Parses a duration with its units, such as `30s` or `1h 30m`. Units may be in capitals, except
+/// that `M` means months. Returns `None` for anything else, also for the ambiguous `1H30M`.
 #[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     match humantime::parse_duration(text) {

@@ -44,7 +44,8 @@ pub struct Envelope {
     pub name: String,
     /// The queue it was enqueued or moved to.
     pub queue: QueueName,
-    /// The payload, as serialized by the producer. If it [is encoded](Self::is_encoded), a string with the encoded form.
+    /// The payload, as serialized by the producer. If it [is encoded](Self::is_encoded), a string
+    /// with the encoded form.
     pub payload: Box<RawValue>,
     /// The headers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -80,8 +81,8 @@ pub struct Envelope {
         with = "crate::retry::millis_opt"
     )]
     pub unique_for: Option<Duration>,
-    /// What a worker has to understand to run the job, one word per feature. A worker that does not know a
-    /// word leaves the job to others.
+    /// What a worker has to understand to run the job, one word per feature. A worker that does not
+    /// know a word leaves the job to others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub requires: Vec<String>,
     /// How long to keep the outcome of the job.
@@ -291,7 +292,8 @@ impl Envelope {
             return Err(EnvelopeError::Version(envelope.v));
         }
 
-        // Changing the priority of a stored job only rewrites its route, so the route takes precedence.
+        // Changing the priority of a stored job only rewrites its route, so the route takes
+        // precedence.
         envelope.priority = Route::priority_in(bytes).unwrap_or(envelope.priority);
         Ok(envelope)
     }
@@ -338,8 +340,8 @@ impl Remains {
         }
     }
 
-    /// Returns what a worker needs for this job, if a newer version has written it. A newer feature may have changed the
-    /// form of a field.
+    /// Returns what a worker needs for this job, if a newer version has written it. A newer feature
+    /// may have changed the form of a field.
     pub(crate) fn newer_requirement(&self) -> Option<String> {
         match self.v {
             Some(v) if v > ENVELOPE_VERSION => Some(format!("envelope version {v}")),

@@ -27,8 +27,9 @@ pub type JobResult = Result<(), JobError>;
 /// | [`discard(reason)`](JobError::discard) | acknowledged and logged |
 ///
 /// `JobError` does not implement [`std::error::Error`], so that `?` can convert all errors,
-/// including `anyhow::Error` and plain strings. With the features `anyhow` and `eyre`, `?` also converts a `JobError` into their
-/// errors, and it keeps its kind under any context. For other types, use [`into_boxed`](JobError::into_boxed).
+/// including `anyhow::Error` and plain strings. With the features `anyhow` and `eyre`, `?` also
+/// converts a `JobError` into their errors, and it keeps its kind under any context. For other
+/// types, use [`into_boxed`](JobError::into_boxed).
 ///
 /// ```
 /// use goqueue_core::{JobError, JobResult};
@@ -154,11 +155,13 @@ impl JobError {
         &self.message
     }
 
-    /// Returns the original error, or the first of its sources, that is a `T`. An error that a [step](crate::JobContext::step) has returned in an earlier
-    /// run has only its kind and its text. Then this logs a warning.
+    /// Returns the original error, or the first of its sources, that is a `T`. An error that a
+    /// [step](crate::JobContext::step) has returned in an earlier run has only its kind and its
+    /// text. Then this logs a warning.
     ///
-    /// It also finds the causes of an `anyhow` or `eyre` error. But if `Handler::handle` uses `?` on such an error without a
-    /// context, the type of the outermost error is lost. A function that returns the error itself keeps it.
+    /// It also finds the causes of an `anyhow` or `eyre` error. But if `Handler::handle` uses `?`
+    /// on such an error without a context, the type of the outermost error is lost. A function that
+    /// returns the error itself keeps it.
     #[must_use]
     pub fn downcast_ref<T: std::error::Error + 'static>(&self) -> Option<&T> {
         if self.source_as::<Restored>().is_some() {
@@ -179,8 +182,8 @@ impl JobError {
         self.source.as_deref().map(|source| source as _)
     }
 
-    /// Converts the error into a boxed error, for tower layers and other types of errors. `JobError::from` restores its kind, even
-    /// if other errors wrap it as their source.
+    /// Converts the error into a boxed error, for tower layers and other types of errors.
+    /// `JobError::from` restores its kind, even if other errors wrap it as their source.
     #[must_use]
     pub fn into_boxed(self) -> BoxError {
         Box::new(Carrier::new(self))

@@ -1,6 +1,7 @@
 //! Carries the kind of a [`JobError`] through other types of errors.
 //!
-//! A box, `anyhow` and `eyre` may hide the type of the error that they hold, but they pass on its sources. So the kind travels as a source.
+//! A box, `anyhow` and `eyre` may hide the type of the error that they hold, but they pass on its
+//! sources. So the kind travels as a source.
 
 use std::{error::Error, fmt};
 

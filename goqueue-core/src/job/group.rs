@@ -14,22 +14,24 @@ pub const MAX_GROUP_CONCURRENCY: u32 = 1_000;
 
 /// The group of a job, such as its tenant. The groups of a queue take turns.
 ///
-/// A key has up to 256 bytes, and is shared by all job types of the queue. Give all jobs of a group the same
-/// limits.
+/// A key has up to 256 bytes, and is shared by all job types of the queue. Give all jobs of a group
+/// the same limits.
 ///
-/// A job that is delayed, snoozed or waits for a retry does not count towards the concurrency. One whose
-/// worker was lost does, and so does one that waits for the rate or a hold.
+/// A job that is delayed, snoozed or waits for a retry does not count towards the concurrency. One
+/// whose worker was lost does, and so does one that waits for the rate or a hold.
 ///
-/// The window of a rate is 1 ms to 7 days, and retries count. A job that is too early for the rate is
-/// scheduled, and spends no attempt. Its time is at most ten minutes away, or one window if that is longer,
-/// and stays even if jobs before it are cancelled. The worker checks the rate before the middleware, with
-/// three calls to the state store. If the job then does not reach its handler, three more calls undo that.
+/// The window of a rate is 1 ms to 7 days, and retries count. A job that is too early for the rate
+/// is scheduled, and spends no attempt. Its time is at most ten minutes away, or one window if that
+/// is longer, and stays even if jobs before it are cancelled. The worker checks the rate before the
+/// middleware, with three calls to the state store. If the job then does not reach its handler,
+/// three more calls undo that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Group {
     /// Identifies the group within its queue.
     pub key: String,
-    /// The maximum number of its jobs that are ready or running. `None` means [`DEFAULT_GROUP_CONCURRENCY`].
+    /// The maximum number of its jobs that are ready or running. `None` means
+    /// [`DEFAULT_GROUP_CONCURRENCY`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<u32>,
     /// The maximum number of starts in a time, such as `10/s`.

@@ -47,7 +47,8 @@ impl JoinedName {
     }
 }
 
-/// Notes that this process enqueues or runs a job type. Logs an error, once, if another instance of a generic type has its name.
+/// Notes that this process enqueues or runs a job type. Logs an error, once, if another instance of
+/// a generic type has its name.
 pub(crate) fn note_instance<J: Job>() {
     /// The first type of each name; `None` after it was logged.
     static FIRST: Mutex<BTreeMap<&str, Option<(TypeId, &str)>>> = Mutex::new(BTreeMap::new());

@@ -6,7 +6,8 @@ use serde::{
 };
 use serde_json::value::{RawValue, to_raw_value};
 
-/// Serializes a value as JSON. NaN and infinity are an error that names the field; serde_json alone writes `null`.
+/// Serializes a value as JSON. NaN and infinity are an error that names the field; serde_json alone
+/// writes `null`.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValue>> {
     let json = to_raw_value(value)?;
 
@@ -21,7 +22,8 @@ pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValu
     Ok(json)
 }
 
-/// A serializer that writes nothing, and fails at the first number that is not finite. Counts the elements of a list.
+/// A serializer that writes nothing, and fails at the first number that is not finite. Counts the
+/// elements of a list.
 struct Finite(usize);
 
 #[derive(Debug, thiserror::Error)]
@@ -50,8 +52,8 @@ macro_rules! accept {
     )*};
 }
 
-/// Checks a part of a value. `step` returns its part of the path, and is only called after a failure.
-/// (`serde_path_to_error` loses the path inside a newtype variant.)
+/// Checks a part of a value. `step` returns its part of the path, and is only called after a
+/// failure. (`serde_path_to_error` loses the path inside a newtype variant.)
 fn check<T: Serialize + ?Sized>(value: &T, step: impl FnOnce() -> String) -> Checked {
     value.serialize(Finite(0)).map_err(|found| match found {
         Found::Number(number, path) => Found::Number(number, step() + &path),

@@ -52,7 +52,8 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    /// Returns whether the job was stored before its push: in a record, or inside the job that creates the batch.
+    /// Returns whether the job was stored before its push: in a record, or inside the job that
+    /// creates the batch.
     pub(crate) fn has_waited(&self) -> bool {
         match self.role {
             Role::Dependent(_) => true,

@@ -1,7 +1,7 @@
 //! Job types, their handlers, and the results that a handler can return.
 //!
-//! A [`Job`] is a serializable type with a name, usually from `#[derive(Job)]`. Its [`Handler`] does the work. An error
-//! leads to a retry, unless a [`JobError`] asks for something else.
+//! A [`Job`] is a serializable type with a name, usually from `#[derive(Job)]`. Its [`Handler`]
+//! does the work. An error leads to a retry, unless a [`JobError`] asks for something else.
 //!
 //! ```
 //! # use goqueue_core::{Handler, Job, JobContext, JobError, JobResult};
@@ -24,7 +24,8 @@
 //! }
 //! ```
 //!
-//! Guide: `docs/src/getting-started.md`. `docs/src/envelope.md` describes the [`Envelope`], the stored form of a job.
+//! Guide: `docs/src/getting-started.md`. `docs/src/envelope.md` describes the [`Envelope`], the
+//! stored form of a job.
 
 pub(crate) mod aliases;
 pub(crate) mod batch_status;
@@ -142,14 +143,16 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
         Self::NAME
     }
 
-    /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its jobs.
+    /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its
+    /// jobs.
     fn schedule() -> Option<Declared> {
         None
     }
 
-    /// Returns the options of this job. Keys may depend on the payload. Workers also take attempts, timeout and retry
-    /// policy from here, unless the call that enqueued the job has set them, or they depend on a field that is not
-    /// stored. To tell that, enqueueing deserializes the job once if a handwritten method sets one of them.
+    /// Returns the options of this job. Keys may depend on the payload. Workers also take attempts,
+    /// timeout and retry policy from here, unless the call that enqueued the job has set them, or
+    /// they depend on a field that is not stored. To tell that, enqueueing deserializes the job
+    /// once if a handwritten method sets one of them.
     fn options(&self) -> JobOptions {
         JobOptions::default()
     }
@@ -163,8 +166,8 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
         None
     }
 
-    /// Returns the attempts, the timeout and the retry policy that this type has for a stored payload. The derive macro
-    /// knows them without deserializing it.
+    /// Returns the attempts, the timeout and the retry policy that this type has for a stored
+    /// payload. The derive macro knows them without deserializing it.
     #[doc(hidden)]
     fn options_of_payload(json: &str) -> JobOptions {
         let job = from_payload::<Self>(json);

@@ -76,8 +76,8 @@ impl JobOptions {
 
     /// Overrides these options with those set in `over`.
     pub(crate) fn overridden_by(mut self, over: JobOptions) -> JobOptions {
-        // Attempts in the call's policy override those of the type. Otherwise the type's attempts stay, even if they are part of
-        // the policy that the call replaces.
+        // Attempts in the call's policy override those of the type. Otherwise the type's attempts
+        // stay, even if they are part of the policy that the call replaces.
         let max_attempts = match over.retry {
             Some(policy) if policy.attempts().is_some() => over.max_attempts,
             Some(_) => over.max_attempts.or(self.attempts()),
@@ -179,7 +179,8 @@ impl Envelope {
         (part(true), part(false))
     }
 
-    /// Returns the options for running the job. Options from the call win. The others come from the job's type as the worker has it, or from the envelope if the worker lacks the type.
+    /// Returns the options for running the job. Options from the call win. The others come from the
+    /// job's type as the worker has it, or from the envelope if the worker lacks the type.
     pub(crate) fn options_of_runs(&self, of_type: Option<JobOptions>) -> RunOptions {
         let outdated = of_type.as_ref().map(|_| self.from_type).unwrap_or_default();
         let of_type = of_type.unwrap_or_default();

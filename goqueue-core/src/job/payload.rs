@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde::de::DeserializeOwned;
 use serde_json::{Error, Value};
 
-/// Deserializes a payload as a worker does. Unlike with `serde_json::from_str`, a struct or a variant
-/// may have got its first field since the job was stored, or lost its last.
+/// Deserializes a payload as a worker does. Unlike with `serde_json::from_str`, a struct or a
+/// variant may have got its first field since the job was stored, or lost its last.
 ///
 /// # Errors
 /// The error for the payload as it is stored.

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 
-/// The priority of a job within its queue. While all three have ready jobs, they are served 16 : 4 : 1.
+/// The priority of a job within its queue. While all three have ready jobs, they are served 16 : 4
+/// : 1.
 ///
 /// A job keeps its priority when it is delayed, retried, recovered, requeued or moved.
 ///
-/// During a backlog, workers ask up to ten times a second which priorities have jobs. Until they notice a new one,
-/// they may take low jobs before normal ones on an SQL backend.
+/// During a backlog, workers ask up to ten times a second which priorities have jobs. Until they
+/// notice a new one, they may take low jobs before normal ones on an SQL backend.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -54,8 +55,8 @@ impl Priority {
         )
     }
 
-    /// Returns 0 for normal, 1 for low and 2 for high. Drivers that sort jobs by time move ready ones this many steps
-    /// into the past, which gives each priority a range of its own.
+    /// Returns 0 for normal, 1 for low and 2 for high. Drivers that sort jobs by time move ready
+    /// ones this many steps into the past, which gives each priority a range of its own.
     #[must_use]
     pub fn steps(self) -> u8 {
         match self {

@@ -1,4 +1,5 @@
-//! The job names and keys that goqueue makes for itself. The HTTP API, the dashboard and the command refuse them as input.
+//! The job names and keys that goqueue makes for itself. The HTTP API, the dashboard and the
+//! command refuse them as input.
 
 use super::{JobId, hash_key};
 use crate::error::{Error, Result};
@@ -7,7 +8,8 @@ use crate::error::{Error, Result};
 pub(crate) const BATCH_START: &str = "goqueue.batch.start";
 /// Begins the unique key by which a moved job is recognized.
 pub(crate) const MOVED: &str = "goqueue.moved:";
-/// Begins the ordering key that a job with `replace` or `unique_until_started` gets if it has none of its own.
+/// Begins the ordering key that a job with `replace` or `unique_until_started` gets if it has none
+/// of its own.
 pub(crate) const REPLACE: &str = "goqueue.replace:";
 /// Begins the unique key of a job whose request had an `Idempotency-Key`.
 pub const IDEMPOTENT: &str = "goqueue.idempotent:";
@@ -51,7 +53,8 @@ pub fn check_job(name: &str, unique_key: Option<&str>, ordering_key: Option<&str
     Ok(())
 }
 
-/// Checks the key of a signal. Applications have keys such as `callback:order-7`, so the prefix alone is not reserved.
+/// Checks the key of a signal. Applications have keys such as `callback:order-7`, so the prefix
+/// alone is not reserved.
 ///
 /// # Errors
 /// [`Error::Invalid`] if it is reserved.

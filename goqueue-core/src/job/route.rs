@@ -8,8 +8,8 @@ const START: &str = r#"{"route":""#;
 
 /// The priority and the group of a job, as a driver needs them.
 ///
-/// The body of a job with either begins with the field `route`. Its parts have fixed positions, so that scripts and SQL
-/// need no JSON parser, and it stays with the job wherever the body goes.
+/// The body of a job with either begins with the field `route`. Its parts have fixed positions, so
+/// that scripts and SQL need no JSON parser, and it stays with the job wherever the body goes.
 ///
 /// | bytes | content |
 /// | --- | --- |
@@ -64,7 +64,8 @@ impl fmt::Display for GroupId {
 }
 
 impl Route {
-    /// Reads the route from the beginning of a body. Any other bytes have normal priority and no group.
+    /// Reads the route from the beginning of a body. Any other bytes have normal priority and no
+    /// group.
     #[must_use]
     #[inline]
     pub fn of(body: &[u8]) -> Self {
@@ -78,14 +79,16 @@ impl Route {
         *self == Self::default()
     }
 
-    /// Returns the body with a higher priority in its route, which takes precedence over the priority in the rest of the envelope. Returns `None` if
-    /// the priority is not higher, or the body is not a JSON object.
+    /// Returns the body with a higher priority in its route, which takes precedence over the
+    /// priority in the rest of the envelope. Returns `None` if the priority is not higher, or the
+    /// body is not a JSON object.
     #[must_use]
     pub fn raised(body: &[u8], to: Priority) -> Option<Vec<u8>> {
         Self::with_priority(body, to).filter(|_| to.is_above(Self::of(body).priority))
     }
 
-    /// Returns the body with another priority in its route. Returns `None` if it has that priority already, or is not a JSON object.
+    /// Returns the body with another priority in its route. Returns `None` if it has that priority
+    /// already, or is not a JSON object.
     #[must_use]
     pub fn with_priority(body: &[u8], to: Priority) -> Option<Vec<u8>> {
         if to == Self::of(body).priority || !body.starts_with(b"{\"") {

@@ -18,8 +18,9 @@ pub enum JobStatus {
     Done,
     /// The handler discarded the job for this reason. Only known of tracked jobs.
     Discarded(String),
-    /// Cancelled. Only known of tracked jobs, and of jobs of a cancelled batch that are still in their queue. Also a job
-    /// that was dropped as a duplicate after its caller had got its id, and a job that its workflow skips, while the workflow is kept.
+    /// Cancelled. Only known of tracked jobs, and of jobs of a cancelled batch that are still in
+    /// their queue. Also a job that was dropped as a duplicate after its caller had got its id, and
+    /// a job that its workflow skips, while the workflow is kept.
     Cancelled,
     /// A dead letter.
     Dead {
@@ -28,8 +29,8 @@ pub enum JobStatus {
         /// The last error.
         error: String,
     },
-    /// There is no such job: it has ended and was not tracked, its outcome is no longer kept, or it never
-    /// existed.
+    /// There is no such job: it has ended and was not tracked, its outcome is no longer kept, or it
+    /// never existed.
     Gone,
     /// The backend cannot look up jobs, and there is no outcome yet. Only on SQS.
     Unknown,

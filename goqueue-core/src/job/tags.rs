@@ -45,7 +45,8 @@ pub(crate) fn checked_tags(mut tags: Vec<String>) -> Result<Vec<String>> {
 }
 
 impl Envelope {
-    /// Returns this job with the tags of its parent before its own, or `None` if it has all of them.
+    /// Returns this job with the tags of its parent before its own, or `None` if it has all of
+    /// them.
     pub(crate) fn inheriting(&self, inherited: &[String]) -> Option<Self> {
         inherited.iter().find(|tag| !self.tags.contains(tag))?;
 

@@ -9,7 +9,8 @@ use sha2::{Digest, Sha256};
 
 use super::{Job, MAX_JOB_NAME, MAX_KEY};
 
-/// Returns the unique key for `unique_by`. No job name contains `#`, so the keys of two types differ.
+/// Returns the unique key for `unique_by`. No job name contains `#`, so the keys of two types
+/// differ.
 #[doc(hidden)]
 #[must_use]
 pub fn key_of_type(name: &str, value: &str) -> String {
@@ -28,7 +29,8 @@ pub fn key_of_payload(job: &impl Job) -> String {
     key_of_type(job.name_of_variant(), &hashed(&with_sorted_keys(&json)))
 }
 
-/// Sorts the keys of all objects in a JSON text. Unlike a `Value`, this keeps integers of 128 bits exact.
+/// Sorts the keys of all objects in a JSON text. Unlike a `Value`, this keeps integers of 128 bits
+/// exact.
 fn with_sorted_keys(json: &str) -> String {
     if json.starts_with('{')
         && let Ok(object) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
@@ -59,8 +61,8 @@ pub(crate) fn shorten_key(key: &mut String) {
     }
 }
 
-/// Returns the hash in a key. It is stored, and must never change. Values may come from outside, and a collision would drop a
-/// job, so the hash is a cryptographic one.
+/// Returns the hash in a key. It is stored, and must never change. Values may come from outside,
+/// and a collision would drop a job, so the hash is a cryptographic one.
 fn hashed(text: &str) -> String {
     format!("~{}", URL_SAFE_NO_PAD.encode(Sha256::digest(text)))
 }

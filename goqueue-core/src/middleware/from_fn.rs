@@ -33,12 +33,15 @@ use crate::{
 /// let layer = from_fn(log_slow);
 /// ```
 ///
-/// The function's result becomes the job's result, so a layer that turns an error into `Ok(())` loses the job. To drop a
-/// job on purpose, return [`JobError::discard`], which is logged. Also follow these rules:
+/// The function's result becomes the job's result, so a layer that turns an error into `Ok(())`
+/// loses the job. To drop a job on purpose, return [`JobError::discard`], which is logged. Also
+/// follow these rules:
 ///
 /// - Do not block the thread or hold a lock across [`Next::run`], or the other jobs have to wait.
-/// - To wait for long, return [`JobError::snooze`], so that the worker can run another job meanwhile.
-/// - Do not move [`Next::run`] into a task of its own. That task would outlive the job's timeout and lease.
+/// - To wait for long, return [`JobError::snooze`], so that the worker can run another job
+///   meanwhile.
+/// - Do not move [`Next::run`] into a task of its own. That task would outlive the job's timeout
+///   and lease.
 /// - Clean up in `Drop`, because a run that times out or is cancelled stops at an `.await`.
 /// - Log ids and names. Payloads and headers often contain secrets.
 pub fn from_fn<F, Fut>(function: F) -> FromFnLayer<F>

@@ -16,7 +16,8 @@ use crate::{error::BoxError, job::JobError};
 pub(super) type Answer = Result<(), BoxError>;
 pub(super) type Call = BoxFuture<'static, Answer>;
 
-/// A shared service that need not be `Clone`. The consumer of the log uses it too; not part of the public API.
+/// A shared service that need not be `Clone`. The consumer of the log uses it too; not part of the
+/// public API.
 pub struct Layered<R> {
     service: Mutex<BoxService<R, (), BoxError>>,
     waiters: Arc<Waiters>,

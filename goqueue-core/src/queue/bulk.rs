@@ -39,8 +39,8 @@ pub struct EnqueueAll {
 setters!(EnqueueAll);
 
 impl Queue {
-    /// Enqueues any number of jobs of one name, as [`enqueue_raw`](Self::enqueue_raw) does for one. See
-    /// [`EnqueueAll`] for the result.
+    /// Enqueues any number of jobs of one name, as [`enqueue_raw`](Self::enqueue_raw) does for one.
+    /// See [`EnqueueAll`] for the result.
     #[must_use = "the jobs are enqueued when this is awaited"]
     pub fn enqueue_all_raw(
         &self,

@@ -9,10 +9,13 @@ use crate::{
 };
 
 impl Queue {
-    /// Returns a handle to the same backend with an additional [codec](crate::codec). It encodes the values that this handle and
-    /// its clones store, and those of the jobs of a worker that is built with it. Existing handles are not affected.
+    /// Returns a handle to the same backend with an additional [codec](crate::codec). It encodes
+    /// the values that this handle and its clones store, and those of the jobs of a worker that is
+    /// built with it. Existing handles are not affected.
     ///
-    /// Codecs encode in the order in which they were added, but encrypting codecs come last. If there are several encrypting codecs, such as the keys of `[encryption]`, only the last one encrypts. All of them decode.
+    /// Codecs encode in the order in which they were added, but encrypting codecs come last. If
+    /// there are several encrypting codecs, such as the keys of `[encryption]`, only the last one
+    /// encrypts. All of them decode.
     #[must_use]
     pub fn with_codec(&self, codec: impl PayloadCodec) -> Self {
         self.changed(|inner| inner.codecs = inner.codecs.with(&Codecs::of(codec)))

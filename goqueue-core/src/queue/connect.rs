@@ -15,8 +15,9 @@ impl Queue {
     /// set, it uses memory and logs a warning.
     ///
     /// # Errors
-    /// [`Error::UnknownDriver`](crate::Error::UnknownDriver) or [`Error::DriverNotCompiled`](crate::Error::DriverNotCompiled) if there
-    /// is no driver for the scheme, or the error of the driver.
+    /// [`Error::UnknownDriver`](crate::Error::UnknownDriver) or
+    /// [`Error::DriverNotCompiled`](crate::Error::DriverNotCompiled) if there is no driver for the
+    /// scheme, or the error of the driver.
     pub async fn connect(config: &Config) -> Result<Self> {
         let driver = config.driver.connect(config).await?;
         config.warn_of_missing_driver();
@@ -25,8 +26,9 @@ impl Queue {
         Ok(Self::with_setup(driver, &setup))
     }
 
-    /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*` variables, and logs one warning
-    /// if they have a setting. To apply them, pass `Config::load()?.with_driver(url)` to [`connect`](Queue::connect).
+    /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*`
+    /// variables, and logs one warning if they have a setting. To apply them, pass
+    /// `Config::load()?.with_driver(url)` to [`connect`](Queue::connect).
     ///
     /// # Errors
     /// As for [`connect`](Queue::connect).
@@ -38,8 +40,9 @@ impl Queue {
 
     /// Creates a queue with any driver, including custom ones.
     ///
-    /// The queue has the [`Config`] with which the driver was connected, as with `PostgresDriver::with_pool(pool, &config)`. If the
-    /// driver has [kept](keep_config) none, it has the default settings.
+    /// The queue has the [`Config`] with which the driver was connected, as with
+    /// `PostgresDriver::with_pool(pool, &config)`. If the driver has [kept](keep_config) none, it
+    /// has the default settings.
     pub fn new(driver: impl Driver) -> Self {
         Self::from_shared(Arc::new(driver))
     }
@@ -66,12 +69,14 @@ impl Queue {
     }
 }
 
-/// Keeps the configuration with a driver that has just connected, so that [`Queue::new`] applies all of it. Connects to `state.url`
-/// and `finished.url`. A driver calls this in each public constructor that takes a [`Config`].
+/// Keeps the configuration with a driver that has just connected, so that [`Queue::new`] applies
+/// all of it. Connects to `state.url` and `finished.url`. A driver calls this in each public
+/// constructor that takes a [`Config`].
 ///
 /// # Errors
-/// The error of connecting to one of those backends. A [`ConfigError`] if no program has used `state.url` yet, while the driver's
-/// own backend has state records that the queue would no longer find.
+/// The error of connecting to one of those backends. A [`ConfigError`] if no program has used
+/// `state.url` yet, while the driver's own backend has state records that the queue would no longer
+/// find.
 pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
     let setup = Setup::connect(driver, config).await?;
 
@@ -90,7 +95,8 @@ pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether a store has a record whose kind matches `is_meant`. Returns `None` if the store cannot be scanned, or if its first pages do not settle the question.
+/// Returns whether a store has a record whose kind matches `is_meant`. Returns `None` if the store
+/// cannot be scanned, or if its first pages do not settle the question.
 async fn has_record(
     store: &dyn StateStore,
     is_meant: fn(RecordKind) -> bool,
@@ -119,7 +125,9 @@ async fn has_record(
     Ok(None)
 }
 
-/// Returns whether jobs depend on records of this kind. They do not depend on statistics, on records that workers recreate, or on the receipts of `once_in`, which are found in either backend.
+/// Returns whether jobs depend on records of this kind. They do not depend on statistics, on
+/// records that workers recreate, or on the receipts of `once_in`, which are found in either
+/// backend.
 fn is_needed_by_jobs(kind: RecordKind) -> bool {
     let is_renewed = matches!(
         kind.on_move,

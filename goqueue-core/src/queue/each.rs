@@ -4,8 +4,8 @@ use super::{Enqueue, Enqueued, Queue};
 use crate::error::Result;
 
 impl Queue {
-    /// Stores jobs that each have their own name and options, in order and in as few calls as the backend allows. The jobs are
-    /// builders of this handle that have not been awaited.
+    /// Stores jobs that each have their own name and options, in order and in as few calls as the
+    /// backend allows. The jobs are builders of this handle that have not been awaited.
     ///
     /// ```
     /// # use goqueue_core::{Job, Queue, Result};
@@ -15,7 +15,8 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// If a job is invalid or has [`replace`](Enqueue::replace), none is stored. After an error of the backend, any of the jobs may have been stored.
+    /// If a job is invalid or has [`replace`](Enqueue::replace), none is stored. After an error of
+    /// the backend, any of the jobs may have been stored.
     pub async fn enqueue_each(&self, jobs: Vec<Enqueue>) -> Result<Vec<Enqueued>> {
         if jobs.iter().any(|job| job.over.replaces) {
             return Err(self.unsupported("replace in a list of jobs"));

@@ -24,7 +24,8 @@ use crate::{
 /// An invalid job (name, key, size, delay, a missing capability, or a hook that rejected it) is an
 /// error before anything is sent. Otherwise returns the error of the backend. Errors that are
 /// [`is_transient`](crate::Error::is_transient) may be retried; after a
-/// [`Timeout`](crate::Error::Timeout) or a lost connection, the job may have been stored nevertheless.
+/// [`Timeout`](crate::Error::Timeout) or a lost connection, the job may have been stored
+/// nevertheless.
 #[must_use = "a job is enqueued when this is awaited"]
 #[derive(Debug)]
 pub struct Enqueue {
@@ -121,13 +122,15 @@ macro_rules! setters {
                 self
             }
 
-            /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The default is 100.
+            /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The
+            /// default is 100.
             pub fn group_concurrency(mut self, jobs: u32) -> Self {
                 self.over.options.group_concurrency = Some(jobs);
                 self
             }
 
-            /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or `90/10m`.
+            /// Sets how many jobs of the group may start in a time, over all workers, such as
+            /// `10/s` or `90/10m`.
             pub fn group_rate(mut self, rate: impl Into<String>) -> Self {
                 self.over.options.group_rate = Some(rate.into());
                 self
@@ -145,15 +148,17 @@ macro_rules! setters {
                 self
             }
 
-            /// Keeps the outcome of the job for this long after its end, with the output of its handler, and its
-            /// progress while it runs. A worker keeps it for at least two leases. See [`JobRef`](crate::JobRef).
+            /// Keeps the outcome of the job for this long after its end, with the output of its
+            /// handler, and its progress while it runs. A worker keeps it for at least two leases.
+            /// See [`JobRef`](crate::JobRef).
             pub fn tracked(mut self, keep: Duration) -> Self {
                 self.over.options.tracked_for = Some(keep);
                 self
             }
 
-            /// Adds a tag, such as `order:4711`, by which the job is [found](crate::Queue::finished) and
-            /// [erased](crate::Queue::erase). A job has up to 8 tags of 128 bytes.
+            /// Adds a tag, such as `order:4711`, by which the job is
+            /// [found](crate::Queue::finished) and [erased](crate::Queue::erase). A job has up to 8
+            /// tags of 128 bytes.
             pub fn tag(mut self, tag: impl ::std::fmt::Display) -> Self {
                 self.over.options.tags.push(tag.to_string());
                 self
@@ -171,8 +176,8 @@ pub(crate) use setters;
 
 setters!(Enqueue);
 
-/// The options of `enqueue_in`, for the builders of the SQL drivers. Their method `map` changes the [`Enqueue`] that they
-/// contain.
+/// The options of `enqueue_in`, for the builders of the SQL drivers. Their method `map` changes the
+/// [`Enqueue`] that they contain.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! enqueue_in_setters {
@@ -187,7 +192,8 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.delay(delay))
         }
 
-        /// Delays the job until this time, which is converted to a delay by the clock of this process.
+        /// Delays the job until this time, which is converted to a delay by the clock of this
+        /// process.
         pub fn at(self, time: impl Into<::std::time::SystemTime>) -> Self {
             self.map(|enqueue| enqueue.at(time))
         }
@@ -197,7 +203,8 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.unique_by(value))
         }
 
-        /// Sets the unique key. The job is not stored while another one of the queue with this key is waiting or running.
+        /// Sets the unique key. The job is not stored while another one of the queue with this key
+        /// is waiting or running.
         pub fn unique_key(self, key: impl Into<String>) -> Self {
             self.map(|enqueue| enqueue.unique_key(key))
         }
@@ -207,14 +214,16 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.unique_for(hold))
         }
 
-        /// Frees the unique key when the job starts, not when it ends. So a run starts after the commit, and two never run at once. The
-        /// call waits for no other transaction; it stores an extra job instead.
+        /// Frees the unique key when the job starts, not when it ends. So a run starts after the
+        /// commit, and two never run at once. The call waits for no other transaction; it stores an
+        /// extra job instead.
         pub fn unique_until_started(self) -> Self {
             self.map(|enqueue| enqueue.unique_until_started())
         }
 
-        /// Sets the ordering key. Jobs of a queue with the same key run one at a time, in the order they were enqueued. A
-        /// job whose transaction commits late may run after one that was enqueued later.
+        /// Sets the ordering key. Jobs of a queue with the same key run one at a time, in the order
+        /// they were enqueued. A job whose transaction commits late may run after one that was
+        /// enqueued later.
         pub fn ordering_key(self, key: impl Into<String>) -> Self {
             self.map(|enqueue| enqueue.ordering_key(key))
         }
@@ -234,12 +243,14 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.group(key))
         }
 
-        /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The default is 100.
+        /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The
+        /// default is 100.
         pub fn group_concurrency(self, jobs: u32) -> Self {
             self.map(|enqueue| enqueue.group_concurrency(jobs))
         }
 
-        /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or `90/10m`.
+        /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or
+        /// `90/10m`.
         pub fn group_rate(self, rate: impl Into<String>) -> Self {
             self.map(|enqueue| enqueue.group_rate(rate))
         }
@@ -254,13 +265,14 @@ macro_rules! enqueue_in_setters {
             self.map(|enqueue| enqueue.header(name, value))
         }
 
-        /// Keeps the outcome of the job for this long after its end, with the output of its handler, and its progress while
-        /// it runs.
+        /// Keeps the outcome of the job for this long after its end, with the output of its
+        /// handler, and its progress while it runs.
         pub fn tracked(self, keep: ::std::time::Duration) -> Self {
             self.map(|enqueue| enqueue.tracked(keep))
         }
 
-        /// Adds a tag, such as `order:4711`, by which the job is found and erased. A job has up to 8 tags of 128 bytes.
+        /// Adds a tag, such as `order:4711`, by which the job is found and erased. A job has up to
+        /// 8 tags of 128 bytes.
         pub fn tag(self, tag: impl ::std::fmt::Display) -> Self {
             self.map(|enqueue| enqueue.tag(tag))
         }
@@ -273,15 +285,16 @@ macro_rules! enqueue_in_setters {
 }
 
 impl Enqueue {
-    /// Allows only one waiting or running job of this type with this value in the queue. Sets the unique key to
-    /// `NAME#VALUE`. The value may be any text; a long one is stored as a hash.
+    /// Allows only one waiting or running job of this type with this value in the queue. Sets the
+    /// unique key to `NAME#VALUE`. The value may be any text; a long one is stored as a hash.
     pub fn unique_by(self, value: impl std::fmt::Display) -> Self {
         let key = key_of_type(&self.draft.name, &value.to_string());
         self.unique_key(key)
     }
 
     /// Sets the unique key. The job is not stored while another one of the queue with this key is
-    /// waiting or running, whatever its type. For a key per type, use [`unique_by`](Self::unique_by).
+    /// waiting or running, whatever its type. For a key per type, use
+    /// [`unique_by`](Self::unique_by).
     pub fn unique_key(mut self, key: impl Into<String>) -> Self {
         self.over.options.unique_key = Some(key.into());
         self
@@ -357,7 +370,8 @@ pub(crate) fn push(
     })
 }
 
-/// Pushes a job within the enqueue timeout. This is not an `async fn`, because that future would be larger by the size of the job.
+/// Pushes a job within the enqueue timeout. This is not an `async fn`, because that future would be
+/// larger by the size of the job.
 fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
     let id = job.id;
     let push = match job.unique {

@@ -1,6 +1,9 @@
-//! Keeps an expiry relative to the time at which a job is due, for jobs that are defined now and pushed later.
+//! Keeps an expiry relative to the time at which a job is due, for jobs that are defined now and
+//! pushed later.
 //!
-//! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second header tells the worker to postpone the expiry. Workers of earlier releases ignore that header, and keep the expiry that was computed at the definition.
+//! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second
+//! header tells the worker to postpone the expiry. Workers of earlier releases ignore that header,
+//! and keep the expiry that was computed at the definition.
 
 use std::time::SystemTime;
 
@@ -9,11 +12,13 @@ use crate::job::{Envelope, Headers};
 
 /// The header of the deadline middleware, in milliseconds since the Unix epoch.
 pub(crate) const EXPIRES_AT: &str = "goqueue-expires-at";
-/// Marks the expiry as relative, with a copy of `EXPIRES_AT`. The two differ if a later hook has set its own expiry.
+/// Marks the expiry as relative, with a copy of `EXPIRES_AT`. The two differ if a later hook has
+/// set its own expiry.
 const RELATIVE: &str = "goqueue-relative-expiry";
 
 impl IncomingJob {
-    /// Declares that the job's expiry counts from when it is first due. For `ExpiryHook`; not part of the public API.
+    /// Declares that the job's expiry counts from when it is first due. For `ExpiryHook`; not part
+    /// of the public API.
     #[doc(hidden)]
     pub fn mark_expiry_as_relative(&mut self) {
         if self.is_deferred
@@ -51,7 +56,8 @@ impl Queue {
     }
 }
 
-/// Postpones a relative expiry, for a job that is due `by` milliseconds later than it was at its definition.
+/// Postpones a relative expiry, for a job that is due `by` milliseconds later than it was at its
+/// definition.
 pub(crate) fn postpone_expiry(headers: &mut Headers, by: i128) {
     if let Some(relative) = headers.remove(RELATIVE)
         && let Some(time) = headers

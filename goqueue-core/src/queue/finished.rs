@@ -52,7 +52,8 @@ impl FinishedBackend {
 }
 
 impl Queue {
-    /// Returns a handle to the same backend that keeps finished jobs in another one, as `finished.url` does.
+    /// Returns a handle to the same backend that keeps finished jobs in another one, as
+    /// `finished.url` does.
     #[must_use]
     pub fn with_finished(&self, driver: Arc<dyn Driver>) -> Self {
         let finished = FinishedBackend {

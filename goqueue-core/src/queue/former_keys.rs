@@ -1,6 +1,8 @@
 //! Keeps the unique keys of a job type in force after it is renamed.
 //!
-//! Such a key begins with the name of its type. While a stored job holds the key under another name of the type, a new job asks for that former key. So the new job becomes a duplicate, or replaces the stored job, as usual.
+//! Such a key begins with the name of its type. While a stored job holds the key under another name
+//! of the type, a new job asks for that former key. So the new job becomes a duplicate, or replaces
+//! the stored job, as usual.
 
 use std::time::Duration;
 
@@ -57,8 +59,8 @@ async fn adopt(routing: &dyn Routing, job: &mut NewJob, keys: Vec<String>, patie
 }
 
 impl NewJob {
-    /// Returns the unique keys that this job would have under the [other names](crate::Job::ALIASES)
-    /// of its type.
+    /// Returns the unique keys that this job would have under the
+    /// [other names](crate::Job::ALIASES) of its type.
     ///
     /// The queue checks them before it calls the driver. Only a driver that stores the result of
     /// [`into_new_job`](super::Enqueue::into_new_job) has to do that itself.

@@ -4,7 +4,8 @@
 //! drain. Each process may therefore store a few megabytes more than its workers take out. Other
 //! producers are refused.
 //!
-//! A *successor* is a job that a running job enqueues. The bytes that are stored beyond the backend's limit are the *debt*, which `Overdraft` counts.
+//! A *successor* is a job that a running job enqueues. The bytes that are stored beyond the
+//! backend's limit are the *debt*, which `Overdraft` counts.
 
 use std::{cell::Cell, future::poll_fn, iter, pin::pin, sync::Arc};
 
@@ -38,8 +39,9 @@ pub async fn on_behalf_of_job<T>(future: impl Future<Output = T>) -> T {
 /// What one run of a job has stored in a full backend.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct JobScope {
-    /// Set once the run has stored a successor beyond the limit. Its further successors get a higher bound, since
-    /// a run that fails halfway stores its first successors again in each attempt.
+    /// Set once the run has stored a successor beyond the limit. Its further successors get a
+    /// higher bound, since a run that fails halfway stores its first successors again in each
+    /// attempt.
     has_overdrawn: bool,
 }
 
@@ -117,7 +119,8 @@ impl Queue {
         self.with_overdraft(jobs, pushed).await
     }
 
-    /// Fails if the backend is too full for a new batch or workflow, whose records have `size` bytes.
+    /// Fails if the backend is too full for a new batch or workflow, whose records have `size`
+    /// bytes.
     pub(crate) async fn admit_batch(
         &self,
         queues: &[QueueName],

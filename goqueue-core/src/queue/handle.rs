@@ -1,7 +1,9 @@
 //! Gives `enqueue_in` a lower priority than the drivers' `EnqueueIn` traits.
 //!
-//! `Queue` reaches the method through `Deref`. An inherent method would hide those traits, and a trait method would be ambiguous beside them. No single signature can replace the traits: rusqlite's takes `&tx`, and a parameter that accepts this as
-//! well as `&mut tx` would move the caller's reference instead of borrowing it.
+//! `Queue` reaches the method through `Deref`. An inherent method would hide those traits, and a
+//! trait method would be ambiguous beside them. No single signature can replace the traits:
+//! rusqlite's takes `&tx`, and a parameter that accepts this as well as `&mut tx` would move the
+//! caller's reference instead of borrowing it.
 
 use std::{ops::Deref, sync::Arc};
 

@@ -32,14 +32,15 @@ pub trait EnqueueHook: Send + Sync + 'static {
     }
 
     /// Called with the result after a job was sent to the backend, and for the remaining jobs of an
-    /// [`EnqueueAll`](super::EnqueueAll) that failed. Not called for a job that was rejected before, for one returned by [`into_new_job`](super::Enqueue::into_new_job), or if
-    /// the enqueuing future is dropped.
+    /// [`EnqueueAll`](super::EnqueueAll) that failed. Not called for a job that was rejected
+    /// before, for one returned by [`into_new_job`](super::Enqueue::into_new_job), or if the
+    /// enqueuing future is dropped.
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         let _ = (job, answer);
     }
 
-    /// Called when a batch or workflow has ended, on the handle that stored the end: usually that of a worker. For
-    /// metrics only, since a crash loses the call.
+    /// Called when a batch or workflow has ended, on the handle that stored the end: usually that
+    /// of a worker. For metrics only, since a crash loses the call.
     fn batch_ended(&self, end: &BatchEnd) {
         let _ = end;
     }
@@ -80,7 +81,8 @@ impl IncomingJob {
         &self.name
     }
 
-    /// Returns the payload, before any [codec](crate::codec) encodes it. The exception is the job of a stored schedule whose encryption key this worker lacks: its payload is still encoded.
+    /// Returns the payload, before any [codec](crate::codec) encodes it. The exception is the job
+    /// of a stored schedule whose encryption key this worker lacks: its payload is still encoded.
     #[must_use]
     pub fn payload(&self) -> &RawValue {
         &self.payload

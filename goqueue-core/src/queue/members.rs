@@ -20,7 +20,8 @@ use crate::{
     system::hash,
 };
 
-/// A job for a batch or workflow: any [`Job`], or one with options, as [`Queue::enqueue`] returns it before it is awaited.
+/// A job for a batch or workflow: any [`Job`], or one with options, as [`Queue::enqueue`] returns
+/// it before it is awaited.
 pub trait IntoEnqueue {
     /// Returns the job with its options.
     fn into_enqueue(self, queue: &Queue) -> Enqueue;
@@ -53,7 +54,8 @@ impl Enqueue {
         }
 
         let prepared = self.prepare()?;
-        // A backend without exact unique keys drops duplicates silently, and the batch would wait for them.
+        // A backend without exact unique keys drops duplicates silently, and the batch would wait
+        // for them.
         if prepared.job.unique.is_some() && queue.capabilities().unique != UniqueCapability::Exact {
             return Err(queue.unsupported("unique_key in a batch or workflow"));
         }
@@ -66,7 +68,8 @@ impl Enqueue {
         tags.iter().fold(self, Self::tag)
     }
 
-    /// Returns the batch that this job creates, if it is a [`BatchStart`](crate::batch::BatchStart).
+    /// Returns the batch that this job creates, if it is a
+    /// [`BatchStart`](crate::batch::BatchStart).
     pub(crate) fn starts_batch(&self) -> Option<BatchId> {
         self.draft.options.batch.as_ref().map(|of| of.id)
     }
@@ -105,7 +108,8 @@ impl Queue {
         wrap(self, envelope, delay)
     }
 
-    /// Like `prepare_again`, but adds the tags of the job's parent, unless they make the job too large.
+    /// Like `prepare_again`, but adds the tags of the job's parent, unless they make the job too
+    /// large.
     pub(crate) fn prepare_inheriting(
         &self,
         job: Envelope,

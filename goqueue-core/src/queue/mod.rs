@@ -1,7 +1,8 @@
 //! Enqueueing jobs: now or later, one or many.
 //!
-//! A [`Queue`] is your connection to the backend. Connect once, and clone it wherever you enqueue. [`Queue::enqueue`]
-//! returns an [`Enqueue`], which takes options and stores the job when you await it.
+//! A [`Queue`] is your connection to the backend. Connect once, and clone it wherever you enqueue.
+//! [`Queue::enqueue`] returns an [`Enqueue`], which takes options and stores the job when you await
+//! it.
 //!
 //! ```
 //! # use {goqueue_core::{Config, Job, Queue, Result}, std::time::Duration};
@@ -100,11 +101,12 @@ pub(crate) struct Inner {
 }
 
 impl Queue {
-    /// Returns a handle to the same backend with another configuration. Its encryption keys are added to the [codecs](Self::with_codec) of
-    /// this handle.
+    /// Returns a handle to the same backend with another configuration. Its encryption keys are
+    /// added to the [codecs](Self::with_codec) of this handle.
     ///
-    /// The handle keeps its connections, so it does not apply `driver`, `state.url`, `finished.url`, `dead_letter.retention` and
-    /// the driver's table. It logs a warning if they differ from those of this handle.
+    /// The handle keeps its connections, so it does not apply `driver`, `state.url`,
+    /// `finished.url`, `dead_letter.retention` and the driver's table. It logs a warning if they
+    /// differ from those of this handle.
     #[must_use]
     pub fn with_config(&self, config: Config) -> Self {
         let keys = ["state.url", "finished.url", "dead_letter.retention"];
@@ -125,7 +127,8 @@ impl Queue {
         self.changed(|inner| inner.hooks = inner.hooks.with(hook))
     }
 
-    /// Returns a handle whose workers fire no schedules. For `TestQueue`; not part of the public API.
+    /// Returns a handle whose workers fire no schedules. For `TestQueue`; not part of the public
+    /// API.
     #[doc(hidden)]
     #[must_use]
     pub fn without_schedules(&self) -> Self {
@@ -153,8 +156,8 @@ impl Queue {
         Enqueue::typed(self.clone(), job)
     }
 
-    /// Enqueues a job by name, for callers that do not have its type. The worker adds the attempts, the timeout and
-    /// the retry policy of the type. Its queue and its keys have to be set here.
+    /// Enqueues a job by name, for callers that do not have its type. The worker adds the attempts,
+    /// the timeout and the retry policy of the type. Its queue and its keys have to be set here.
     ///
     /// ```
     /// # use goqueue_core::{Error, Queue};
@@ -181,14 +184,15 @@ impl Queue {
         self.0.driver.capabilities()
     }
 
-    /// Returns the current time: that of the system, or that of the `TestQueue` which this queue belongs to. Deadlines and
-    /// [`at`](Enqueue::at) go by this clock. Makes no call.
+    /// Returns the current time: that of the system, or that of the `TestQueue` which this queue
+    /// belongs to. Deadlines and [`at`](Enqueue::at) go by this clock. Makes no call.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.0.driver.test_time().unwrap_or_else(system::now)
     }
 
-    /// Returns `now` in milliseconds since the Unix epoch. Use it for every comparison with the time of an envelope.
+    /// Returns `now` in milliseconds since the Unix epoch. Use it for every comparison with the
+    /// time of an envelope.
     pub(crate) fn now_millis(&self) -> u64 {
         system::unix_millis(self.now())
     }
@@ -199,8 +203,8 @@ impl Queue {
         &self.0.driver
     }
 
-    /// Returns the store for state that processes share: that of the backend, or of the one configured as
-    /// `state.url`.
+    /// Returns the store for state that processes share: that of the backend, or of the one
+    /// configured as `state.url`.
     #[must_use]
     pub fn state_store(&self) -> Option<&dyn StateStore> {
         let lender = self.0.state.as_ref().unwrap_or(&self.0.driver);
@@ -236,8 +240,9 @@ impl Queue {
         self.within_deadline("ping", self.0.driver.ping()).await
     }
 
-    /// Pings the backend and measures the latency, for readiness checks and dashboards. A backend that is too
-    /// full for new jobs is not healthy. For the view of a worker, see [`WorkerHandle::health`](crate::WorkerHandle::health).
+    /// Pings the backend and measures the latency, for readiness checks and dashboards. A backend
+    /// that is too full for new jobs is not healthy. For the view of a worker, see
+    /// [`WorkerHandle::health`](crate::WorkerHandle::health).
     pub async fn health(&self) -> QueueHealth {
         let asked = tokio::time::Instant::now();
         let (ping, room) = tokio::join!(self.ping(), self.check_room(&[]));

@@ -1,7 +1,8 @@
 //! Finds jobs that have moved to another queue.
 //!
-//! Waiters, parents, batches and callers remember the queue of a job. No call changes a job and those records at once. So before a
-//! move, the target is noted in one record of the source, and a lookup that misses the job goes on in the queues of that record.
+//! Waiters, parents, batches and callers remember the queue of a job. No call changes a job and
+//! those records at once. So before a move, the target is noted in one record of the source, and a
+//! lookup that misses the job goes on in the queues of that record.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +71,8 @@ impl Queue {
         Ok(all.split_off(sources.len()))
     }
 
-    /// Returns the queues from which jobs may have moved into these. The records of such a job still name its former queue.
+    /// Returns the queues from which jobs may have moved into these. The records of such a job
+    /// still name its former queue.
     pub(crate) async fn move_sources(&self, targets: &[QueueName]) -> Result<Vec<String>> {
         let mut sources = Vec::new();
         for (name, _) in self.store("moves")?.list_all::<Targets>(TARGETS).await? {
@@ -83,7 +85,8 @@ impl Queue {
         Ok(sources)
     }
 
-    /// Returns the queue to which a job has moved from `name`, if the job is in that queue or among its dead letters.
+    /// Returns the queue to which a job has moved from `name`, if the job is in that queue or among
+    /// its dead letters.
     pub(crate) async fn moved_to(&self, name: &QueueName, id: JobId) -> Result<Option<QueueName>> {
         for target in self.move_targets(std::slice::from_ref(name)).await? {
             if self.has_job_in(&target, id).await? {

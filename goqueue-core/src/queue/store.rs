@@ -31,7 +31,8 @@ impl Queue {
         self.0.state.as_ref().unwrap_or(&self.0.driver)
     }
 
-    /// Returns the pauses for a caller that polls a record. A pause ends early if the record is [announced](Self::announce).
+    /// Returns the pauses for a caller that polls a record. A pause ends early if the record is
+    /// [announced](Self::announce).
     pub(crate) fn polling(&self, key: &RecordKey) -> Pauses<'_> {
         self.0.combiners.changes.polling(self.store_driver(), key)
     }
@@ -41,13 +42,15 @@ impl Queue {
         self.0.combiners.changes.announce(self.store_driver(), key);
     }
 
-    /// Like [`optional_store`](Self::optional_store), with an error that names the feature which needs records.
+    /// Like [`optional_store`](Self::optional_store), with an error that names the feature which
+    /// needs records.
     pub(crate) fn store(&self, feature: &'static str) -> Result<Store<'_>> {
         self.optional_store()
             .ok_or_else(|| self.unsupported(feature))
     }
 
-    /// Returns the records of the backend itself, whatever `state.url` is. Its callers must not share calls.
+    /// Returns the records of the backend itself, whatever `state.url` is. Its callers must not
+    /// share calls.
     pub(crate) fn backend_store(&self) -> Option<Store<'_>> {
         Store::of(
             &*self.0.driver,
@@ -56,7 +59,8 @@ impl Queue {
         )
     }
 
-    /// Returns a handle whose calls have a deadline of at least [`HANGING`], for work that no caller waits for.
+    /// Returns a handle whose calls have a deadline of at least [`HANGING`], for work that no
+    /// caller waits for.
     pub(crate) fn patient(&self) -> Self {
         let deadline = self.0.config.enqueue_timeout.max(HANGING);
         self.changed(|inner| inner.config.enqueue_timeout = deadline)

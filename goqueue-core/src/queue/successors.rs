@@ -1,6 +1,8 @@
-//! The options with which a job may follow a running one that had its unique key: `replace` and `unique_until_started`.
+//! The options with which a job may follow a running one that had its unique key: `replace` and
+//! `unique_until_started`.
 //!
-//! [`ending`](crate::ending) stores a job with `replace`, and [`unique`](crate::unique) frees the key for `unique_until_started`.
+//! [`ending`](crate::ending) stores a job with `replace`, and [`unique`](crate::unique) frees the
+//! key for `unique_until_started`.
 
 use super::{Enqueue, Queue};
 use crate::{
@@ -10,40 +12,47 @@ use crate::{
 };
 
 impl Enqueue {
-    /// Replaces the waiting job that has the same unique key, instead of being dropped as its duplicate. If that job is
-    /// running, this one runs after it. With a [`delay`](Self::delay), this debounces: the job runs once the calls have
-    /// paused for that long.
+    /// Replaces the waiting job that has the same unique key, instead of being dropped as its
+    /// duplicate. If that job is running, this one runs after it. With a [`delay`](Self::delay),
+    /// this debounces: the job runs once the calls have paused for that long.
     ///
-    /// The new job has its own id, and the replaced one counts as cancelled. Refused with `unique_for` or `group`, and in
-    /// transactions, batches and workflows.
+    /// The new job has its own id, and the replaced one counts as cancelled. Refused with
+    /// `unique_for` or `group`, and in transactions, batches and workflows.
     ///
-    /// - Use the same ordering key on every call, or none. Otherwise a running job does not block the new one.
-    /// - A replaced job that is running is cancelled if it fails or snoozes, even if the new job is gone by then.
+    /// - Use the same ordering key on every call, or none. Otherwise a running job does not block
+    ///   the new one.
+    /// - A replaced job that is running is cancelled if it fails or snoozes, even if the new job is
+    ///   gone by then.
     /// - Concurrent calls all succeed, and any may be the last.
-    /// - Repeat a call that has failed. It may have left the key free, and the earlier job then runs unless a later one is
-    ///   stored before it is due.
+    /// - Repeat a call that has failed. It may have left the key free, and the earlier job then
+    ///   runs unless a later one is stored before it is due.
     pub fn replace(mut self) -> Self {
         self.over.replaces = true;
         self
     }
 
-    /// Frees the unique key when the job starts, not when it ends. So a run starts after each call, or after the commit of its
-    /// transaction. At most one job with the key waits for its start, and two never run at once.
+    /// Frees the unique key when the job starts, not when it ends. So a run starts after each call,
+    /// or after the commit of its transaction. At most one job with the key waits for its start,
+    /// and two never run at once.
     ///
-    /// Needs a unique key. Refused with `unique_for`, `replace` or `group`, in batches and workflows, and on SQS.
+    /// Needs a unique key. Refused with `unique_for`, `replace` or `group`, in batches and
+    /// workflows, and on SQS.
     ///
-    /// - The key also acts as an ordering key, so a job that waits for a retry holds back the next one. If you set an
-    ///   ordering key yourself, use the same one for all jobs of the unique key.
+    /// - The key also acts as an ordering key, so a job that waits for a retry holds back the next
+    ///   one. If you set an ordering key yourself, use the same one for all jobs of the unique key.
     /// - No caller waits for a handler. A run also starts after each call through an outbox.
-    /// - Overlapping transactions do not wait for each other. They may store extra jobs, which workers merge.
-    /// - A retried dead letter has no unique key, so it may wait beside another job. They still run one at a time.
+    /// - Overlapping transactions do not wait for each other. They may store extra jobs, which
+    ///   workers merge.
+    /// - A retried dead letter has no unique key, so it may wait beside another job. They still run
+    ///   one at a time.
     pub fn unique_until_started(mut self) -> Self {
         self.over.options.unique_until_started = true;
         self
     }
 }
 
-/// Validates the options of a job with `replace` or `unique_until_started`, and adds its ordering key.
+/// Validates the options of a job with `replace` or `unique_until_started`, and adds its ordering
+/// key.
 pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -> Result<()> {
     let (setting, [with_hold, with_group]) = match (replaces, options.unique_until_started) {
         (false, false) => return Ok(()),

@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl Enqueue {
-    /// Validates the job, and returns it without an id and a time. No hook sees it, since hooks add what only holds for one
-    /// job, such as an expiry.
+    /// Validates the job, and returns it without an id and a time. No hook sees it, since hooks add
+    /// what only holds for one job, such as an expiry.
     pub(crate) fn into_template(self) -> Result<Envelope> {
         let mut inner = (*self.handle().0).clone();
         inner.hooks = Hooks::default();
@@ -36,7 +36,8 @@ impl Queue {
         let (of_type, of_call) = template.options_by_origin();
         let template = template.clone();
 
-        // If this handle can decode the payload, hooks see it and it is encoded again with the current encryption key. Otherwise it stays in its encoded form.
+        // If this handle can decode the payload, hooks see it and it is encoded again with the
+        // current encryption key. Otherwise it stays in its encoded form.
         let plain = self.payload_of(&template);
         let is_encoded = plain.is_err();
         let until_started = template.is_unique_until_started();

@@ -1,4 +1,5 @@
-//! Streams of status changes. Within a process, all streams (*viewers*) of the same job, batch or workflow share one polling task.
+//! Streams of status changes. Within a process, all streams (*viewers*) of the same job, batch or
+//! workflow share one polling task.
 //!
 //! The poll keeps only the latest value, so a slow viewer skips values and holds up no other.
 
@@ -24,11 +25,12 @@ use crate::{
     error::{Error, Result},
 };
 
-/// The status of a job, batch or workflow: the current one, and then each change. Ends after a status that has ended, or
-/// after an error.
+/// The status of a job, batch or workflow: the current one, and then each change. Ends after a
+/// status that has ended, or after an error.
 ///
-/// The status is polled at least twice a second, and one that lasts less may be skipped. All streams of the same job, batch or
-/// workflow share that poll if they come from clones of one [`Queue`]. It outlasts transient errors, and ends with its last stream.
+/// The status is polled at least twice a second, and one that lasts less may be skipped. All
+/// streams of the same job, batch or workflow share that poll if they come from clones of one
+/// [`Queue`]. It outlasts transient errors, and ends with its last stream.
 #[must_use = "nothing is read until `next` is called"]
 pub struct Updates<T>(BoxStream<'static, Result<T>>);
 
@@ -187,7 +189,8 @@ impl<W: Watched> Viewer<W> {
                 return Ok(status);
             }
 
-            // The poll has failed. An error cannot be shared, so each viewer repeats the read to get its own. Unless that read fails for good, the viewer joins a new poll.
+            // The poll has failed. An error cannot be shared, so each viewer repeats the read to
+            // get its own. Unless that read fails for good, the viewer joins a new poll.
             match Box::pin(self.watched.current()).await {
                 Err(error) if !error.is_transient() => return Err(error),
                 _ => {}
@@ -195,7 +198,8 @@ impl<W: Watched> Viewer<W> {
         }
     }
 
-    /// Waits for a status that this viewer has not seen. Returns `None` if the poll ends without one.
+    /// Waits for a status that this viewer has not seen. Returns `None` if the poll ends without
+    /// one.
     async fn change(&self, feed: &Feed<W::Status>) -> Option<W::Status> {
         loop {
             // Created before the check, so that no change is missed in between.

@@ -63,8 +63,8 @@ pub struct EndpointInfo {
     pub state: EndpointState,
 }
 
-/// What a worker needs of a [`RawHandler`](super::RawHandler) that passes its jobs on. Such a handler calls
-/// `JobContext::start` before it does so. A run without that call uses up no rate.
+/// What a worker needs of a [`RawHandler`](super::RawHandler) that passes its jobs on. Such a
+/// handler calls `JobContext::start` before it does so. A run without that call uses up no rate.
 #[doc(hidden)]
 #[async_trait]
 pub trait Remote: Send + Sync {
@@ -77,9 +77,11 @@ pub trait Remote: Send + Sync {
     /// Returns the state to report.
     fn state(&self) -> EndpointState;
 
-    /// Returns whether the worker is to reserve jobs for the endpoint. An endpoint that is not up may want one job as a probe.
+    /// Returns whether the worker is to reserve jobs for the endpoint. An endpoint that is not up
+    /// may want one job as a probe.
     fn takes_jobs(&self) -> bool;
 
-    /// Runs as long as the worker, and calls `changed` when the result of `state` or `takes_jobs` has changed.
+    /// Runs as long as the worker, and calls `changed` when the result of `state` or `takes_jobs`
+    /// has changed.
     async fn follow(&self, queue: &Queue, changed: &(dyn Fn() + Sync));
 }

@@ -1,8 +1,9 @@
 //! How a worker finds the handler of a job.
 //!
-//! A worker knows every type with `#[derive(Job)]` in its program, unless the type has `register = false`. Add other
-//! types with [`WorkerBuilder::register`](crate::WorkerBuilder::register). For jobs that have no Rust type, implement
-//! [`RawHandler`]:
+//! A worker knows every type with `#[derive(Job)]` in its program, unless the type has
+//! `register = false`. Add other types with
+//! [`WorkerBuilder::register`](crate::WorkerBuilder::register). For jobs that have no Rust type,
+//! implement [`RawHandler`]:
 //!
 //! ```
 //! # use goqueue_core::{JobContext, JobResult, Queue, Result, Worker, async_trait, registry::RawHandler};
@@ -73,7 +74,8 @@ struct JobType {
     variants: &'static [&'static str],
     queue: &'static str,
     derives_unique_key: bool,
-    // These are function pointers, since neither `TypeId::of` nor `type_name` can be called in a `const` yet.
+    // These are function pointers, since neither `TypeId::of` nor `type_name` can be called in a
+    // `const` yet.
     type_id: fn() -> TypeId,
     type_name: fn() -> &'static str,
     note_instance: fn(),
@@ -155,8 +157,8 @@ impl fmt::Debug for Handled {
     }
 }
 
-/// What a [function handler](crate::WorkerBuilder::handle) returns: `Result<(), E>` with any error, such as [`JobResult`] or
-/// `anyhow::Result<()>`.
+/// What a [function handler](crate::WorkerBuilder::handle) returns: `Result<(), E>` with any error,
+/// such as [`JobResult`] or `anyhow::Result<()>`.
 #[diagnostic::on_unimplemented(
     message = "a handler cannot return `{Self}`",
     note = "return `Result<(), E>`: end the block with `JobResult::Ok(())`",
@@ -214,7 +216,8 @@ where
     })
 }
 
-/// Runs a handler inside the layers, so that the layers see a suspended handler as one that has snoozed. A remote handler counts its start itself.
+/// Runs a handler inside the layers, so that the layers see a suspended handler as one that has
+/// snoozed. A remote handler counts its start itself.
 async fn run_handler(
     cx: &JobContext,
     mut handler: Pin<&mut (impl Future<Output = JobResult> + Send)>,
@@ -224,7 +227,8 @@ async fn run_handler(
         return Err(cx.running().leave_uncalled());
     }
 
-    // Poll the handler directly until it uses a step or a wait. From then on, the conductor of its journal polls it.
+    // Poll the handler directly until it uses a step or a wait. From then on, the conductor of its
+    // journal polls it.
     let alone = poll_fn(|task| {
         let running = cx.running();
         match running.poll_handler(handler.as_mut(), task.waker()) {
@@ -257,8 +261,9 @@ impl Registry {
         Ok(registry)
     }
 
-    /// Adds a job type under all its names. Adding the same type twice is fine, and a function takes the place of its own handler.
-    /// Two types with the same name are an error, and so are two functions for one type.
+    /// Adds a job type under all its names. Adding the same type twice is fine, and a function
+    /// takes the place of its own handler. Two types with the same name are an error, and so are
+    /// two functions for one type.
     pub(crate) fn add(&mut self, new: &Handled) -> Result<()> {
         let of = new.of;
         if of.derives_unique_key {
@@ -366,7 +371,8 @@ impl Registry {
         names
     }
 
-    /// Returns the options of the job's type, if the worker has one. A job that was enqueued by name does not have them.
+    /// Returns the options of the job's type, if the worker has one. A job that was enqueued by
+    /// name does not have them.
     pub(crate) fn options(&self, job: &Envelope, decoded: Option<&str>) -> Option<JobOptions> {
         let options = self.0.get(job.name.as_str())?.of.options;
         // If deserializing panics, it does so again in the run, which then fails.

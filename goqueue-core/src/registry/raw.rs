@@ -76,8 +76,8 @@ impl Pattern {
     }
 }
 
-/// Returns the handler for a job. A handler for the job's queue wins, and then the longest pattern. `of` returns the pattern and the
-/// queues of a handler.
+/// Returns the handler for a job. A handler for the job's queue wins, and then the longest pattern.
+/// `of` returns the pattern and the queues of a handler.
 pub(crate) fn choose<'a, T>(
     handlers: &'a [T],
     of: impl Fn(&T) -> (&str, &[QueueName]),

@@ -11,10 +11,11 @@ thread_local! {
     static DRAWS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Returns a duration between zero and `most`. `since` is any time before the caller's last driver call.
+/// Returns a duration between zero and `most`. `since` is any time before the caller's last driver
+/// call.
 ///
-/// The seed is the number of nanoseconds since then. It differs between workers on a real clock, and a test with a
-/// paused clock gets the same pauses in every run.
+/// The seed is the number of nanoseconds since then. It differs between workers on a real clock,
+/// and a test with a paused clock gets the same pauses in every run.
 pub(crate) fn jitter(most: Duration, since: Instant) -> Duration {
     let draw = DRAWS.replace(DRAWS.get().wrapping_add(1));
     most.mul_f64(fraction(hash([

@@ -1,9 +1,9 @@
 //! How often a failed job is retried, and after which delays.
 //!
-//! By default a job gets 25 attempts, with delays that double from two seconds up to six hours. Each is up to a
-//! fifth shorter, so that jobs which failed together are not retried together. Change that for all
-//! jobs with `[retry]` in the configuration, for a type with the attributes of `#[derive(Job)]`, or for one job with a
-//! [`RetryPolicy`]:
+//! By default a job gets 25 attempts, with delays that double from two seconds up to six hours.
+//! Each is up to a fifth shorter, so that jobs which failed together are not retried together.
+//! Change that for all jobs with `[retry]` in the configuration, for a type with the attributes of
+//! `#[derive(Job)]`, or for one job with a [`RetryPolicy`]:
 //!
 //! ```
 //! # use {goqueue_core::{Job, Queue, Result, RetryPolicy}, std::time::Duration};
@@ -34,8 +34,8 @@ pub(crate) use jitter::jitter;
 pub(crate) use millis::{millis_opt, whole_millis};
 pub use transient::TransientBackoff;
 
-/// The default maximum number of attempts. With the default delays, the last attempt is up to 69 hours
-/// after the first, so that jobs survive an outage over a weekend.
+/// The default maximum number of attempts. With the default delays, the last attempt is up to 69
+/// hours after the first, so that jobs survive an outage over a weekend.
 pub const DEFAULT_MAX_ATTEMPTS: u32 = 25;
 
 /// The default delay after the first failure.
@@ -46,7 +46,8 @@ pub(crate) const LONGEST_DELAY: Duration = Duration::from_secs(6 * 3600);
 
 /// The jitter of the default policy.
 const DEFAULT_JITTER: f64 = 0.2;
-/// The most that the default jitter takes off a delay, so that the attempts still last for a weekend.
+/// The most that the default jitter takes off a delay, so that the attempts still last for a
+/// weekend.
 const LONGEST_DEFAULT_JITTER: Duration = Duration::from_secs(600);
 
 /// The retry policy of a job.
@@ -72,7 +73,8 @@ pub struct RetryPolicy {
     max_delay: Duration,
     #[serde(default)]
     jitter: f64,
-    /// Whether `jitter` is that of the default policy, which is removed when the program sets a delay.
+    /// Whether `jitter` is that of the default policy, which is removed when the program sets a
+    /// delay.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_default_jitter: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

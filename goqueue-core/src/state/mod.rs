@@ -1,7 +1,7 @@
 //! The status, progress and result of a job, and pausing and cancelling, from any process.
 //!
-//! [`Queue::job`](crate::Queue::job) returns a [`JobRef`] for one job. To read its result after it has ended, enqueue it as
-//! `tracked`:
+//! [`Queue::job`](crate::Queue::job) returns a [`JobRef`] for one job. To read its result after it
+//! has ended, enqueue it as `tracked`:
 //!
 //! ```
 //! # use {goqueue_core::{BoxError, Job, Queue}, std::time::Duration};
@@ -16,8 +16,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Results, pauses, cancellations and schedules are kept in the [state store](crate::driver::StateStore). That is the
-//! backend itself, unless the setting `state.url` names another one. Only SQS has no state store of its own.
+//! Results, pauses, cancellations and schedules are kept in the
+//! [state store](crate::driver::StateStore). That is the backend itself, unless the setting
+//! `state.url` names another one. Only SQS has no state store of its own.
 //!
 //! Guides: `docs/src/results.md` and `docs/src/pausing-and-cancelling.md`.
 

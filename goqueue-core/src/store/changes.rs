@@ -1,8 +1,8 @@
 //! Wakes callers that poll a record when it has changed.
 //!
-//! A writer announces a short hash of the key, and each process with a waiting caller receives all announcements. They only
-//! shorten a pause. The poll finds what was lost, what an earlier release has written, and all changes on a store without
-//! announcements.
+//! A writer announces a short hash of the key, and each process with a waiting caller receives all
+//! announcements. They only shorten a pause. The poll finds what was lost, what an earlier release
+//! has written, and all changes on a store without announcements.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -29,7 +29,8 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// The length of a hash, and of the longest announcement.
 const DIGITS: usize = 8;
 const MAX_TEXT: usize = 4_000;
-/// A subscription ends after this time without a waiting caller. It also ends after this time without an announcement, since its connection may be dead.
+/// A subscription ends after this time without a waiting caller. It also ends after this time
+/// without an announcement, since its connection may be dead.
 const IDLE: Duration = Duration::from_secs(60);
 /// The time until the next subscription, if one has failed.
 const RETRY: Duration = Duration::from_secs(5);
@@ -178,7 +179,8 @@ async fn listen(state: Arc<Mutex<State>>, driver: Arc<dyn Driver>) {
     sleep(RETRY).await;
 }
 
-/// Wakes the waiting callers. Returns true when the subscription is idle, and false if there is none or it was lost.
+/// Wakes the waiting callers. Returns true when the subscription is idle, and false if there is
+/// none or it was lost.
 async fn forward(state: &Mutex<State>, driver: Arc<dyn Driver>) -> Result<bool> {
     let Some(store) = driver.state() else {
         return Ok(false);

@@ -1,4 +1,5 @@
-//! The clock of the store. All times in records are by this clock, since the clocks of the workers' machines may differ.
+//! The clock of the store. All times in records are by this clock, since the clocks of the workers'
+//! machines may differ.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +21,9 @@ pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// One reading of the store's clock, which was taken between `asked` and `answered`. Workers write the latest possible time of the store, and compare with the earliest possible time, so nothing expires too soon.
+/// One reading of the store's clock, which was taken between `asked` and `answered`. Workers write
+/// the latest possible time of the store, and compare with the earliest possible time, so nothing
+/// expires too soon.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
     /// In milliseconds since the Unix epoch.
@@ -37,11 +40,13 @@ impl Reading {
 
     /// Returns a time that the store has not passed at this instant.
     pub(crate) fn latest(&self, at: Instant) -> u64 {
-        // One of the differences is zero. The reading and the second difference are each up to 1 ms off.
+        // One of the differences is zero. The reading and the second difference are each up to 1 ms
+        // off.
         (self.time + 2 + millis(at - self.asked)).saturating_sub(millis(self.asked - at))
     }
 
-    /// Returns an instant at which the store has not passed this time, unless it had at the reading.
+    /// Returns an instant at which the store has not passed this time, unless it had at the
+    /// reading.
     pub(crate) fn before(&self, time: u64) -> Instant {
         self.asked + Duration::from_millis(time.saturating_sub(self.time + 1)).min(FARTHEST)
     }
@@ -98,8 +103,8 @@ impl<'a> Store<'a> {
     }
 
     pub(crate) async fn read_clock(self) -> Result<Reading> {
-        // Backends only tell their time with due records, so this asks for one that never exists. On a cluster its key
-        // selects the node, whose clock all releases have to share.
+        // Backends only tell their time with due records, so this asks for one that never exists.
+        // On a cluster its key selects the node, whose clock all releases have to share.
         let key = super::WORKER.key("now");
         Ok(self.due(vec![key], Duration::ZERO).await?.clock)
     }

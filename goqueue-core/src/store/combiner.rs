@@ -1,4 +1,5 @@
-//! Lets concurrent callers share one call, instead of competing for a record or using up the connections.
+//! Lets concurrent callers share one call, instead of competing for a record or using up the
+//! connections.
 
 use std::{
     any::Any,
@@ -17,7 +18,8 @@ use tokio::{
 use super::{Changes, Clock, Store, shared::Calls};
 use crate::{driver::RecordKey, error::Result};
 
-/// The requests that wait for one of `CALLS` calls at a time. It needs no task: one of the callers makes the call for all.
+/// The requests that wait for one of `CALLS` calls at a time. It needs no task: one of the callers
+/// makes the call for all.
 #[derive(Debug)]
 pub(crate) struct Combiner<T, R, const CALLS: usize = 1> {
     waiting: Mutex<Vec<(T, oneshot::Sender<R>)>>,
@@ -36,7 +38,8 @@ impl<T, R, const CALLS: usize> Default for Combiner<T, R, CALLS> {
 }
 
 impl<T: Clone, R, const CALLS: usize> Combiner<T, R, CALLS> {
-    /// Creates a combiner that lets other tasks run before each call, so that the first of many callers is not served alone.
+    /// Creates a combiner that lets other tasks run before each call, so that the first of many
+    /// callers is not served alone.
     pub(crate) fn gathering() -> Self {
         Self {
             gathers: true,
@@ -44,8 +47,9 @@ impl<T: Clone, R, const CALLS: usize> Combiner<T, R, CALLS> {
         }
     }
 
-    /// Returns the reply to a request, from a call that begins after this one. Unless another caller serves it, calls `serve`,
-    /// which gets all open requests and returns a reply for each. Only this caller gets the error of its `serve`.
+    /// Returns the reply to a request, from a call that begins after this one. Unless another
+    /// caller serves it, calls `serve`, which gets all open requests and returns a reply for each.
+    /// Only this caller gets the error of its `serve`.
     pub(crate) async fn submit<F: Future<Output = Result<Vec<R>>>>(
         &self,
         request: T,

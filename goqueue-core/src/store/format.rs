@@ -1,6 +1,7 @@
 //! The stored form of records: a JSON object whose field `v` is the oldest format that can read it.
 //!
-//! A new field does not raise `v`. Older programs ignore the field, and keep it when they change the record.
+//! A new field does not raise `v`. Older programs ignore the field, and keep it when they change
+//! the record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,8 +84,8 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Record {
     Record::new(serde_json::to_vec(&WithFormat { v: FORMAT, value }).unwrap_or_default())
 }
 
-/// Encodes the value that replaces a stored record, and returns it with the condition of its write. Fields that have
-/// not changed stay as they are, with all that this program does not know.
+/// Encodes the value that replaces a stored record, and returns it with the condition of its write.
+/// Fields that have not changed stay as they are, with all that this program does not know.
 pub(super) fn replace<T: Serialize + DeserializeOwned>(
     stored: Option<&Record>,
     value: &T,

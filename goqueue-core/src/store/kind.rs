@@ -1,7 +1,8 @@
 //! Kinds of records. Each feature declares its own, and `wiring.rs` lists them.
 //!
-//! A move, `erase` and `key_usage` read the records of all features. They learn from the kind what to do with a record, so a
-//! declaration has no defaults. This file is the only one in the core that creates keys.
+//! A move, `erase` and `key_usage` read the records of all features. They learn from the kind what
+//! to do with a record, so a declaration has no defaults. This file is the only one in the core
+//! that creates keys.
 
 use serde_json::Value;
 
@@ -17,7 +18,8 @@ pub(crate) struct RecordKind {
     pub(crate) labels: Labels,
 }
 
-/// Whose data a record has. `erase` deletes a [tagged](super::Write::tagged) record when its owner no longer needs it.
+/// Whose data a record has. `erase` deletes a [tagged](super::Write::tagged) record when its owner
+/// no longer needs it.
 ///
 /// The id of a record with an owner is the id of that owner, optionally followed by `/` and more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,11 +41,13 @@ pub(crate) enum OnMove {
     Stays,
     /// The record is copied by every move, since a job of any queue may need it.
     Copied,
-    /// The record is copied if the function returns true. Its arguments are the id, the value, and a test whether a queue moves.
+    /// The record is copied if the function returns true. Its arguments are the id, the value, and
+    /// a test whether a queue moves.
     CopiedIf(fn(&str, &Value, QueueMoves<'_>) -> bool),
     /// The record is copied if all queues move. Otherwise the report of the move has the warning.
     WithAllQueues { warning: Option<&'static str> },
-    /// The record ties a parent to its child. It is copied if all queues move, and otherwise the parent stays.
+    /// The record ties a parent to its child. It is copied if all queues move, and otherwise the
+    /// parent stays.
     Call,
     /// The record is handed over with all batches and workflows, or stays with them.
     WithBatches,
@@ -56,7 +60,8 @@ pub(crate) enum OnMove {
 /// Returns whether the queue with this name moves.
 pub(crate) type QueueMoves<'a> = &'a dyn Fn(&str) -> bool;
 
-/// The settings of operators. Each has its own rule for the case that the target of a move already has the setting.
+/// The settings of operators. Each has its own rule for the case that the target of a move already
+/// has the setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Setting {
     Pause,
@@ -72,7 +77,8 @@ pub(crate) enum Setting {
 pub(crate) enum Labels {
     /// The record has no encoded values.
     Nowhere,
-    /// The function returns the labels of all encoded values in the JSON of a record, separated by commas.
+    /// The function returns the labels of all encoded values in the JSON of a record, separated by
+    /// commas.
     In(fn(&[u8]) -> serde_json::Result<String>),
     /// The record is a part of a document, which may be a job of a batch that is in no queue yet.
     InWaitingJob,
@@ -91,7 +97,8 @@ impl OnMove {
     pub(crate) const WITH_QUEUE_IN_VALUE: Self =
         Self::CopiedIf(|_, value, moves| value["queue"].as_str().is_none_or(moves));
 
-    /// For a record whose id is the name of its queue, optionally followed by `/` or a space and more.
+    /// For a record whose id is the name of its queue, optionally followed by `/` or a space and
+    /// more.
     pub(crate) const WITH_QUEUE_IN_ID: Self =
         Self::CopiedIf(|id, _, moves| id.split(['/', ' ']).next().is_some_and(moves));
 }
@@ -107,7 +114,8 @@ impl RecordKind {
         key.kind == self.name
     }
 
-    /// Returns the kind with this name. `None` for the records of a newer release, or of the program itself.
+    /// Returns the kind with this name. `None` for the records of a newer release, or of the
+    /// program itself.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().find(|kind| kind.name == name).copied()
     }

@@ -1,10 +1,12 @@
-//! The records that processes share: pauses, cancellations, schedules, outcomes, steps, limits and batches.
+//! The records that processes share: pauses, cancellations, schedules, outcomes, steps, limits and
+//! batches.
 //!
-//! Features reach a [`StateStore`] only through [`Store`], which gives each call its deadline, cuts long lists into several
-//! calls, and repeats a conditional write after a conflict.
+//! Features reach a [`StateStore`] only through [`Store`], which gives each call its deadline, cuts
+//! long lists into several calls, and repeats a conditional write after a conflict.
 //!
-//! The records may be in another backend than the jobs (`state.url`), so no step changes a job and a record at once. No
-//! call waits for a change: workers and callers ask again, so a lost announcement only costs time.
+//! The records may be in another backend than the jobs (`state.url`), so no step changes a job and
+//! a record at once. No call waits for a change: workers and callers ask again, so a lost
+//! announcement only costs time.
 
 mod changes;
 mod clock;
@@ -44,8 +46,8 @@ pub(crate) use timers::{TURN, WORKER, alarm_key};
 pub(crate) use update::{Attempt, Entry, until_written};
 pub(crate) use write::{UNTIL_DELETED, Write};
 
-/// The shortest deadline of a call that a worker makes by itself. With the short deadline that a program may choose for its
-/// own calls, it would never succeed on a slow backend.
+/// The shortest deadline of a call that a worker makes by itself. With the short deadline that a
+/// program may choose for its own calls, it would never succeed on a slow backend.
 pub(crate) const HANGING: Duration = Duration::from_secs(10);
 
 /// The most records that one call reads or writes, and the most bytes that it writes.
@@ -101,7 +103,8 @@ impl<'a> Store<'a> {
         })
     }
 
-    /// Returns the store with a deadline of at least [`HANGING`], for work that no caller waits for.
+    /// Returns the store with a deadline of at least [`HANGING`], for work that no caller waits
+    /// for.
     pub(crate) fn patient(self) -> Self {
         let deadline = self.deadline.max(HANGING);
         Self { deadline, ..self }
@@ -209,8 +212,9 @@ impl<'a> Store<'a> {
         Ok(self.write(vec![write.into()]).await? == [true])
     }
 
-    /// Stores a new record in the program's transaction, as [`StateStore::insert_in`] does. It has no deadline, since it may
-    /// wait for another transaction, and a dropped call would leave the connection in an unknown state.
+    /// Stores a new record in the program's transaction, as [`StateStore::insert_in`] does. It has
+    /// no deadline, since it may wait for another transaction, and a dropped call would leave the
+    /// connection in an unknown state.
     pub(crate) async fn insert_in(
         self,
         connection: &mut crate::driver::transaction::Connection<'_>,
@@ -223,8 +227,8 @@ impl<'a> Store<'a> {
             .await
     }
 
-    /// Like [`write`](Self::write), but no write takes effect before those of the earlier steps. Steps share a call if the
-    /// backend keeps their order.
+    /// Like [`write`](Self::write), but no write takes effect before those of the earlier steps.
+    /// Steps share a call if the backend keeps their order.
     pub(crate) async fn write_in_order(
         self,
         steps: impl IntoIterator<Item = Vec<Write>>,
@@ -280,7 +284,8 @@ impl<'a> Store<'a> {
         Ok(Page { items, next })
     }
 
-    /// Returns all listed records of a kind with their ids. Logs and leaves out those that this program cannot read.
+    /// Returns all listed records of a kind with their ids. Logs and leaves out those that this
+    /// program cannot read.
     pub(crate) async fn list_all<T: DeserializeOwned>(
         self,
         kind: RecordKind,

@@ -58,7 +58,8 @@ impl Pages {
         Ok(Some(page.items))
     }
 
-    /// Returns the time until the first of the timers is due that [`next_due`](super::Store::next_due) has come across.
+    /// Returns the time until the first of the timers is due that
+    /// [`next_due`](super::Store::next_due) has come across.
     pub(crate) fn until_due(&self) -> Option<Duration> {
         self.due_at.map(|at| at - Instant::now())
     }
@@ -72,7 +73,8 @@ impl Pages {
         self.next.is_none()
     }
 
-    /// Returns the id behind which the next page begins. `None` before the first page and after the last.
+    /// Returns the id behind which the next page begins. `None` before the first page and after the
+    /// last.
     pub(crate) fn position(&self) -> Option<&str> {
         self.next.as_ref()?.after.as_deref()
     }

@@ -1,8 +1,9 @@
 //! The calls that concurrent callers of one process share.
 //!
-//! One of them makes the call for all, and holds up the others if it is not polled. So only goqueue's own tasks use these methods,
-//! apart from [`read_shared`](Store::read_shared), which has calls of its own. Only that caller allocates the future of the call, so
-//! that those of the others stay small.
+//! One of them makes the call for all, and holds up the others if it is not polled. So only
+//! goqueue's own tasks use these methods, apart from [`read_shared`](Store::read_shared), which has
+//! calls of its own. Only that caller allocates the future of the call, so that those of the others
+//! stay small.
 
 use std::{iter, mem, sync::Arc};
 
@@ -22,7 +23,8 @@ tokio::task_local! {
     static SHARING: ();
 }
 
-/// Lets `work` share all its reads, writes and deletions. It is for code that callers outside goqueue's own tasks use too.
+/// Lets `work` share all its reads, writes and deletions. It is for code that callers outside
+/// goqueue's own tasks use too.
 pub(crate) fn sharing<F: Future>(work: F) -> impl Future<Output = F::Output> {
     SHARING.scope((), work)
 }
@@ -116,7 +118,8 @@ impl<'a> Store<'a> {
             .await?
     }
 
-    /// Sends a request together with those of other callers. After a permanent error it repeats the request alone, with a new deadline.
+    /// Sends a request together with those of other callers. After a permanent error it repeats the
+    /// request alone, with a new deadline.
     async fn share<T, R: Default, const CALLS: usize>(
         self,
         operation: &'static str,
@@ -141,9 +144,11 @@ impl<'a> Store<'a> {
         Ok(serve(self, vec![request]).await?.pop().unwrap_or_default())
     }
 
-    /// Applies this caller's deadline to a shared call, including the wait for its turn. The caller that makes the call may have a longer one.
+    /// Applies this caller's deadline to a shared call, including the wait for its turn. The caller
+    /// that makes the call may have a longer one.
     ///
-    /// Unlike [`within`](Self::within), this is no `async fn`, whose future would have room for `call` twice.
+    /// Unlike [`within`](Self::within), this is no `async fn`, whose future would have room for
+    /// `call` twice.
     fn wait_for_shared<F: Future>(
         self,
         operation: &'static str,
@@ -160,7 +165,8 @@ impl<'a> Store<'a> {
     }
 }
 
-/// Returns the keys of all requests sorted and without duplicates, since no call may contain a key twice.
+/// Returns the keys of all requests sorted and without duplicates, since no call may contain a key
+/// twice.
 fn distinct(requests: &[Arc<[RecordKey]>]) -> Vec<&RecordKey> {
     let mut keys = Vec::from_iter(requests.iter().flat_map(|keys| &**keys));
     keys.sort_unstable();

@@ -1,10 +1,11 @@
 //! Timers: records that become due at a set time.
 //!
-//! Timers need no leader. The store gives a record that is due to one caller, who holds it for a while. That caller does
-//! the work, and then writes or deletes the record. If the caller is lost before that, the record is due again when the hold ends.
+//! Timers need no leader. The store gives a record that is due to one caller, who holds it for a
+//! while. That caller does the work, and then writes or deletes the record. If the caller is lost
+//! before that, the record is due again when the hold ends.
 //!
-//! The call that sets a timer also changes one small record, the *alarm*. Workers read it with their poll, and ask for timers
-//! only when it has changed or a known one is due.
+//! The call that sets a timer also changes one small record, the *alarm*. Workers read it with
+//! their poll, and ask for timers only when it has changed or a known one is due.
 
 use std::{iter, time::Duration};
 
@@ -19,8 +20,8 @@ use crate::{
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// A process changes the alarm at most once in this time, so that its writers do not wait for each other. Workers ask again
-/// later than that.
+/// A process changes the alarm at most once in this time, so that its writers do not wait for each
+/// other. Workers ask again later than that.
 const ALARM_PAUSE: Duration = Duration::from_secs(2);
 
 /// The reports of workers, the alarm, and other records that describe the processes of a backend.
@@ -87,7 +88,8 @@ impl Store<'_> {
         })
     }
 
-    /// Takes the due timers from the next page of the listed records of a kind. Returns `None` after the last page.
+    /// Takes the due timers from the next page of the listed records of a kind. Returns `None`
+    /// after the last page.
     pub(crate) async fn next_due<T: DeserializeOwned>(
         self,
         kind: RecordKind,
@@ -117,7 +119,9 @@ impl Store<'_> {
         Ok(None)
     }
 
-    /// Returns whether the caller may read the next page of a list that is too long for every worker to read. Every caller may read the `first` pages. One caller a day gets the *turn*, which is the right to read the remaining pages.
+    /// Returns whether the caller may read the next page of a list that is too long for every
+    /// worker to read. Every caller may read the `first` pages. One caller a day gets the *turn*,
+    /// which is the right to read the remaining pages.
     pub(crate) async fn may_go_on(
         self,
         pages: &mut Pages,

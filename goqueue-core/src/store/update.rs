@@ -1,4 +1,5 @@
-//! Optimistic updates: read a record, change it, and write it unless another caller has written it meanwhile. After such a conflict, start over.
+//! Optimistic updates: read a record, change it, and write it unless another caller has written it
+//! meanwhile. After such a conflict, start over.
 
 use std::{iter, time::Duration};
 
@@ -20,10 +21,12 @@ pub(crate) enum Attempt<R, S> {
     Conflict(S),
 }
 
-/// Repeats an attempt until it meets no conflict. Mutable data passes from one attempt to the next as `state`, since an `Fn` closure cannot lend it to its futures.
+/// Repeats an attempt until it meets no conflict. Mutable data passes from one attempt to the next
+/// as `state`, since an `Fn` closure cannot lend it to its futures.
 ///
-/// The second attempt follows at once, since the winner has just left the record. After that the pauses are random, and
-/// their range doubles from 4 ms to a second, so that competing writers spread out.
+/// The second attempt follows at once, since the winner has just left the record. After that the
+/// pauses are random, and their range doubles from 4 ms to a second, so that competing writers
+/// spread out.
 pub(crate) async fn until_written<R, S, F: Future<Output = Result<Attempt<R, S>>>>(
     mut state: S,
     attempt: impl Fn(S) -> F,
@@ -74,7 +77,8 @@ impl<T: Serialize + DeserializeOwned> Entry<T> {
         Write::replace(self.key.clone(), self.stored.as_ref(), &self.value)
     }
 
-    /// Returns the write that deletes the record, unless there is none or it has fields of a newer release.
+    /// Returns the write that deletes the record, unless there is none or it has fields of a newer
+    /// release.
     pub(crate) fn deletion(&self) -> Option<Write> {
         let stored = self.stored.as_ref()?;
         (!has_unknown_fields::<T>(stored))
@@ -103,8 +107,8 @@ impl Store<'_> {
         Entry::of(key, stored)
     }
 
-    /// Changes a record. `change` returns what to write, if anything, and the result for the caller. After a conflict it is
-    /// called again with the newer record.
+    /// Changes a record. `change` returns what to write, if anything, and the result for the
+    /// caller. After a conflict it is called again with the newer record.
     pub(crate) async fn update<T, R, F>(
         self,
         key: RecordKey,
@@ -148,7 +152,8 @@ impl Store<'_> {
         .await
     }
 
-    /// Like [`update`](Self::update), for a listed record that is written whenever `change` changes its value.
+    /// Like [`update`](Self::update), for a listed record that is written whenever `change` changes
+    /// its value.
     pub(crate) async fn edit<T, R>(
         self,
         key: RecordKey,
@@ -167,8 +172,9 @@ impl Store<'_> {
         .await
     }
 
-    /// Changes one record for each item, all with the same calls. `change` gets the stored record, and returns what to write,
-    /// if anything. After an error, `items` has those that may not be done.
+    /// Changes one record for each item, all with the same calls. `change` gets the stored record,
+    /// and returns what to write, if anything. After an error, `items` has those that may not be
+    /// done.
     pub(crate) async fn update_all<I, W: Into<RecordWrite>>(
         self,
         items: &mut Vec<I>,
@@ -202,7 +208,8 @@ impl Store<'_> {
         .await
     }
 
-    /// Lets those of these records that exist expire after `keep`. Skips a record that is changed at the same time.
+    /// Lets those of these records that exist expire after `keep`. Skips a record that is changed
+    /// at the same time.
     pub(crate) async fn renew(self, keys: &[RecordKey], keep: Duration) -> Result<()> {
         // Read few records at a time, since they may be large.
         for keys in keys.chunks(100) {

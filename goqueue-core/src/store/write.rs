@@ -7,13 +7,15 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::format::{add_tags, encode, replace};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
-/// Backends list exactly those records that have no expiry. So a record that should neither be listed nor expire gets this expiry of ten years.
+/// Backends list exactly those records that have no expiry. So a record that should neither be
+/// listed nor expire gets this expiry of ten years.
 pub(crate) const UNTIL_DELETED: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// A change of one record. Unless a method says otherwise, the record is not listed, does not expire and does not wake.
+/// A change of one record. Unless a method says otherwise, the record is not listed, does not
+/// expire and does not wake.
 ///
-/// Its version is a random number that is chosen here. So repeating a write whose reply was lost is harmless, and a record
-/// that was deleted and created again never has a former version.
+/// Its version is a random number that is chosen here. So repeating a write whose reply was lost is
+/// harmless, and a record that was deleted and created again never has a former version.
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     write: RecordWrite,
@@ -39,7 +41,8 @@ impl Write {
         Self::raw(key, WriteCondition::Absent, Some(encode(value)))
     }
 
-    /// Stores a value if the record is still `stored`. Keeps the fields that this program does not know.
+    /// Stores a value if the record is still `stored`. Keeps the fields that this program does not
+    /// know.
     pub(crate) fn replace<T: Serialize + DeserializeOwned>(
         key: RecordKey,
         stored: Option<&Record>,
@@ -49,7 +52,8 @@ impl Write {
         Self::raw(key, condition, Some(record))
     }
 
-    /// Stores the same bytes again if the record is still `stored`, to give it a new expiry or wake time.
+    /// Stores the same bytes again if the record is still `stored`, to give it a new expiry or wake
+    /// time.
     pub(crate) fn renew(key: RecordKey, stored: &Record) -> Self {
         let again = Record::new(stored.value.clone());
         Self::raw(key, WriteCondition::Version(stored.version), Some(again))
@@ -65,7 +69,8 @@ impl Write {
         Self::raw(key, WriteCondition::Version(version), None)
     }
 
-    /// Lets [`Store::list`](super::Store::list) return the record. No backend lists a record that also expires.
+    /// Lets [`Store::list`](super::Store::list) return the record. No backend lists a record that
+    /// also expires.
     pub(crate) fn listed(mut self) -> Self {
         self.is_listed = true;
         self
@@ -83,7 +88,8 @@ impl Write {
         self
     }
 
-    /// Adds the tags of the job whose data the record contains. `erase` finds the record by these tags, however the job has ended.
+    /// Adds the tags of the job whose data the record contains. `erase` finds the record by these
+    /// tags, however the job has ended.
     pub(crate) fn tagged(mut self, tags: &[String]) -> Self {
         if let Some(record) = self.write.record.as_mut().filter(|_| !tags.is_empty()) {
             add_tags(record, tags);

@@ -61,8 +61,8 @@ pub(crate) fn unix_millis(time: SystemTime) -> u64 {
     whole.saturating_add(since.subsec_millis().into())
 }
 
-/// Hashes words with the finalizer of SplitMix64 (Steele, Lea and Flood, "Fast splittable pseudorandom
-/// number generators", 2014). The result is the same in every version.
+/// Hashes words with the finalizer of SplitMix64 (Steele, Lea and Flood, "Fast splittable
+/// pseudorandom number generators", 2014). The result is the same in every version.
 pub(crate) fn hash(words: impl IntoIterator<Item = u64>) -> u64 {
     const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 

@@ -21,8 +21,8 @@ thread_local! {
     static SIMULATED: RefCell<Option<Simulated>> = const { RefCell::new(None) };
 }
 
-/// Sets the wall clock of this thread to `now`, from where it follows tokio's clock, and derives all ids and tokens of
-/// this thread from `seed`.
+/// Sets the wall clock of this thread to `now`, from where it follows tokio's clock, and derives
+/// all ids and tokens of this thread from `seed`.
 pub fn simulate(seed: u64, now: SystemTime) {
     SIMULATED.set(Some(Simulated {
         seed,
@@ -51,7 +51,8 @@ pub(super) fn ordered_uuid() -> Option<Uuid> {
         let simulated = simulated.as_mut()?;
         let millis = simulated.now().duration_since(UNIX_EPOCH).ok()?.as_millis();
 
-        // The counter orders the ids of one millisecond. It begins after the bits of the version and the variant.
+        // The counter orders the ids of one millisecond. It begins after the bits of the version
+        // and the variant.
         let rest = u128::from(simulated.draw() as u32) | u128::from(simulated.draws) << 32;
         let id = Builder::from_u128(millis << 80 | rest).with_version(uuid::Version::SortRand);
         Some(id.with_variant(uuid::Variant::RFC4122).into_uuid())

@@ -8,12 +8,14 @@ use std::{
 use parking_lot::Mutex;
 use tracing::{Dispatch, dispatcher, subscriber::NoSubscriber};
 
-/// The maximum number of warnings per process. Subjects include names that programs generate at runtime, so they are unbounded.
+/// The maximum number of warnings per process. Subjects include names that programs generate at
+/// runtime, so they are unbounded.
 const MAX_WARNINGS: usize = 1_000;
 
 /// Logs a warning, unless this process has given one about the same subject.
 ///
-/// First programs and unit tests often have no subscriber, in which case the warning goes to standard error.
+/// First programs and unit tests often have no subscriber, in which case the warning goes to
+/// standard error.
 pub(crate) fn warn_once(subject: &[&str], message: &str) {
     static GIVEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 

@@ -1,4 +1,5 @@
-//! Monitoring: the outcome and duration of each run, and the names of goqueue's spans, log targets and metrics.
+//! Monitoring: the outcome and duration of each run, and the names of goqueue's spans, log targets
+//! and metrics.
 //!
 //! A worker passes [`JobMetrics`] to your callback after each run:
 //!

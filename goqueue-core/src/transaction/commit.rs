@@ -1,4 +1,5 @@
-//! Detects the commit of the program's transaction by polling, since the program does not report it.
+//! Detects the commit of the program's transaction by polling, since the program does not report
+//! it.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Enqueues jobs in the program's own transaction on PostgreSQL, MySQL or SQLite.
 //!
 //! A job is stored if and only if the transaction commits, and workers do not see it before.
-//! Transactions and connections of sqlx 0.9 on PostgreSQL and MySQL work as they are. For any other client,
-//! implement [`SqlClient`].
+//! Transactions and connections of sqlx 0.9 on PostgreSQL and MySQL work as they are. For any other
+//! client, implement [`SqlClient`].
 //!
 //! ```
 //! # use goqueue_core::{Job, Queue, Result, transaction::SqlClient};
@@ -16,18 +16,20 @@
 //!
 //! Guides: `docs/src/transactional-enqueue.md` and `docs/src/sql-clients.md`.
 //!
-//! Any isolation level works. If a job's unique key is taken, the call returns `Enqueued::Duplicate`, and
-//! the transaction continues. The job that has the key then sees your changes if it is still waiting, since
-//! it does not start before the transaction ends. A job that a worker has already claimed may miss your changes, unless
-//! the jobs are `unique_until_started`.
+//! Any isolation level works. If a job's unique key is taken, the call returns
+//! `Enqueued::Duplicate`, and the transaction continues. The job that has the key then sees your
+//! changes if it is still waiting, since it does not start before the transaction ends. A job that
+//! a worker has already claimed may miss your changes, unless the jobs are `unique_until_started`.
 //!
-//! Transactions that enqueue the same unique keys with several calls can deadlock if their order differs.
+//! Transactions that enqueue the same unique keys with several calls can deadlock if their order
+//! differs.
 //!
-//! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver is in
-//! scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always works.
+//! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver
+//! is in scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always
+//! works.
 //!
-//! A driver that wraps an SQL driver has to forward `Driver::push_in` and `remove_in`. Otherwise these calls return
-//! `Error::Unsupported`.
+//! A driver that wraps an SQL driver has to forward `Driver::push_in` and `remove_in`. Otherwise
+//! these calls return `Error::Unsupported`.
 
 mod commit;
 
@@ -51,13 +53,13 @@ impl Transactional {
     /// [`Queue::enqueue`], then await it. See [`transaction`](crate::transaction) for an example.
     ///
     /// If another open transaction has just taken the job's unique key, the call waits until that
-    /// transaction ends, except with `unique_until_started`. If the job is dropped as the duplicate of a
-    /// waiting job, the waiting job does not start before `tx` ends.
+    /// transaction ends, except with `unique_until_started`. If the job is dropped as the duplicate
+    /// of a waiting job, the waiting job does not start before `tx` ends.
     ///
     /// # Errors
-    /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the queue
-    /// is not on the transaction's kind of database. Roll the transaction back after an error of the
-    /// database, and if the future is dropped before it completes.
+    /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) if the
+    /// queue is not on the transaction's kind of database. Roll the transaction back after an error
+    /// of the database, and if the future is dropped before it completes.
     #[rustfmt::skip]
     pub fn enqueue_in<'a, J: Job, Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
         &self,

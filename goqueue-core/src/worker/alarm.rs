@@ -1,6 +1,7 @@
 //! Tells features when to ask for their timers, so that an idle worker makes no call for them.
 //!
-//! Each query also returns when the next known timer is due. The worker's poll learns of new timers from the *alarm*, a record that changes when a timer is set.
+//! Each query also returns when the next known timer is due. The worker's poll learns of new timers
+//! from the *alarm*, a record that changes when a timer is set.
 
 use std::time::Duration;
 
@@ -13,10 +14,12 @@ use tokio::{
 use super::Shared;
 use crate::error::Result;
 
-/// The time between two queries while timers are being set. One change of the alarm covers all timers that are set within this interval.
+/// The time between two queries while timers are being set. One change of the alarm covers all
+/// timers that are set within this interval.
 const TIMER_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What the poll knows of the alarm. Not a `watch` channel, which wakes its receivers in a random order.
+/// What the poll knows of the alarm. Not a `watch` channel, which wakes its receivers in a random
+/// order.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     /// The version of the alarm, and when the poll has found it.
@@ -53,7 +56,8 @@ pub(crate) struct Alarm<'a> {
 }
 
 impl Shared {
-    /// Creates the pacing for one kind of timers. A worker that is awake queries at least every `longest`, since older releases set timers without changing the alarm.
+    /// Creates the pacing for one kind of timers. A worker that is awake queries at least every
+    /// `longest`, since older releases set timers without changing the alarm.
     pub(crate) fn alarm(&self, longest: Duration) -> Alarm<'_> {
         Alarm {
             shared: self,
@@ -62,8 +66,9 @@ impl Shared {
         }
     }
 
-    /// Calls `fire` whenever one of its timers can be due, until this is dropped. `fire` returns the time until the next timer is due, and
-    /// `next` is that time at the start. `longest` is as for [`alarm`](Self::alarm).
+    /// Calls `fire` whenever one of its timers can be due, until this is dropped. `fire` returns
+    /// the time until the next timer is due, and `next` is that time at the start. `longest` is as
+    /// for [`alarm`](Self::alarm).
     pub(crate) async fn fire_timers<F: Future<Output = Result<Option<Duration>>>>(
         &self,
         what: &'static str,

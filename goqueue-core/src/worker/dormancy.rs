@@ -1,7 +1,8 @@
 //! With `worker.idle_poll`, a worker without jobs becomes *dormant*, and makes almost no calls.
 //!
-//! Pauses, cancellations and limits only matter to jobs. So a dormant worker polls rarely, and once more before it starts a job.
-//! A worker with a paused queue stays awake, since nothing else would tell it of the resume.
+//! Pauses, cancellations and limits only matter to jobs. So a dormant worker polls rarely, and once
+//! more before it starts a job. A worker with a paused queue stays awake, since nothing else would
+//! tell it of the resume.
 
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ impl Shared {
         *self.dormancy.is_dormant.borrow()
     }
 
-    /// Called after each read of the poll. Returns the time until the next one if the worker is dormant now.
+    /// Called after each read of the poll. Returns the time until the next one if the worker is
+    /// dormant now.
     pub(super) fn update_dormancy(&self, has_failed: bool) -> Option<Duration> {
         let pause = self.idle_poll()?;
         let is_needed = has_failed
@@ -58,7 +60,8 @@ impl Shared {
         is_dormant.then_some(pause)
     }
 
-    /// Keeps the worker awake for a while. Returns whether it was dormant; the caller then has to start a read.
+    /// Keeps the worker awake for a while. Returns whether it was dormant; the caller then has to
+    /// start a read.
     pub(super) fn wake(&self) -> bool {
         if self.idle_poll().is_none() {
             return false;

@@ -63,8 +63,8 @@ impl WorkerHandle {
         self.0.health.read()
     }
 
-    /// Returns whether the worker has reached its backend, is not [unhealthy](HealthStatus::Unhealthy), and has not begun
-    /// to shut down. Makes no call.
+    /// Returns whether the worker has reached its backend, is not
+    /// [unhealthy](HealthStatus::Unhealthy), and has not begun to shut down. Makes no call.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         let has_backend = match self.health().status {
@@ -82,9 +82,10 @@ impl WorkerHandle {
         self.0.endpoints()
     }
 
-    /// Returns false if the worker has ended, or needs a restart. It needs one if its runtime is blocked, so that its own timers
-    /// are late by more than a lease and ten seconds, or if a [thread](crate::JobContext::blocking) has outlasted the timeout
-    /// of its job by that long. Long jobs and a backend that is down do not count. Makes no call.
+    /// Returns false if the worker has ended, or needs a restart. It needs one if its runtime is
+    /// blocked, so that its own timers are late by more than a lease and ten seconds, or if a
+    /// [thread](crate::JobContext::blocking) has outlasted the timeout of its job by that long.
+    /// Long jobs and a backend that is down do not count. Makes no call.
     #[must_use]
     pub fn is_live(&self) -> bool {
         let most = Some(self.0.settings.lease + STALL);
@@ -101,8 +102,8 @@ impl WorkerHandle {
         self.0.slots.size()
     }
 
-    /// Changes the maximum number of jobs that run at once. Running jobs continue: after a decrease, the next job starts
-    /// when fewer than `jobs` are running.
+    /// Changes the maximum number of jobs that run at once. Running jobs continue: after a
+    /// decrease, the next job starts when fewer than `jobs` are running.
     ///
     /// # Errors
     /// [`Error::InvalidSetting`](crate::Error::InvalidSetting) unless `jobs` is 1 to 100,000.

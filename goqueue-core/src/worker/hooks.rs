@@ -9,15 +9,18 @@
 //! | [`Watch`] | with the records that the worker reads every second |
 //! | [`Background`] | once, as a task |
 //!
-//! The read for all watches is the worker's one *poll* (`poll.rs`). It also brings the *alarm*, a record that changes when a timer is set. A feature asks for its timers only then, or when a known timer is due (`alarm.rs`).
+//! The read for all watches is the worker's one *poll* (`poll.rs`). It also brings the *alarm*, a
+//! record that changes when a timer is set. A feature asks for its timers only then, or when a
+//! known timer is due (`alarm.rs`).
 //!
-//! A feature keeps what it holds for a job as an [`Attachment`]. A job is *plain* if it has none and its envelope asks for no
-//! feature. If it then succeeds at once, no hook is called for it alone. A feature that has to see plain jobs for a while holds
-//! an [`Attention`].
+//! A feature keeps what it holds for a job as an [`Attachment`]. A job is *plain* if it has none
+//! and its envelope asks for no feature. If it then succeeds at once, no hook is called for it
+//! alone. A feature that has to see plain jobs for a while holds an [`Attention`].
 //!
-//! The hooks return a `BoxFuture` and do not use `async_trait`. That macro adds lifetime bounds to each method, and the compiler
-//! keeps its proofs of `Send` apart for each set of bounds. It would then check all futures below a hook again for each hook, which
-//! makes this crate compile noticeably slower.
+//! The hooks return a `BoxFuture` and do not use `async_trait`. That macro adds lifetime bounds to
+//! each method, and the compiler keeps its proofs of `Send` apart for each set of bounds. It would
+//! then check all futures below a hook again for each hook, which makes this crate compile
+//! noticeably slower.
 
 use std::{
     sync::{
@@ -55,7 +58,8 @@ pub(crate) struct Hooks {
 
 /// Has a say in which jobs are reserved.
 pub(crate) trait BeforeClaim: Send + Sync {
-    /// Returns whether jobs of a queue may start now. After a change, call [`Shared::interrupt_claim`].
+    /// Returns whether jobs of a queue may start now. After a change, call
+    /// [`Shared::interrupt_claim`].
     fn serves(&self, _queue: &QueueName) -> bool {
         true
     }
@@ -69,7 +73,8 @@ pub(crate) trait BeforeClaim: Send + Sync {
 /// The attachments for the reserved jobs of each queue, such as the permits of a limit.
 pub(crate) type Grants = Vec<(QueueName, Vec<Box<dyn Attachment>>)>;
 
-/// Reserves only as many jobs as may run. The worker then prefetches none, since other workers could use their grants.
+/// Reserves only as many jobs as may run. The worker then prefetches none, since other workers
+/// could use their grants.
 pub(crate) trait Rationing: Send + Sync {
     /// Reserves jobs as the driver does. May end without a job before the wait is over.
     fn reserve<'a>(
@@ -87,7 +92,8 @@ pub(crate) trait Rationing: Send + Sync {
     /// Makes the next reservation claim from all queues, also those that were just empty.
     fn expect_jobs(&self);
 
-    /// Called when a drain has reserved no job. If rationing may have withheld jobs, waits a while for room and returns true.
+    /// Called when a drain has reserved no job. If rationing may have withheld jobs, waits a while
+    /// for room and returns true.
     fn withholds_jobs<'a>(
         &'a self,
         shared: &'a Shared,
@@ -99,7 +105,8 @@ pub(crate) trait Rationing: Send + Sync {
 pub(crate) enum Refusal {
     /// The job is released for this long.
     Later(Duration),
-    /// Like `Later`, but the job keeps its place in its group, since the next job would have to wait too.
+    /// Like `Later`, but the job keeps its place in its group, since the next job would have to
+    /// wait too.
     InTurn(Duration),
     /// The job ends, or waits, as if its handler had decided so.
     Decided(Decision),
@@ -120,7 +127,8 @@ pub(crate) trait BeforeRun: Send + Sync {
     /// Returns `None` if the job may go on at once, which needs no allocation.
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>>;
 
-    /// Checks a suspect after it has waited to run alone. For checks that must come just before the start, such as a rate.
+    /// Checks a suspect after it has waited to run alone. For checks that must come just before the
+    /// start, such as a rate.
     fn check_suspect<'a>(&'a self, _shared: &'a Shared, _job: &'a JobContext) -> Option<Check<'a>> {
         None
     }
@@ -130,7 +138,8 @@ pub(crate) trait BeforeRun: Send + Sync {
         false
     }
 
-    /// In a drain, waits a while for the next job that this hook has put off for a rate. Returns `None` if there is none.
+    /// In a drain, waits a while for the next job that this hook has put off for a rate. Returns
+    /// `None` if there is none.
     fn next_turn(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
@@ -158,7 +167,8 @@ pub(crate) trait AtEnd: Send + Sync {
         Box::pin(async {})
     }
 
-    /// Called when a run has left its job for later, or as a dead letter. Once that is settled, anyone may remove the job.
+    /// Called when a run has left its job for later, or as a dead letter. Once that is settled,
+    /// anyone may remove the job.
     fn stays<'a>(
         &'a self,
         _shared: &'a Shared,
@@ -168,20 +178,23 @@ pub(crate) trait AtEnd: Send + Sync {
         Box::pin(async {})
     }
 
-    /// Called when the decision stands, before recorders and settler. Not called for jobs that were only released.
+    /// Called when the decision stands, before recorders and settler. Not called for jobs that were
+    /// only released.
     fn ended(&self, _run: &Run) {}
 
-    /// Called with the runs that were settled together, plain ones included, and with those that lost their lease.
+    /// Called with the runs that were settled together, plain ones included, and with those that
+    /// lost their lease.
     fn settled(&self, _shared: &Shared, _runs: &[Run]) {}
 }
 
-/// Stores results before their jobs are settled. If the worker is lost in between, the next one finds them.
+/// Stores results before their jobs are settled. If the worker is lost in between, the next one
+/// finds them.
 pub(crate) trait Recorder: Send + Sync {
     /// Returns whether this result has to be stored.
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool;
 
-    /// Stores the results from `runs` and passes them on, until the channel is closed. After an error it tries again,
-    /// until [`Shared::must_give_up`].
+    /// Stores the results from `runs` and passes them on, until the channel is closed. After an
+    /// error it tries again, until [`Shared::must_give_up`].
     fn record<'a>(
         &'a self,
         shared: &'a Shared,
@@ -204,7 +217,8 @@ pub(crate) trait Watch: Send + Sync {
         asked: Instant,
     );
 
-    /// Called after a regular read, for work that needs further calls. The read counts as done only afterwards.
+    /// Called after a regular read, for work that needs further calls. The read counts as done only
+    /// afterwards.
     fn follow_up<'a>(&'a self, _shared: &'a Shared) -> BoxFuture<'a, Result<()>> {
         Box::pin(async { Ok(()) })
     }
@@ -212,8 +226,9 @@ pub(crate) trait Watch: Send + Sync {
 
 /// Work beside the jobs. A task with timers waits for them with [`Shared::alarm`].
 pub(crate) trait Background: Send + Sync {
-    /// Runs as a task from the start of the worker. It returns at the latest when [`Shared::settled`] does, or after the
-    /// last writes that follow. A stopping worker aborts all slower tasks at one deadline, so the records that they leave behind have to expire.
+    /// Runs as a task from the start of the worker. It returns at the latest when
+    /// [`Shared::settled`] does, or after the last writes that follow. A stopping worker aborts all
+    /// slower tasks at one deadline, so the records that they leave behind have to expire.
     fn run<'a>(&'a self, shared: &'a Shared, mode: Mode) -> BoxFuture<'a, ()>;
 
     /// Called before a drain asks for jobs, to enqueue those that are due.
@@ -221,7 +236,8 @@ pub(crate) trait Background: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// Called when a drain has found no job at all. A program that only drains never runs long enough for rare work.
+    /// Called when a drain has found no job at all. A program that only drains never runs long
+    /// enough for rare work.
     fn after_empty_drain<'a>(&'a self, _shared: &'a Shared) -> BoxFuture<'a, ()> {
         Box::pin(async {})
     }

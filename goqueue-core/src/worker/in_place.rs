@@ -1,8 +1,9 @@
 //! Runs a job that stays in its queue, for a handler that only has to take a result.
 //!
-//! No driver can claim a job by its id. So such a run has no lease, no slot and no permit. It passes the hooks, the middleware and
-//! the recorders like any other, and its job is then removed. If it does not end the job, nothing has happened. Another worker may
-//! reserve the job meanwhile, as after a lost lease.
+//! No driver can claim a job by its id. So such a run has no lease, no slot and no permit. It
+//! passes the hooks, the middleware and the recorders like any other, and its job is then removed.
+//! If it does not end the job, nothing has happened. Another worker may reserve the job meanwhile,
+//! as after a lost lease.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +31,8 @@ impl Shared {
             return false;
         }
         if self.driver().transfer().is_none() {
-            // This driver cannot store a dead letter without a lease, so the job waits for an ordinary claim.
+            // This driver cannot store a dead letter without a lease, so the job waits for an
+            // ordinary claim.
             return true;
         }
 
@@ -65,7 +67,8 @@ fn has_hold(job: &RunningJob) -> bool {
     (job.envelope()).is_ok_and(|job| job.enqueued_at.saturating_add(hold(&job)) > now_millis())
 }
 
-/// Removes jobs that ran in place, instead of settling them. A job that is not removed counts as having lost its lease, and runs again when it is claimed.
+/// Removes jobs that ran in place, instead of settling them. A job that is not removed counts as
+/// having lost its lease, and runs again when it is claimed.
 pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
     let remove = async |run: &mut Run| {
         let lease = run.running.lease();

@@ -1,7 +1,7 @@
 //! Workers: take jobs from their queues and run the handlers.
 //!
-//! Build a [`Worker`] from a queue, and run it until the program is told to stop. Any number of workers, in any number of
-//! processes, can serve the same queues.
+//! Build a [`Worker`] from a queue, and run it until the program is told to stop. Any number of
+//! workers, in any number of processes, can serve the same queues.
 //!
 //! ```
 //! # use goqueue_core::{Queue, Result, Worker, shutdown_signal};
@@ -13,26 +13,29 @@
 //! # Ok(()) }
 //! ```
 //!
-//! On shutdown, running jobs have `worker.shutdown_grace` to finish. Those that take longer return to their queues.
-//! [`WorkerBuilder`] has all options, and a [`WorkerHandle`] controls a running worker and reports its health.
+//! On shutdown, running jobs have `worker.shutdown_grace` to finish. Those that take longer return
+//! to their queues. [`WorkerBuilder`] has all options, and a [`WorkerHandle`] controls a running
+//! worker and reports its health.
 //!
 //! Guides: `docs/src/getting-started.md`, `docs/src/timeouts.md` and `docs/src/operating.md`.
 
 // A job passes three stages. `fetch` reserves jobs for the slots, `run` admits it and calls its
-// handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends the leases
-// of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared state, and `monitor` reports on the
-// worker. The worker names no feature: they reach it through `hooks`.
+// handler, and `settle` sends the verdicts to the backend in batches. Beside them, `lease` extends
+// the leases of running jobs, `upkeep` runs the maintenance of the driver, `poll` reads shared
+// state, and `monitor` reports on the worker. The worker names no feature: they reach it through
+// `hooks`.
 //
 // Debug builds assert these rules:
 //
 // 1. A job is in the `RunningSet` from its claim until it is settled, and it is settled once.
-// 2. A worker never runs a job that it has tried to release. That call may still take effect, and another worker may get the job.
+// 2. A worker never runs a job that it has tried to release. That call may still take effect, and
+//    another worker may get the job.
 // 3. A worker with one slot reserves nothing ahead.
 // 4. A run in place has no lease, so it never goes to `Driver::settle`.
 //
-// A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is dropped, the worker still
-// shuts down in order: it waits for the reservation in progress and releases its jobs. That counts as no attempt, since a
-// deploy is not a failure of the job.
+// A worker runs in its own task, which [`Worker::run_until`] only controls. So if that future is
+// dropped, the worker still shuts down in order: it waits for the reservation in progress and
+// releases its jobs. That counts as no attempt, since a deploy is not a failure of the job.
 
 mod alarm;
 mod builder;
@@ -163,7 +166,8 @@ impl Worker {
         WorkerHandle::new(Arc::clone(&self.shared))
     }
 
-    /// Runs until [`WorkerHandle::shutdown`]. To run a worker in the background, pass this future to `tokio::spawn`.
+    /// Runs until [`WorkerHandle::shutdown`]. To run a worker in the background, pass this future
+    /// to `tokio::spawn`.
     ///
     /// # Errors
     /// As for [`run_until`](Worker::run_until).
@@ -173,13 +177,15 @@ impl Worker {
 
     /// Runs until `signal` resolves, then shuts down gracefully.
     ///
-    /// After the signal, the worker reserves no more jobs. Running jobs [hear of it](crate::JobContext::stopping), and may continue for the
-    /// shutdown grace period. Then they are cancelled, have [`CANCEL_GRACE`] to stop, and are
-    /// released unfinished, without counting an attempt if the backend supports it. With
-    /// [`shutdown_signal`], a second signal aborts the worker like [`WorkerHandle::abort`].
+    /// After the signal, the worker reserves no more jobs. Running jobs
+    /// [hear of it](crate::JobContext::stopping), and may continue for the shutdown grace period.
+    /// Then they are cancelled, have [`CANCEL_GRACE`] to stop, and are released unfinished, without
+    /// counting an attempt if the backend supports it. With [`shutdown_signal`], a second signal
+    /// aborts the worker like [`WorkerHandle::abort`].
     ///
-    /// Dropping the handlers takes up to a second. Releasing their jobs and storing the last results takes up to five more.
-    /// The worker also waits for the threads of [`blocking`](crate::JobContext::blocking), unless it is aborted.
+    /// Dropping the handlers takes up to a second. Releasing their jobs and storing the last
+    /// results takes up to five more. The worker also waits for the threads of
+    /// [`blocking`](crate::JobContext::blocking), unless it is aborted.
     ///
     /// Dropping the returned future (a timeout, another `select!` branch, an aborted task) aborts
     /// the worker too: it reserves no more jobs, running handlers are dropped, and their jobs are
@@ -193,8 +199,8 @@ impl Worker {
     }
 
     /// Runs all due jobs, including those they enqueue, and returns when none are left. Scheduled
-    /// jobs stay in the queue. It does wait for jobs that a limit holds back, and for those that it has put off for the rate of their
-    /// group. For tests and one-off commands.
+    /// jobs stay in the queue. It does wait for jobs that a limit holds back, and for those that it
+    /// has put off for the rate of their group. For tests and one-off commands.
     ///
     /// # Errors
     /// As for [`run_until`](Worker::run_until), and also transient errors, since the queues cannot
@@ -234,7 +240,8 @@ impl Worker {
         }
     }
 
-    /// Neither generic nor async, so that the worker is compiled in this crate and not in each program.
+    /// Neither generic nor async, so that the worker is compiled in this crate and not in each
+    /// program.
     fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<Report>> {
         self.shared.mode.get_or_init(|| mode);
         run::siblings::join(&self.shared);
@@ -250,7 +257,8 @@ impl Worker {
         } = self;
         shared.announce();
 
-        // The tasks in `callers` end when the worker stops. Those in `settling` end when their channels are closed.
+        // The tasks in `callers` end when the worker stops. Those in `settling` end when their
+        // channels are closed.
         let [callers, settling, background, others] = [(); 4].map(|()| TaskTracker::new());
         let own = || Arc::clone(&shared);
         let fetcher = part(&shared, &callers, fetch::run(own(), mode, callers.clone()));
@@ -335,7 +343,8 @@ fn from_now(duration: Duration) -> Instant {
     after(Instant::now(), duration)
 }
 
-/// Resumes the panic of a task. A task that did not panic was cancelled because the runtime is shutting down.
+/// Resumes the panic of a task. A task that did not panic was cancelled because the runtime is
+/// shutting down.
 fn pass_panic_on(error: JoinError) {
     if let Ok(panic) = error.try_into_panic() {
         std::panic::resume_unwind(panic);
@@ -356,7 +365,8 @@ fn part<T: Send + 'static>(
 }
 
 /// Waits for running jobs, cancels those that do not end in time, and settles all of them. The
-/// grace periods limit the duration, except for the threads of `cx.blocking`. Returns the time at which the last grace period ends.
+/// grace periods limit the duration, except for the threads of `cx.blocking`. Returns the time at
+/// which the last grace period ends.
 async fn wind_down(shared: &Shared, callers: &TaskTracker, settling: &TaskTracker) -> Instant {
     for tracker in [callers, settling, &shared.tasks, &shared.threads] {
         tracker.close();

@@ -1,5 +1,6 @@
-//! What a worker does while the state store is away: it puts aside the jobs that need the store, for longer and longer, and
-//! warns once a minute. The worker's poll detects the outage, so the jobs make no calls that would fail or hang.
+//! What a worker does while the state store is away: it puts aside the jobs that need the store,
+//! for longer and longer, and warns once a minute. The worker's poll detects the outage, so the
+//! jobs make no calls that would fail or hang.
 
 use std::time::Duration;
 
@@ -46,7 +47,8 @@ impl Shared {
             return SHORTEST;
         };
 
-        // Each delay ends at a multiple of `step`, so that jobs become due together and share a claim.
+        // Each delay ends at a multiple of `step`, so that jobs become due together and share a
+        // claim.
         let lasts = since.elapsed();
         let step = if lasts < SHORTEST {
             SHORTEST * 2

@@ -1,7 +1,8 @@
-//! The one poll of a worker: a call each second reads the records that its features watch, and the alarm of the timers.
+//! The one poll of a worker: a call each second reads the records that its features watch, and the
+//! alarm of the timers.
 //!
-//! No call waits for a change. So a state store needs no notifications, and none can be missed. Only a
-//! [dormant](super::dormancy) worker uses one, to learn of timers before its next poll.
+//! No call waits for a change. So a state store needs no notifications, and none can be missed.
+//! Only a [dormant](super::dormancy) worker uses one, to learn of timers before its next poll.
 
 use std::{
     mem,
@@ -34,13 +35,14 @@ pub(super) struct Poll {
     wanted: Notify,
     /// Cancelled at the end of the next read that begins.
     next_read: Mutex<CancellationToken>,
-    /// The first read of a worker that was dormant. All jobs wait for it, not only the one that has woken the worker.
+    /// The first read of a worker that was dormant. All jobs wait for it, not only the one that has
+    /// woken the worker.
     read_after_waking: Mutex<Option<CancellationToken>>,
     pub(super) alarm: Heard,
 }
 
-/// Reads every second, and when a job asks for it. Runs until aborted, since running jobs can also be cancelled during a
-/// shutdown.
+/// Reads every second, and when a job asks for it. Runs until aborted, since running jobs can also
+/// be cancelled during a shutdown.
 pub(super) async fn run(shared: Arc<Shared>) {
     if shared.queue.state_store().is_none() {
         // Ending this task would stop the worker.
@@ -125,7 +127,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns whether a read has succeeded. Until then the worker reserves no job, since its queue may be paused.
+    /// Returns whether a read has succeeded. Until then the worker reserves no job, since its queue
+    /// may be paused.
     pub(super) fn has_read_watched(&self) -> bool {
         self.poll.has_read.load(Ordering::Acquire)
     }
@@ -141,7 +144,8 @@ impl Shared {
         !self.poll.has_failed.load(Ordering::Acquire)
     }
 
-    /// Wakes a dormant worker, and waits until it has read the watched records. Called before new jobs start. Returns whether the worker was dormant.
+    /// Wakes a dormant worker, and waits until it has read the watched records. Called before new
+    /// jobs start. Returns whether the worker was dormant.
     pub(super) async fn catch_up(&self) -> bool {
         let read = {
             let mut read = self.poll.read_after_waking.lock();
@@ -159,8 +163,8 @@ impl Shared {
         read.is_some()
     }
 
-    /// Starts the next read at once, and waits for it. Jobs that wait at the same time share it. Returns false if the store
-    /// fails or the job is stopped.
+    /// Starts the next read at once, and waits for it. Jobs that wait at the same time share it.
+    /// Returns false if the store fails or the job is stopped.
     pub(crate) async fn read_again(&self, job: &RunningJob) -> bool {
         let works = || !self.poll.has_failed.load(Ordering::Acquire);
         if self.queue.state_store().is_none() || !works() {

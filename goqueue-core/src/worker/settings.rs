@@ -40,9 +40,11 @@ pub(crate) struct Settings {
 pub(crate) enum TestMode {
     /// None: a drain waits for limits and for the rates of groups.
     Off,
-    /// A drain waits for limits, but leaves the jobs that it has put off for the rate of their group.
+    /// A drain waits for limits, but leaves the jobs that it has put off for the rate of their
+    /// group.
     LeavesGroups,
-    /// The test moves the clock between many drains. They wait for neither, and judge the waiting time of a job by its age.
+    /// The test moves the clock between many drains. They wait for neither, and judge the waiting
+    /// time of a job by its age.
     SkipsTime,
 }
 

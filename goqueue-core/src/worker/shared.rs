@@ -37,7 +37,8 @@ use crate::{
     registry::{Pattern, endpoint::EndpointInfo},
 };
 
-/// What all stages of a worker need, and all that its features see of it. It has no field of any feature.
+/// What all stages of a worker need, and all that its features see of it. It has no field of any
+/// feature.
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
     /// `queue` with a longer deadline, for the calls that the worker makes by itself.
@@ -183,14 +184,16 @@ impl Shared {
         }
     }
 
-    /// Waits for a slot of the worker, and for one of the queue if that has a concurrency of its own.
+    /// Waits for a slot of the worker, and for one of the queue if that has a concurrency of its
+    /// own.
     pub(super) async fn take_slots_for(&self, queue: &QueueName) -> (Slot, Option<Slot>) {
         let of_queue = self.ask_for_slot(self.queue_slots.take_one(queue)).await;
         (self.ask_for_slot(self.slots.take_one()).await, of_queue)
     }
 
-    /// Awaits a slot. If none is free, it also ends the current or the next reservation, which holds all free slots while it
-    /// waits for jobs. Slots are given out in the order of the requests, so later reservations cannot take this one.
+    /// Awaits a slot. If none is free, it also ends the current or the next reservation, which
+    /// holds all free slots while it waits for jobs. Slots are given out in the order of the
+    /// requests, so later reservations cannot take this one.
     async fn ask_for_slot<T>(&self, take: impl Future<Output = T>) -> T {
         let ask = async {
             self.slot_wanted.notify_one();
@@ -199,7 +202,8 @@ impl Shared {
 
         tokio::select! {
             biased;
-            // If the task had used up tokio's cooperative budget, the first poll would not queue the request.
+            // If the task had used up tokio's cooperative budget, the first poll would not queue
+            // the request.
             slot = tokio::task::unconstrained(take) => slot,
             never = ask => never,
         }

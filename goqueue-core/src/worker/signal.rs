@@ -9,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 /// Cancelled by the second signal that [`shutdown_signal`] receives.
 static SECOND: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
 
-/// Any future without a result, as the signal to stop. The trait only gives other futures a helpful compile error.
+/// Any future without a result, as the signal to stop. The trait only gives other futures a helpful
+/// compile error.
 #[diagnostic::on_unimplemented(
     message = "the signal to stop has to be a future that returns `()`, such as `goqueue::shutdown_signal()`",
     note = "`shutdown_signal()` waits for Ctrl-C, and also for the SIGTERM of Docker, Kubernetes and systemd",
@@ -27,7 +28,8 @@ impl<F: Future<Output = ()>> StopSignal for F {}
 /// called outside a Tokio runtime. From then on these signals no longer terminate the process.
 #[must_use = "the signal is waited for when this is awaited"]
 pub fn shutdown_signal() -> impl Future<Output = ()> + Send + 'static {
-    // A server and a worker in one process each wait for the signals, and each signal is logged only once.
+    // A server and a worker in one process each wait for the signals, and each signal is logged
+    // only once.
     static LOG_FIRST: Once = Once::new();
     static LOG_SECOND: Once = Once::new();
 

@@ -3,7 +3,9 @@
 //!
 //! Services with different retentions may share a backend, and the workers of one may be away for
 //! days. Nothing tells which service a queue without a worker belongs to, so the longest retention
-//! applies. One record stores that retention, and expires with the last dead letter that may need it. A *sweep* maintains all unserved queues. Only a worker with the longest retention sweeps, and the same record makes these workers take turns.
+//! applies. One record stores that retention, and expires with the last dead letter that may need
+//! it. A *sweep* maintains all unserved queues. Only a worker with the longest retention sweeps,
+//! and the same record makes these workers take turns.
 
 use std::time::Duration;
 
@@ -21,10 +23,12 @@ use crate::{
     telemetry::warn_once,
 };
 
-/// The delay before a worker's first sweep. A worker that ends sooner would probably not finish one.
+/// The delay before a worker's first sweep. A worker that ends sooner would probably not finish
+/// one.
 const FIRST_AFTER: Duration = Duration::from_secs(600);
-/// The pauses between a new worker's checks for queues without a worker. Such a mistake mostly comes
-/// with a deploy; later, only the sweeps check. The first pause lets other new workers report themselves.
+/// The pauses between a new worker's checks for queues without a worker. Such a mistake mostly
+/// comes with a deploy; later, only the sweeps check. The first pause lets other new workers report
+/// themselves.
 const FIRST_CHECKS: [Duration; 3] = [
     Duration::from_secs(10),
     Duration::from_secs(50),

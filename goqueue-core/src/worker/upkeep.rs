@@ -8,7 +8,8 @@ use crate::{driver::Driver, job::QueueName, retry::TransientBackoff};
 /// The minimum pause between two passes, so that a driver that always requests another one does not
 /// cause a busy loop.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
-/// The shortest pause that a dormant worker may extend. A driver that asks for shorter pauses may need its passes to make due jobs ready.
+/// The shortest pause that a dormant worker may extend. A driver that asks for shorter pauses may
+/// need its passes to make due jobs ready.
 const MAY_WAIT: Duration = Duration::from_secs(30);
 
 /// Runs the maintenance of the driver, and of the one that lends its state store.

@@ -1,4 +1,5 @@
-//! Jobs that are enqueued by name get the options of the call, else of their type, else of the worker.
+//! Jobs that are enqueued by name get the options of the call, else of their type, else of the
+//! worker.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::time::Duration;

@@ -9,7 +9,8 @@ use crate::{
     wrap::Op,
 };
 
-/// Enqueues three jobs, one after the other. The first push outlasts a reservation, and the next settlements fail.
+/// Enqueues three jobs, one after the other. The first push outlasts a reservation, and the next
+/// settlements fail.
 async fn push_slowly(slots: usize) -> Rig {
     let rig = Rig::new();
     rig.start(|worker| worker.concurrency(slots).lease(Duration::from_secs(600)));

@@ -1,4 +1,5 @@
-//! Workers with `worker.idle_poll` make almost no calls, and keep their promises. On a paused clock.
+//! Workers with `worker.idle_poll` make almost no calls, and keep their promises. On a paused
+//! clock.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Many processes that wait for the same queues: how many of them claim for a job, and how soon it starts.
+//! Many processes that wait for the same queues: how many of them claim for a job, and how soon it
+//! starts.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 

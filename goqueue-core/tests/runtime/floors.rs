@@ -7,7 +7,8 @@ use std::{
     path::Path,
 };
 
-/// The folders of each floor, from the bottom. A folder may also import from those before it on its own floor.
+/// The folders of each floor, from the bottom. A folder may also import from those before it on its
+/// own floor.
 const FLOORS: &[(&str, &[&str])] = &[
     (
         "ground",
@@ -64,7 +65,8 @@ const FLOORS: &[(&str, &[&str])] = &[
 /// The folders that only hold features.
 const GROUPS: &[&str] = &["features", "flow", "durable", "batches", "status", "admin"];
 
-/// The imports that point upwards: from, to, the names that may be imported, and the released type that forces it.
+/// The imports that point upwards: from, to, the names that may be imported, and the released type
+/// that forces it.
 const EXCEPTIONS: &[(&str, &str, &[&str], &str)] = &[
     (
         "error",
@@ -141,7 +143,8 @@ fn folders_in(parent: &Path) -> BTreeMap<String, String> {
     folders
 }
 
-/// Reads a path or a group of paths from the start of `text`, and adds each one to `paths`. Returns the rest.
+/// Reads a path or a group of paths from the start of `text`, and adds each one to `paths`. Returns
+/// the rest.
 fn read_paths<'a>(text: &'a str, mut path: Vec<&'a str>, paths: &mut Vec<Vec<&'a str>>) -> &'a str {
     if let Some(mut rest) = text.strip_prefix('{') {
         loop {

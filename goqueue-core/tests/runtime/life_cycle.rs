@@ -276,7 +276,8 @@ fn a_runtime_that_ends_with_a_worker_in_it() {
     assert!(is_pending && ended.unwrap().unwrap().finished == 0);
 }
 
-/// Only a worker does this: on SQS with `state.url`, no other program uses that backend as a driver.
+/// Only a worker does this: on SQS with `state.url`, no other program uses that backend as a
+/// driver.
 #[tokio::test(start_paused = true)]
 async fn the_backend_that_lends_its_state_store_is_maintained() {
     let lender = FaultyDriver::new(Arc::new(MemoryDriver::new()));

@@ -73,7 +73,8 @@ async fn a_slow_rate_still_allows_a_burst() {
 
 #[tokio::test(start_paused = true)]
 async fn a_small_worker_gets_its_share_of_a_rate_and_none_is_wasted() {
-    // The rate, the number of large workers, the seconds per job, and the least for the small worker out of 540.
+    // The rate, the number of large workers, the seconds per job, and the least for the small
+    // worker out of 540.
     for (rate, large, seconds, least) in [
         ("90/10s", 1, 0, 220),
         ("90/10s", 1, 1, 180),

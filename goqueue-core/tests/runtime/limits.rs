@@ -73,7 +73,8 @@ impl Fleet {
         all.queue(queue).await.unwrap();
     }
 
-    /// Starts a worker for the queues with these letters. Returns it with its connection to the store.
+    /// Starts a worker for the queues with these letters. Returns it with its connection to the
+    /// store.
     fn start(&self, queues: &str) -> (WorkerHandle, FaultControl) {
         self.start_with(|w| queues.chars().fold(w, |w, name| w.queue(name, 1)))
     }

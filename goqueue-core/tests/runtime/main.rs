@@ -69,7 +69,8 @@ mod waits;
 mod warnings;
 mod watching;
 
-// Included by path, so that these tests do not wait for the cases of the conformance suite to compile.
+// Included by path, so that these tests do not wait for the cases of the conformance suite to
+// compile.
 #[path = "../../../goqueue-conformance/src/wrap/mod.rs"]
 #[allow(
     dead_code,

@@ -25,7 +25,8 @@ pub(crate) enum Moment {
     BeforeWrite(&'static str, &'static str),
 }
 
-/// Returns a handle that awaits `action` when the moment first comes. Its store has only the required calls, and so no `scan`.
+/// Returns a handle that awaits `action` when the moment first comes. Its store has only the
+/// required calls, and so no `scan`.
 pub(crate) fn meddled(
     queue: &Queue,
     moment: Moment,

@@ -64,7 +64,8 @@ impl Around for Scale {
     }
 }
 
-/// Drains queues that each have large jobs behind empty ones, and returns the most large jobs that the worker has held.
+/// Drains queues that each have large jobs behind empty ones, and returns the most large jobs that
+/// the worker has held.
 async fn most_held(
     queues: &[&str],
     large: usize,

@@ -1,5 +1,5 @@
-//! A model of how a tracked job ends: the outcome is stored first, and then the job leaves its queue. All
-//! interleavings of two workers are tried, with a crash at any point.
+//! A model of how a tracked job ends: the outcome is stored first, and then the job leaves its
+//! queue. All interleavings of two workers are tried, with a crash at any point.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,8 @@ fn after(step: Step, order: Order) -> Step {
     }
 }
 
-/// Returns the states that can follow: a worker takes its next step, a lease expires, or a worker crashes.
+/// Returns the states that can follow: a worker takes its next step, a lease expires, or a worker
+/// crashes.
 fn following(state: &State, order: Order) -> Vec<State> {
     let mut states = Vec::new();
     for worker in 0..2 {

@@ -20,7 +20,8 @@ pub(crate) fn tasks(jobs: usize, tag: &str, seconds: u64) -> impl Iterator<Item 
     (0..jobs).map(move |n| Task(format!("{tag} {n}"), seconds))
 }
 
-/// Starts a worker whose two slots are taken for a minute, and returns a job that it has prefetched.
+/// Starts a worker whose two slots are taken for a minute, and returns a job that it has
+/// prefetched.
 async fn with_waiting_job(rig: &Rig) -> (WorkerHandle, JobRef) {
     let jobs = tasks(16, "short", 0).chain(tasks(2, "long", 60));
     let jobs = rig.queue.enqueue_all(jobs.chain(tasks(3, "waiting", 0)));
@@ -46,13 +47,15 @@ async fn short_jobs_need_few_claims() {
         .queue
         .with_config(Config::from_toml("worker.prefetch = 100").unwrap());
     rig.queue.enqueue_all(tasks(500, "job", 0)).await.unwrap();
-    // The memory driver wakes a waiting claim whenever a job ends. If claims took no time, each of those would count.
+    // The memory driver wakes a waiting claim whenever a job ends. If claims took no time, each of
+    // those would count.
     rig.faults.slow(Op::Claim, Duration::from_millis(1));
     rig.start(|worker| worker.concurrency(4));
     pass(1).await;
     assert_eq!((rig.runs("job"), rig.repeated()), (500, 0));
     let claims = rig.faults.calls(Op::Claim);
-    // Four claims measure the rate. Each later one replaces half of the prefetched jobs, and the last three find none.
+    // Four claims measure the rate. Each later one replaces half of the prefetched jobs, and the
+    // last three find none.
     assert!((5..=4 + 500 / 50 + 3).contains(&claims), "{claims}");
 }
 

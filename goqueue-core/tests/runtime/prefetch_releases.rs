@@ -20,7 +20,8 @@ use crate::{
     wrap::{Around, Op, Wrapped},
 };
 
-/// A backend whose released jobs go to the front, as on Redis. Its calls take the longer, the more jobs they have.
+/// A backend whose released jobs go to the front, as on Redis. Its calls take the longer, the more
+/// jobs they have.
 #[derive(Debug)]
 struct Front(Arc<dyn Driver>, Arc<Mutex<Vec<JobId>>>);
 
@@ -132,8 +133,8 @@ async fn a_claim_that_hangs_in_a_shutdown_keeps_no_other_job_from_being_released
     assert!(most_released > 2, "no job was prefetched");
 }
 
-/// Starts a worker with two slots on a backlog of short jobs. After a second its calls of these kinds hang. Jobs
-/// that start `short_for` later take a minute.
+/// Starts a worker with two slots on a backlog of short jobs. After a second its calls of these
+/// kinds hang. Jobs that start `short_for` later take a minute.
 async fn hanging(ops: &[Op], short_for: Duration) -> (Rig, WorkerHandle) {
     let rig = Rig::new();
     rig.queue.enqueue_all(tasks(999, "job", 0)).await.unwrap();

@@ -24,8 +24,8 @@ use crate::wrap::{Around, Wrapped};
 
 const CALL: Duration = Duration::from_millis(10);
 
-/// A driver that handles one push at a time, refuses jobs with the body `refused`, and fails calls that
-/// contain the body `broken`.
+/// A driver that handles one push at a time, refuses jobs with the body `refused`, and fails calls
+/// that contain the body `broken`.
 #[derive(Debug)]
 struct OneAtATime {
     inner: Arc<dyn Driver>,

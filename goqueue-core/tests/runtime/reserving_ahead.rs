@@ -75,7 +75,8 @@ impl Scene {
         Vec::from_iter(self.starts.lock().iter().map(|(number, _)| *number))
     }
 
-    /// Returns for how many percent of the next second the slots are busy, if a job takes `millis` on average.
+    /// Returns for how many percent of the next second the slots are busy, if a job takes `millis`
+    /// on average.
     async fn busy_percent(&self, slots: usize, millis: u64) -> usize {
         let before = self.started().len();
         pass(1).await;
@@ -188,7 +189,8 @@ async fn large_jobs_behind_small_ones_get_all_slots() {
     scene.start(|worker| worker.concurrency(32));
     pass(1).await;
     let starts = scene.starts.lock();
-    // Two rounds of the slots need less than the time of three jobs. One claim for each job would take 315 ms.
+    // Two rounds of the slots need less than the time of three jobs. One claim for each job would
+    // take 315 ms.
     let took = starts[1_063].1 - starts[1_000].1;
     assert!(took < Duration::from_millis(60), "{took:?}");
 }

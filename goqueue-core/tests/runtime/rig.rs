@@ -90,8 +90,8 @@ impl Rig {
         rig
     }
 
-    /// Waits until just after a full hour of the backend's clock, which starts at the real time. Schedules are then due
-    /// at the same moments in each run.
+    /// Waits until just after a full hour of the backend's clock, which starts at the real time.
+    /// Schedules are then due at the same moments in each run.
     pub(crate) async fn at_full_hour(self) -> Self {
         let due = self
             .queue

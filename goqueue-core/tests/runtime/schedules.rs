@@ -29,7 +29,8 @@ impl Handler for Work {
     }
 }
 
-/// Runs a worker for ten seconds with a schedule and one job besides it. Returns how many jobs have succeeded.
+/// Runs a worker for ten seconds with a schedule and one job besides it. Returns how many jobs have
+/// succeeded.
 async fn finished(schedule: Schedule, make: fn() -> Work) -> u64 {
     let queue = Queue::new(MemoryDriver::new());
     let besides = queue.enqueue(Work).delay(Duration::from_secs(5));

@@ -27,8 +27,8 @@ async fn release(rig: &Rig, jobs: Vec<Reserved>) {
     rig.queue.driver().settle(releases).await.unwrap();
 }
 
-/// On SQL, a claim leases a job of a group before it finds that the group is full. Here such a lease lasts from one step of the
-/// cancellation to another.
+/// On SQL, a claim leases a job of a group before it finds that the group is full. Here such a
+/// lease lasts from one step of the cancellation to another.
 #[tokio::test(start_paused = true)]
 async fn a_job_that_is_leased_for_a_moment_is_cancelled_without_a_run() {
     let mut has_met_the_lease = false;

@@ -36,7 +36,8 @@ impl Spec {
     }
 }
 
-/// Returns how many slots each queue should use on average: by weight, except that none exceeds its concurrency.
+/// Returns how many slots each queue should use on average: by weight, except that none exceeds its
+/// concurrency.
 fn fair_slots(queues: &[Spec], slots: usize) -> Vec<f64> {
     let at = |level: f64| {
         Vec::from_iter(
@@ -54,7 +55,8 @@ fn fair_slots(queues: &[Spec], slots: usize) -> Vec<f64> {
     at(level)
 }
 
-/// Returns how many of the first jobs are from each queue. The jobs of each queue take 1 to `longest` rounds in turn.
+/// Returns how many of the first jobs are from each queue. The jobs of each queue take 1 to
+/// `longest` rounds in turn.
 async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> Vec<usize> {
     let queue = Queue::new(MemoryDriver::new());
     let (sender, mut started) = mpsc::unbounded_channel();

@@ -1,5 +1,5 @@
-//! Workers poll each job once before it becomes a task. Whatever a handler does in that first poll, the
-//! other jobs go on.
+//! Workers poll each job once before it becomes a task. Whatever a handler does in that first poll,
+//! the other jobs go on.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::{

@@ -54,11 +54,12 @@ impl ConsumerBuilder {
         }
     }
 
-    /// Sets the handler. Its first argument is the payload as a type that serde reads from JSON, or the raw
-    /// [`Message`](crate::Message). For a topic with several kinds of messages, use an enum.
+    /// Sets the handler. Its first argument is the payload as a type that serde reads from JSON, or
+    /// the raw [`Message`](crate::Message). For a topic with several kinds of messages, use an
+    /// enum.
     ///
-    /// The function is cloned for each message, so it can move a pool or a client into its future. End the
-    /// future with `JobResult::Ok(())` or `anyhow::Ok(())`.
+    /// The function is cloned for each message, so it can move a pool or a client into its future.
+    /// End the future with `JobResult::Ok(())` or `anyhow::Ok(())`.
     pub fn handle<T: FromMessage, F>(
         mut self,
         handler: impl FnOnce(T, MessageContext) -> F + Clone + Send + Sync + 'static,
@@ -76,8 +77,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Adds a tower layer, whose request is a [`MessageContext`]. The first one added is the outermost. All
-    /// messages share one service, so a rate limit applies to the whole consumer.
+    /// Adds a tower layer, whose request is a [`MessageContext`]. The first one added is the
+    /// outermost. All messages share one service, so a rate limit applies to the whole consumer.
     pub fn layer<L>(mut self, layer: L) -> Self
     where
         L: Layer<MessageService> + Send + 'static,
@@ -90,8 +91,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets how long the layers and the handler may take for a message. Then they are dropped, and the attempt
-    /// has failed. Default: no limit.
+    /// Sets how long the layers and the handler may take for a message. Then they are dropped, and
+    /// the attempt has failed. Default: no limit.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -103,8 +104,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets whether the later messages of a key wait while a failed message waits for its retry. Default: true. With false
-    /// they overtake it, but still run one at a time.
+    /// Sets whether the later messages of a key wait while a failed message waits for its retry.
+    /// Default: true. With false they overtake it, but still run one at a time.
     pub fn hold_key_on_failure(mut self, holds: bool) -> Self {
         self.order = if holds {
             Order::AfterEnding
@@ -114,21 +115,26 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Prepares the consumer for a dead-letter topic: a message stays until its handler succeeds or discards it. That includes a
-    /// message that cannot be deserialized, or that fails with a permanent error.
+    /// Prepares the consumer for a dead-letter topic: a message stays until its handler succeeds or
+    /// discards it. That includes a message that cannot be deserialized, or that fails with a
+    /// permanent error.
     ///
-    /// A letter that every group has acked is removed, and can no longer be requeued. If the handler only reports the letters, first
-    /// tell their topic to [keep acked messages](crate::LogAdmin::set_keep_acked).
+    /// A letter that every group has acked is removed, and can no longer be requeued. If the
+    /// handler only reports the letters, first tell their topic to
+    /// [keep acked messages](crate::LogAdmin::set_keep_acked).
     pub fn for_dead_letters(mut self) -> Self {
         self.config = self.config.for_dead_letters();
         self
     }
 
-    /// Changes the settings of the subscription. The name of the subscriber is that of the host and the id of the process by default.
+    /// Changes the settings of the subscription. The name of the subscriber is that of the host and
+    /// the id of the process by default.
     ///
-    /// A consumer retries like a job, as `[retry]` in the configuration of its log says. If you set a field of `retry` here, it retries
-    /// as a stream does instead, with the [defaults of a stream](crate::RetryConfig) for the other fields. Only assign to the
-    /// fields of `retry`, and do not read them: they begin with placeholders, which show that they were not set.
+    /// A consumer retries like a job, as `[retry]` in the configuration of its log says. If you set
+    /// a field of `retry` here, it retries as a stream does instead, with the
+    /// [defaults of a stream](crate::RetryConfig) for the other fields. Only assign to the fields
+    /// of `retry`, and do not read them: they begin with placeholders, which show that they were
+    /// not set.
     ///
     /// ```
     /// # fn example(builder: goqueue_log::ConsumerBuilder) {
@@ -143,10 +149,12 @@ impl ConsumerBuilder {
     /// Validates the settings and creates the consumer. It subscribes when it runs.
     ///
     /// # Errors
-    /// [`Error::Invalid`] and [`Error::InvalidSetting`] name an invalid name or setting, also a missing handler.
+    /// [`Error::Invalid`] and [`Error::InvalidSetting`] name an invalid name or setting, also a
+    /// missing handler.
     pub fn build(mut self) -> Result<Consumer> {
         let mut checked = retries::check(&self.topic, self.config, self.log.config().retry)?;
-        // Each running handler keeps its partition, so with fewer partitions slots would stay empty.
+        // Each running handler keeps its partition, so with fewer partitions slots would stay
+        // empty.
         checked.config.max_partitions = checked.config.max_partitions.max(self.concurrency);
         checked.order = self.order;
 

@@ -9,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::Consumer;
 use crate::{Delivery, GroupName, Message, TopicName, config::Checked};
 
-/// One attempt of a message: the second argument of a handler, and the request of a layer. Cheap to clone.
+/// One attempt of a message: the second argument of a handler, and the request of a layer. Cheap to
+/// clone.
 #[derive(Clone, Debug)]
 pub struct MessageContext(Arc<Attempt>);
 
@@ -33,8 +34,8 @@ impl MessageContext {
         }))
     }
 
-    /// Returns the message, with its id, partition key, offset and metadata. The id is the same in every delivery, also after the
-    /// message was a dead letter and has been requeued.
+    /// Returns the message, with its id, partition key, offset and metadata. The id is the same in
+    /// every delivery, also after the message was a dead letter and has been requeued.
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.0.message
@@ -70,15 +71,15 @@ impl MessageContext {
         self.0.number >= self.0.checked.config.retry.max_attempts
     }
 
-    /// Resolves when the consumer begins to shut down. To give the message back without spending an attempt,
-    /// return `JobError::snooze(Duration::ZERO)`.
+    /// Resolves when the consumer begins to shut down. To give the message back without spending an
+    /// attempt, return `JobError::snooze(Duration::ZERO)`.
     pub async fn stopping(&self) {
         self.0.stop.cancelled().await;
     }
 }
 
-/// The first argument of a handler: any type that serde can read from the payload as JSON, or the raw
-/// [`Message`]. Implement it for a payload in another format.
+/// The first argument of a handler: any type that serde can read from the payload as JSON, or the
+/// raw [`Message`]. Implement it for a payload in another format.
 #[diagnostic::on_unimplemented(
     message = "the handler of a consumer cannot take `{Self}`",
     note = "derive `serde::Deserialize` for a payload in JSON, or take the raw `Message`"

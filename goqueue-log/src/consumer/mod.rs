@@ -1,8 +1,8 @@
 //! The consumer, which runs a handler for each message of a subscription.
 //!
-//! The subscription keeps the order: it delivers the next message of a key only when the settlement of the
-//! previous one is stored. So a crash repeats at most one message of a key, and never an earlier one. A slot
-//! is free as soon as its handler has returned.
+//! The subscription keeps the order: it delivers the next message of a key only when the settlement
+//! of the previous one is stored. So a crash repeats at most one message of a key, and never an
+//! earlier one. A slot is free as soon as its handler has returned.
 
 mod builder;
 mod context;
@@ -43,8 +43,8 @@ enum Mode {
 
 /// Runs a handler for each message of a topic, as a member of a consumer group.
 ///
-/// The messages of a partition key are handled one at a time and in order, and different keys in parallel.
-/// Delivery is at-least-once.
+/// The messages of a partition key are handled one at a time and in order, and different keys in
+/// parallel. Delivery is at-least-once.
 ///
 /// ```
 /// # use goqueue_core::{JobResult, shutdown_signal};
@@ -77,9 +77,9 @@ enum Mode {
 /// | returns `JobError::snooze` | comes again after the given time, without spending an attempt |
 /// | returns `JobError::permanent`, or the payload cannot be deserialized | is dead-lettered at once |
 ///
-/// Later messages of the key wait until the message is acked or dead. Its visibility timeout is extended while
-/// the handler runs. If that fails until the timeout, the handler is dropped, since another consumer may then
-/// get the message.
+/// Later messages of the key wait until the message is acked or dead. Its visibility timeout is
+/// extended while the handler runs. If that fails until the timeout, the handler is dropped, since
+/// another consumer may then get the message.
 #[derive(Debug)]
 pub struct Consumer {
     log: Log,
@@ -104,14 +104,14 @@ impl Consumer {
         ConsumerBuilder::new(log.clone(), topic.into(), group.into())
     }
 
-    /// Runs until `signal` resolves, then shuts down gracefully and returns the consumer's counters. While the
-    /// backend is unreachable, the consumer retries.
+    /// Runs until `signal` resolves, then shuts down gracefully and returns the consumer's
+    /// counters. While the backend is unreachable, the consumer retries.
     ///
     /// After the signal, other consumers get the partitions. Running handlers
     /// [are notified](MessageContext::stopping), and may continue for the
-    /// [grace period](ConsumerBuilder::shutdown_grace). Then they are dropped, and their messages are released
-    /// without spending an attempt. That happens at once if this future is dropped, or at a second
-    /// [`shutdown_signal`](goqueue_core::shutdown_signal).
+    /// [grace period](ConsumerBuilder::shutdown_grace). Then they are dropped, and their messages
+    /// are released without spending an attempt. That happens at once if this future is dropped, or
+    /// at a second [`shutdown_signal`](goqueue_core::shutdown_signal).
     ///
     /// # Errors
     /// An unrecoverable error, such as an incompatible schema or a closed log.
@@ -119,13 +119,14 @@ impl Consumer {
         self.supervise(Mode::Serve, signal).await
     }
 
-    /// Handles all messages that are due, including those that handlers publish, and returns when none are left. A delayed message stays
-    /// in the log. So does a message that waits for its retry or is snoozed, with the later ones of its key. For tests and one-off
-    /// commands. It does not return while a handler keeps snoozing for less than two poll intervals.
+    /// Handles all messages that are due, including those that handlers publish, and returns when
+    /// none are left. A delayed message stays in the log. So does a message that waits for its
+    /// retry or is snoozed, with the later ones of its key. For tests and one-off commands. It does
+    /// not return while a handler keeps snoozing for less than two poll intervals.
     ///
     /// # Errors
-    /// As for [`run_until`](Consumer::run_until), and also transient errors, since the topic cannot be drained while the backend is
-    /// unreachable.
+    /// As for [`run_until`](Consumer::run_until), and also transient errors, since the topic cannot
+    /// be drained while the backend is unreachable.
     pub async fn drain(self) -> Result<SubscriptionReport> {
         self.supervise(Mode::Drain, std::future::pending()).await
     }
@@ -139,7 +140,8 @@ impl Consumer {
         let abort = self.abort.clone();
         let _stop_on_drop = [stop.clone().drop_guard(), abort.clone().drop_guard()];
 
-        // The consumer runs in its own task, so that it also releases its messages if this future is dropped.
+        // The consumer runs in its own task, so that it also releases its messages if this future
+        // is dropped.
         let mut life = self.spawn(mode);
         let stop_on_signals = async {
             signal.await;
@@ -161,7 +163,8 @@ impl Consumer {
         }
     }
 
-    /// Neither generic nor async, so that the consumer is compiled in this crate and not in each program.
+    /// Neither generic nor async, so that the consumer is compiled in this crate and not in each
+    /// program.
     fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<SubscriptionReport>> {
         tokio::spawn(self.live(mode).in_current_span())
     }

@@ -1,7 +1,8 @@
 //! Chooses between the retries of a job and those that the program has set.
 //!
-//! `ConsumerBuilder::configure` changes plain fields, so only a changed value shows that the program has set one. A program that sets
-//! three attempts has to get three, although that is the default of a stream. So the fields begin with values that no program sets.
+//! `ConsumerBuilder::configure` changes plain fields, so only a changed value shows that the
+//! program has set one. A program that sets three attempts has to get three, although that is the
+//! default of a stream. So the fields begin with values that no program sets.
 
 use std::time::Duration;
 
@@ -16,11 +17,12 @@ pub(super) const UNSET: RetryConfig = RetryConfig {
     max_backoff: Duration::new(29, 999_999_999),
     multiplier: 2.0,
 };
-/// The limit for consumers that vanish while they have a message: three, the default for jobs. With only the attempt limit of a job, a message that crashes its process would do so 25 times.
+/// The limit for consumers that vanish while they have a message: three, the default for jobs. With
+/// only the attempt limit of a job, a message that crashes its process would do so 25 times.
 const MAX_LOSSES: u32 = 3;
 
-/// Validates the settings of a consumer. It retries with `of_jobs` if the program has set no field of `retry`. Otherwise the
-/// other fields have the defaults of a stream.
+/// Validates the settings of a consumer. It retries with `of_jobs` if the program has set no field
+/// of `retry`. Otherwise the other fields have the defaults of a stream.
 pub(super) fn check(
     topic: &str,
     mut config: SubscriptionConfig,

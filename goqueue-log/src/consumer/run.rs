@@ -49,7 +49,8 @@ impl Consumer {
         let mut service = self.service.clone();
         let call = async move { service.call(context).await.map_err(JobError::from) };
 
-        // The handler runs in its own task, so that a panic or blocking code does not stop the extensions.
+        // The handler runs in its own task, so that a panic or blocking code does not stop the
+        // extensions.
         let mut task = tokio::spawn(call.in_current_span());
         let handler = task.abort_handle();
 
@@ -67,7 +68,8 @@ impl Consumer {
             cut_short = Some(end);
             handler.abort();
 
-            // Blocking code goes on until its next await, and the next message of its key must wait for that.
+            // Blocking code goes on until its next await, and the next message of its key must wait
+            // for that.
             if !is_lost {
                 visible.await;
             }
@@ -136,7 +138,9 @@ impl Consumer {
 
     /// Extends a delivery. Returns when the message may be delivered again.
     ///
-    /// A handler that hangs stops its key for good. So this warns once the handler has outlasted both its `timeout`, if any, and the visibility timeout. It warns again each time the handler's running time has doubled.
+    /// A handler that hangs stops its key for good. So this warns once the handler has outlasted
+    /// both its `timeout`, if any, and the visibility timeout. It warns again each time the
+    /// handler's running time has doubled.
     async fn keep_invisible(&self, delivery: &Delivery, started: Instant) {
         let visibility = self.checked.config.visibility_timeout;
         let mut warn_after = self.timeout.unwrap_or_default().max(visibility);

@@ -1,4 +1,5 @@
-//! Removes acked and expired messages, and the offsets of finished keys. `store/mod.rs` defines the terms for offsets.
+//! Removes acked and expired messages, and the offsets of finished keys. `store/mod.rs` defines the
+//! terms for offsets.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -49,7 +50,8 @@ impl State {
     }
 
     pub(super) fn forget_keys(&mut self, name: &TopicName, idle_for: Duration) {
-        // A key with dead letters is kept. The name of a dead-letter topic starts with the name of its topic.
+        // A key with dead letters is kept. The name of a dead-letter topic starts with the name of
+        // its topic.
         let letters = self.topics.range(name.clone()..).skip(1);
         let letters = letters.take_while(|(other, _)| other.as_str().starts_with(name.as_str()));
         let letters = letters.flat_map(|(_, topic)| &topic.partitions);

@@ -1,4 +1,5 @@
-//! Finds leased partitions with messages, and fetches from them. `store/mod.rs` defines cursors, open messages and receipts.
+//! Finds leased partitions with messages, and fetches from them. `store/mod.rs` defines cursors,
+//! open messages and receipts.
 
 use std::ops::Bound;
 use std::time::Duration;
@@ -28,7 +29,8 @@ struct Budget {
 }
 
 impl Budget {
-    /// Returns whether a message fits. Once a message does not fit, all later messages are refused too.
+    /// Returns whether a message fits. Once a message does not fit, all later messages are refused
+    /// too.
     fn spend(&mut self, bytes: usize) -> bool {
         let fits = self.messages > 0 && (bytes <= self.bytes || self.is_untouched);
         self.messages = if fits { self.messages - 1 } else { 0 };

@@ -18,7 +18,8 @@ use super::{
 };
 
 impl State {
-    /// Acquires or renews the leases for which `may` returns true, given the partition's current lease.
+    /// Acquires or renews the leases for which `may` returns true, given the partition's current
+    /// lease.
     fn lease(
         &mut self,
         request: &LeaseRequest,

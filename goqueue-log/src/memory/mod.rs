@@ -91,7 +91,8 @@ impl MemoryLog {
 
     /// Runs a call on the log, unless the connection is closed.
     fn call<T>(&self, call: impl FnOnce(&mut State) -> T) -> Result<T> {
-        // A panic does not poison this mutex. At most one message is then misplaced, which is better than losing the log.
+        // A panic does not poison this mutex. At most one message is then misplaced, which is
+        // better than losing the log.
         let mut state = self.state.lock();
         if self.closed.is_cancelled() {
             return Err(Error::Closed { driver: NAME });

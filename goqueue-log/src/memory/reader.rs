@@ -1,4 +1,5 @@
-//! The cursor of a group in one partition, and its *open* messages: those that it has read and not acked.
+//! The cursor of a group in one partition, and its *open* messages: those that it has read and not
+//! acked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,8 @@ pub(super) struct Reader {
     waiting: BTreeSet<(Duration, u64)>,
     /// The open messages that are visible.
     visible: BTreeSet<u64>,
-    /// The open messages that were delivered before, and so must not be overtaken in a serial partition.
+    /// The open messages that were delivered before, and so must not be overtaken in a serial
+    /// partition.
     begun: BTreeSet<u64>,
     /// The messages in `waiting` that block the partition.
     holding: BTreeSet<u64>,

@@ -54,7 +54,8 @@ impl State {
 
         let topic = self.topic(topic);
         match topic.pending.get_mut(group) {
-            // The partition has not been served, so it keeps its place among the partitions that wait for a reader.
+            // The partition has not been served, so it keeps its place among the partitions that
+            // wait for a reader.
             Some(pending) if item.verdict == Verdict::Release => {
                 pending.lower(&item.partition, now);
             }

@@ -36,8 +36,8 @@ pub trait DeliveryStateStore: Send + Sync {
     /// Returns the first `limit` open messages of a partition, by offset.
     async fn open(&self, at: &GroupPartition, limit: usize) -> Result<Vec<DeliveryState>>;
 
-    /// Makes the messages visible that wait for a retry in a group, and returns their number. Delayed and postponed messages, and
-    /// those in flight, stay as they are.
+    /// Makes the messages visible that wait for a retry in a group, and returns their number.
+    /// Delayed and postponed messages, and those in flight, stay as they are.
     ///
     /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
     async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {

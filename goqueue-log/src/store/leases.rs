@@ -1,7 +1,7 @@
 //! The leases of partitions.
 //!
-//! A subscriber is identified by its name and a random number. So two processes with the same name never share a lease,
-//! and a restarted process waits for its former lease to expire.
+//! A subscriber is identified by its name and a random number. So two processes with the same name
+//! never share a lease, and a restarted process waits for its former lease to expire.
 
 use std::{fmt, time::Duration};
 

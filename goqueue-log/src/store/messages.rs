@@ -30,7 +30,8 @@ pub trait MessageStore: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<Message>>;
 
-    /// Lists up to `limit` messages of a partition from an offset on, including those not yet visible.
+    /// Lists up to `limit` messages of a partition from an offset on, including those not yet
+    /// visible.
     ///
     /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
     async fn list_from(
@@ -44,9 +45,9 @@ pub trait MessageStore: Send + Sync {
         Err(unsupported::<Self>("listing messages from an offset"))
     }
 
-    /// Returns the offsets from the tail to the head of each partition with messages. With `since`, in
-    /// milliseconds since the Unix epoch, a range starts after the last message that was published
-    /// before that time. The cost must not grow with the partitions without messages.
+    /// Returns the offsets from the tail to the head of each partition with messages. With `since`,
+    /// in milliseconds since the Unix epoch, a range starts after the last message that was
+    /// published before that time. The cost must not grow with the partitions without messages.
     ///
     /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
     async fn ranges(
@@ -58,8 +59,9 @@ pub trait MessageStore: Send + Sync {
         Err(unsupported::<Self>("finding messages by time"))
     }
 
-    /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`. Messages with the same time are in descending order of
-    /// partition and offset. May scan the whole topic, so it is for administration only.
+    /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`.
+    /// Messages with the same time are in descending order of partition and offset. May scan the
+    /// whole topic, so it is for administration only.
     ///
     /// The default reads all pages of [`list`](Self::list).
     async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {

@@ -21,9 +21,10 @@
 //!
 //! # Receipts
 //!
-//! Each fetch has a random [`Receipt`], which is stored with its messages. Settling with another receipt changes
-//! nothing. Settling with the latest one works even after the lease or the visibility timeout has expired, unless the
-//! message was delivered again. So a lease is needed to fetch, but not to settle.
+//! Each fetch has a random [`Receipt`], which is stored with its messages. Settling with another
+//! receipt changes nothing. Settling with the latest one works even after the lease or the
+//! visibility timeout has expired, unless the message was delivered again. So a lease is needed to
+//! fetch, but not to settle.
 
 mod deliveries;
 mod heartbeats;
@@ -58,7 +59,8 @@ pub trait LogBackend: Any + fmt::Debug + Send + Sync {
     /// Returns the backend's capabilities, which never change.
     fn capabilities(&self) -> &LogCapabilities;
 
-    /// Returns the configuration with which the backend was connected, for [`Log::new`](crate::Log::new). A wrapper passes it on.
+    /// Returns the configuration with which the backend was connected, for
+    /// [`Log::new`](crate::Log::new). A wrapper passes it on.
     fn config(&self) -> Option<Config> {
         None
     }

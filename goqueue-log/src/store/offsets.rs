@@ -64,14 +64,15 @@ pub trait OffsetStore: Send + Sync {
         Ok(Duration::ZERO)
     }
 
-    /// Raises the group's [`revision`](OffsetStore::revision), after an operator has moved the group or removed
-    /// messages. The default does nothing.
+    /// Raises the group's [`revision`](OffsetStore::revision), after an operator has moved the
+    /// group or removed messages. The default does nothing.
     async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
         let _ = (topic, group);
         Ok(())
     }
 
-    /// Returns a number that tells subscribers, when it changes, to fetch their buffered messages again.
+    /// Returns a number that tells subscribers, when it changes, to fetch their buffered messages
+    /// again.
     async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
         let _ = (topic, group);
         Ok(0)

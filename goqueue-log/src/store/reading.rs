@@ -85,10 +85,12 @@ impl From<&FetchRequest> for PrefetchRequest {
 pub struct Prefetched {
     /// The messages, by offset.
     pub messages: Vec<Delivered>,
-    /// For each message, how many of its earlier fetches have timed out. Missing numbers count as 0.
+    /// For each message, how many of its earlier fetches have timed out. Missing numbers count
+    /// as 0.
     pub timeouts: Vec<u32>,
-    /// For each message, whether its last fetch has timed out after it was confirmed, so that the program had it then. Missing values
-    /// count as false, and a consumer then lets a message that crashes it spend all its attempts.
+    /// For each message, whether its last fetch has timed out after it was confirmed, so that the
+    /// program had it then. Missing values count as false, and a consumer then lets a message that
+    /// crashes it spend all its attempts.
     pub interrupted: Vec<bool>,
     /// Whether the partition may have more to fetch.
     pub has_more: bool,
@@ -105,7 +107,8 @@ impl Prefetched {
             Fetch::LeaseLost => Vec::new(),
         };
 
-        // `fetch` returns a timed-out message on its own. So a single message with earlier attempts is assumed to have timed out.
+        // `fetch` returns a timed-out message on its own. So a single message with earlier attempts
+        // is assumed to have timed out.
         let timeouts = match &messages[..] {
             [one] if one.attempt > 1 => vec![one.attempt - 1],
             _ => Vec::new(),
@@ -151,8 +154,8 @@ pub struct Discovered {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupLag {
-    /// The number of messages that the group has not acked. A delayed message is left out from when a
-    /// subscriber has seen it until it becomes visible.
+    /// The number of messages that the group has not acked. A delayed message is left out from when
+    /// a subscriber has seen it until it becomes visible.
     pub lag: u64,
     /// The number of partitions with a lag.
     pub partitions: u64,

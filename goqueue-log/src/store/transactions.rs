@@ -1,4 +1,5 @@
-//! The atomic operations across stores, with their requests and results. `mod.rs` defines the terms.
+//! The atomic operations across stores, with their requests and results. `mod.rs` defines the
+//! terms.
 
 use std::time::Duration;
 
@@ -75,7 +76,8 @@ pub trait LogTransactions: Send + Sync {
     /// Records that prefetched messages are given to the program, so that their attempts count even
     /// if they time out. Returns one result per item, in order.
     ///
-    /// The default does nothing. Implement it together with [`prefetch`](LogTransactions::prefetch).
+    /// The default does nothing. Implement it together with
+    /// [`prefetch`](LogTransactions::prefetch).
     async fn confirm(
         &self,
         topic: &TopicName,
@@ -89,9 +91,9 @@ pub trait LogTransactions: Send + Sync {
     /// Finds up to `limit` partitions that wait for a reader, or returns `None` if the group is not
     /// registered. The cost must not grow with the partitions that the group has finished.
     ///
-    /// A partition waits from when its message is published. A settlement other than a release moves it
-    /// behind the others that wait. After a fetch that found nothing, the partition is left out until
-    /// it changes or one of its messages becomes visible.
+    /// A partition waits from when its message is published. A settlement other than a release
+    /// moves it behind the others that wait. After a fetch that found nothing, the partition is
+    /// left out until it changes or one of its messages becomes visible.
     ///
     /// The default returns [`Error::Unsupported`], and subscriptions then call
     /// [`active`](LogTransactions::active).
@@ -127,11 +129,12 @@ pub trait LogTransactions: Send + Sync {
         Err(unsupported::<Self>("the lag of partitions"))
     }
 
-    /// Deletes the offsets of partitions without messages and leases, in which no group has acked for
-    /// `idle_for`. A call may examine only some partitions. Returns whether to call again at once.
+    /// Deletes the offsets of partitions without messages and leases, in which no group has acked
+    /// for `idle_for`. A call may examine only some partitions. Returns whether to call again at
+    /// once.
     ///
-    /// The id of a dead letter is unique only while offsets do not repeat. So a key stays while it has messages in a
-    /// topic whose name starts with this topic's, as those for dead letters do.
+    /// The id of a dead letter is unique only while offsets do not repeat. So a key stays while it
+    /// has messages in a topic whose name starts with this topic's, as those for dead letters do.
     ///
     /// The default returns [`Error::Unsupported`].
     async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
@@ -186,8 +189,9 @@ pub trait LogTransactions: Send + Sync {
     /// apart from those that retention expires. Acked messages stay for the time that
     /// [`set_keep_acked`](super::OffsetStore::set_keep_acked) has stored.
     ///
-    /// A message that stays does not hold back later messages: they are removed when they have expired, or when they are
-    /// acked and the topic keeps no acked messages. That leaves gaps in the offsets.
+    /// A message that stays does not hold back later messages: they are removed when they have
+    /// expired, or when they are acked and the topic keeps no acked messages. That leaves gaps in
+    /// the offsets.
     async fn collect(&self, request: &CollectRequest) -> Result<Collected>;
 
     /// Deletes one message for every group. Returns whether it existed.

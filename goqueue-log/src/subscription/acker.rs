@@ -78,7 +78,8 @@ pub(super) struct GivenUp {
 #[derive(Clone, Debug)]
 pub(super) struct Answers(mpsc::UnboundedSender<Answer>);
 
-/// A weak sender to the queue of settlements, for the buffer. The acker owns the buffer, so a strong sender there would keep the acker running.
+/// A weak sender to the queue of settlements, for the buffer. The acker owns the buffer, so a
+/// strong sender there would keep the acker running.
 #[derive(Debug)]
 pub(super) struct WeakAnswers(mpsc::WeakUnboundedSender<Answer>);
 
@@ -219,7 +220,8 @@ impl Acker {
         let mut stored = Vec::with_capacity(group.len());
 
         for (answer, outcome) in group.iter_mut().zip(outcomes) {
-            // An earlier call whose reply was lost may have taken effect. Before `good_until`, no other consumer can have the message, so `Lost` then counts as success.
+            // An earlier call whose reply was lost may have taken effect. Before `good_until`, no
+            // other consumer can have the message, so `Lost` then counts as success.
             let acted_before = is_repeated && now < answer.good_until;
             let is_done = *outcome == Settled::Done || acted_before;
             stored.push(is_done);
@@ -304,7 +306,8 @@ impl Acker {
         }
     }
 
-    /// Reports settlements to the buffer, so that their partitions resume. `stored` says of each whether it took effect.
+    /// Reports settlements to the buffer, so that their partitions resume. `stored` says of each
+    /// whether it took effect.
     fn resume(&self, group: &[Answer], stored: impl IntoIterator<Item = bool>) {
         let mut buffer = self.buffer.lock();
         for (answer, is_stored) in group.iter().zip(stored) {

@@ -49,7 +49,8 @@ impl Delivery {
         }
     }
 
-    /// Returns the message. Its id is the same in every delivery, also after it was a dead letter and has been requeued.
+    /// Returns the message. Its id is the same in every delivery, also after it was a dead letter
+    /// and has been requeued.
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.message
@@ -157,8 +158,8 @@ impl Delivery {
     }
 
     async fn give_back(self, verdict: Verdict, kind: EventKind) -> Result<()> {
-        // Pause the partition until the settlement is stored; the acker then resumes it. The buffered messages are
-        // released first, so that all of them are visible by then.
+        // Pause the partition until the settlement is stored; the acker then resumes it. The
+        // buffered messages are released first, so that all of them are visible by then.
         self.shared.buffer.lock().hold(&self.open.partition);
         self.settle(verdict, kind, None).await
     }

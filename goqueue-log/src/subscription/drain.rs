@@ -7,12 +7,14 @@ use super::{SubscriptionHandle, SubscriptionReport, shared::Shared};
 use crate::observe::StoreKind;
 
 impl SubscriptionHandle {
-    /// Waits until the program has settled all its deliveries, and the backend has no message that it could deliver now.
+    /// Waits until the program has settled all its deliveries, and the backend has no message that
+    /// it could deliver now.
     pub(crate) async fn drained(&self) -> Result<()> {
         let shared = &self.shared;
 
-        // A check first asks for partitions without a lease, and then for those that this subscriber has leased. It misses a partition whose
-        // lease is released in between, so two checks in a row have to agree.
+        // A check first asks for partitions without a lease, and then for those that this
+        // subscriber has leased. It misses a partition whose lease is released in between, so two
+        // checks in a row have to agree.
         let mut previous = None;
         loop {
             sleep(shared.checked.config.poll_interval).await;

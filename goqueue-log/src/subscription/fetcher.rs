@@ -102,14 +102,16 @@ fn accept(
 /// Prepares a message for the program, or settles it if it must not be delivered.
 fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
     let checked = &shared.checked;
-    // The last delivery was protected from the crashes of other messages, so this message caused the crash.
+    // The last delivery was protected from the crashes of other messages, so this message caused
+    // the crash.
     let is_culprit = ready.was_interrupted && ready.losses() >= checked.max_losses;
 
     let Delivered { message, attempt } = &mut ready.delivered;
     let only_for = marks::only_for(&message.metadata);
     let is_for_others = only_for.is_some_and(|group| group != checked.group.as_str());
     if only_for.is_some() {
-        // A requeued message is stored under a new id, but handlers use the id to recognize what they have done already.
+        // A requeued message is stored under a new id, but handlers use the id to recognize what
+        // they have done already.
         message.id = message.original_id();
     }
 

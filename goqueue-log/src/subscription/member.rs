@@ -99,8 +99,8 @@ impl Shared {
             .await
     }
 
-    /// Finds partitions that wait for a reader: one more than the subscriber can lease. Also returns
-    /// whether the backend leaves out those whose messages are all invisible.
+    /// Finds partitions that wait for a reader: one more than the subscriber can lease. Also
+    /// returns whether the backend leaves out those whose messages are all invisible.
     pub(super) async fn discover(&self) -> Result<(Discovered, bool)> {
         let topic = &self.checked.topic;
         let group = &self.checked.group;
@@ -126,7 +126,8 @@ impl Shared {
             return Ok(found);
         }
 
-        // The group is not registered any more. Starting at the end would skip what was published since the group was lost.
+        // The group is not registered any more. Starting at the end would skip what was published
+        // since the group was lost.
         let call = backend
             .inner
             .offsets()
@@ -158,7 +159,8 @@ impl Shared {
         partitions.retain(|offsets| offsets.lag() > 0 && !leased.contains(&offsets.partition));
 
         if partitions.len() > limit {
-            // Start at a random position. The list is sorted by key, so its last partitions would otherwise starve.
+            // Start at a random position. The list is sorted by key, so its last partitions would
+            // otherwise starve.
             let start = random() as usize % partitions.len();
             partitions.rotate_left(start);
         }

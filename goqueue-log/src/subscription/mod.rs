@@ -1,9 +1,11 @@
 //! Subscriptions to a topic.
 //!
-//! The supervisor of a subscription shares the partitions with the group's other subscribers. Further
-//! tasks poll, fetch, count attempts and settle, each for all partitions. They share their state in the buffer.
+//! The supervisor of a subscription shares the partitions with the group's other subscribers.
+//! Further tasks poll, fetch, count attempts and settle, each for all partitions. They share their
+//! state in the buffer.
 //!
-//! *The program* is the user's code that reads the stream of deliveries. `store/mod.rs` defines the terms for offsets and receipts.
+//! *The program* is the user's code that reads the stream of deliveries. `store/mod.rs` defines the
+//! terms for offsets and receipts.
 
 mod acker;
 mod attempts;

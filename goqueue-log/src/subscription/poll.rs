@@ -1,5 +1,5 @@
-//! Tasks for all partitions of a subscription: polling for messages to fetch and for changes by operators, and
-//! extending buffered messages.
+//! Tasks for all partitions of a subscription: polling for messages to fetch and for changes by
+//! operators, and extending buffered messages.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -30,7 +30,8 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
 
     while shared.goes_on_after(pause).await {
         pause = checked.config.poll_interval;
-        // While many partitions wait for a reader, a leased partition without known messages is released instead of polled.
+        // While many partitions wait for a reader, a leased partition without known messages is
+        // released instead of polled.
         if shared.is_crowded.load(Ordering::Relaxed) || !shared.buffer.lock().needs_poll() {
             continue;
         }
@@ -58,8 +59,8 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
     }
 }
 
-/// Gives the buffered messages back when the group's revision changes. After a reset or a purge, some of them must
-/// not be delivered any more.
+/// Gives the buffered messages back when the group's revision changes. After a reset or a purge,
+/// some of them must not be delivered any more.
 pub(super) async fn watch_revision(shared: Arc<Shared>) {
     let backend = &shared.backend;
     let checked = &shared.checked;

@@ -101,7 +101,8 @@ impl Sharer {
         if view.found.waiting.len() <= config.max_partitions {
             let subscribers = view.roster.len();
             let all = view.found.leased_by_others + view.mine.len() - plan.leave.len() + free.len();
-            // Keep at least one partition while the program works on it. Another subscriber would gain nothing by taking it over.
+            // Keep at least one partition while the program works on it. Another subscriber would
+            // gain nothing by taking it over.
             let is_working = kept.iter().any(|leased| leased.held > 0);
             let cap = cap(all, subscribers, rank).max(is_working.into());
 
@@ -118,7 +119,8 @@ impl Sharer {
                 .extend(shared.take(excess).map(|l| l.key.clone()));
 
             // Partitions that have waited for a lease duration are claimed first, and regardless of
-            // the cap. This subscriber claims only its part of them, since other subscribers do the same.
+            // the cap. This subscriber claims only its part of them, since other subscribers do the
+            // same.
             let is_orphan = |key: &&PartitionKey| self.waiting[*key] + config.lease_duration <= now;
             // Each rank starts at another position, so that concurrent claims seldom collide.
             free.rotate_left(rank * wanted / subscribers);
@@ -221,8 +223,8 @@ fn keep<'v>(
         }
     };
 
-    // Drained partitions count towards a share. They are given up if the other subscribers have, on average, more busy
-    // partitions than this one would have with one more.
+    // Drained partitions count towards a share. They are given up if the other subscribers have, on
+    // average, more busy partitions than this one would have with one more.
     let busy = view
         .mine
         .iter()

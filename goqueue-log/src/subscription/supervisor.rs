@@ -179,7 +179,8 @@ impl Supervisor {
     fn check_progress(&mut self) {
         let is_stalled = {
             let mut buffer = self.shared.buffer.lock();
-            // A message may be waiting for a time limit to pass, and no timer wakes the program for that.
+            // A message may be waiting for a time limit to pass, and no timer wakes the program for
+            // that.
             buffer.wake_program();
             buffer.is_stalled()
         };
@@ -213,7 +214,8 @@ impl Supervisor {
             let acquired = acquired.inspect_err(|_| self.to_release.extend_from_slice(claim))?;
             has_all &= acquired.len() == claim.len();
 
-            // Add the partitions in the order of the claim, so that the partition that has waited longest is served first.
+            // Add the partitions in the order of the claim, so that the partition that has waited
+            // longest is served first.
             let acquired = HashSet::<_>::from_iter(acquired);
             let in_order = claim.iter().filter(|key| acquired.contains(*key));
             self.shared.buffer.lock().add(in_order);
@@ -269,7 +271,8 @@ impl Supervisor {
                 "partition leases lost"
             );
 
-            // Remove the partitions now, so that they can be claimed again at once, even if a call hangs.
+            // Remove the partitions now, so that they can be claimed again at once, even if a call
+            // hangs.
             let mut buffer = self.shared.buffer.lock();
             self.shared.release(buffer.leave(&lost));
             buffer.remove(&lost);
@@ -304,8 +307,8 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Shuts down in order: stop reading, release leases, remove the heartbeat, wait for handlers and
-    /// calls that are still running, collect, end the stream.
+    /// Shuts down in order: stop reading, release leases, remove the heartbeat, wait for handlers
+    /// and calls that are still running, collect, end the stream.
     async fn wind_down(mut self) {
         let shared = Arc::clone(&self.shared);
         self.leave_all();

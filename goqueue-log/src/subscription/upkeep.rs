@@ -19,8 +19,8 @@ use goqueue_core::error::Result;
 
 /// How many discovery intervals there are between two collections, and between two reports.
 const EVERY: u32 = 10;
-/// The time between two collections while a backlog of keys waits. Each collection reads all those keys, and
-/// would slow down their delivery.
+/// The time between two collections while a backlog of keys waits. Each collection reads all those
+/// keys, and would slow down their delivery.
 const BEHIND_BACKLOG: Duration = Duration::from_secs(120);
 /// About how many messages to remove per call.
 const COLLECT_AT_ONCE: usize = 1_000;
@@ -35,7 +35,9 @@ const REST: u32 = 10;
 pub(super) async fn collect_regularly(shared: Arc<Shared>) {
     let config = &shared.checked.config;
 
-    // Earlier subscribers may have been killed before they collected, and may still count as the group's first subscriber. The retention is applied a moment later, so that this subscriber can read old messages.
+    // Earlier subscribers may have been killed before they collected, and may still count as the
+    // group's first subscriber. The retention is applied a moment later, so that this subscriber
+    // can read old messages.
     if !shared.is_new_group {
         collect(&shared, None).await;
         let has_retention = config.retention.or(config.key_retention).is_some();
@@ -190,8 +192,8 @@ pub(super) async fn report_regularly(shared: Arc<Shared>) {
     }
 }
 
-/// Remembers what this subscriber reports. A gauge keeps its last value, so it has to be set to zero
-/// when another subscriber takes over.
+/// Remembers what this subscriber reports. A gauge keeps its last value, so it has to be set to
+/// zero when another subscriber takes over.
 struct Reporter<'a> {
     shared: &'a Shared,
     /// The partitions that are reported, sorted by key.

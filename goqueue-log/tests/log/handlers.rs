@@ -364,7 +364,8 @@ async fn a_stopping_consumer_keeps_the_key_of_a_handler_that_outlasts_its_lease(
 
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_crashes_late_takes_no_other_message_with_it() {
-    // With earlier failures, as after an outage, each message has spent more attempts than there are crashes.
+    // With earlier failures, as after an outage, each message has spent more attempts than there
+    // are crashes.
     for (culprit, failures) in [("a1", 0), ("c1", 0), ("h1", 0), ("a1", 4), ("h1", 4)] {
         let backend = format!("memory://late-crash-{culprit}-{failures}");
         let log = Log::connect_url(&backend).await.unwrap();

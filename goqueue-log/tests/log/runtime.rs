@@ -293,7 +293,8 @@ async fn a_partition_that_is_given_up_and_claimed_again_stays_in_order() {
     let mut deliveries = log.subscribe("orders", config).await.unwrap();
     sleep(Duration::from_secs(3)).await;
 
-    // Another subscriber comes and goes while the buffered messages of its share are being returned.
+    // Another subscriber comes and goes while the buffered messages of its share are being
+    // returned.
     backend.stuck_settles.store(1, Ordering::SeqCst);
     let config = SubscriptionConfig::new("goes", "billing");
     let other = log.subscribe("orders", config).await.unwrap();
@@ -325,8 +326,8 @@ impl Logged {
     }
 }
 
-/// Captures the log output of a test. Every test does so: `tracing` may disable a log statement for the
-/// whole process when a thread without a subscriber reaches it first.
+/// Captures the log output of a test. Every test does so: `tracing` may disable a log statement for
+/// the whole process when a thread without a subscriber reaches it first.
 pub(crate) fn listen() -> (Logged, DefaultGuard) {
     let logged = Logged::default();
     let guard = tracing::subscriber::set_default(logged.clone());

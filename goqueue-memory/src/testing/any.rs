@@ -7,10 +7,12 @@ use goqueue_core::{
     driver::{DeadLetterInfo, Inspect, JobState, Page, PageRequest},
 };
 
-/// The assertions and the drain of [`TestQueue`](super::TestQueue) for any [`Queue`], such as one that your code enqueues to in a
-/// transaction. They see all jobs of the backend, so give each test a database or a schema of its own.
+/// The assertions and the drain of [`TestQueue`](super::TestQueue) for any [`Queue`], such as one
+/// that your code enqueues to in a transaction. They see all jobs of the backend, so give each test
+/// a database or a schema of its own.
 ///
-/// All methods but `drain` panic if the backend cannot be read, if it cannot list jobs (SQS), or if a payload cannot be deserialized.
+/// All methods but `drain` panic if the backend cannot be read, if it cannot list jobs (SQS), or if
+/// a payload cannot be deserialized.
 ///
 /// ```
 /// # use goqueue_core::{Job, Queue};
@@ -25,7 +27,8 @@ pub trait QueueExt: sealed::Sealed {
     /// Returns the live jobs of this type in all queues, in the order in which they were enqueued.
     fn enqueued<J: Job>(&self) -> impl Future<Output = Vec<J>> + Send;
 
-    /// Asserts that there is a live job of this type for which `is_meant` returns true. The message lists all live jobs.
+    /// Asserts that there is a live job of this type for which `is_meant` returns true. The message
+    /// lists all live jobs.
     fn assert_enqueued<J: Job>(
         &self,
         is_meant: impl Fn(&J) -> bool + Send,
@@ -37,8 +40,8 @@ pub trait QueueExt: sealed::Sealed {
     /// Returns the dead letters of all queues, the oldest job first.
     fn dead_letters(&self) -> impl Future<Output = Vec<DeadLetterInfo>> + Send;
 
-    /// Runs all due jobs of all queues one at a time, with the handlers of the derived job types. For other handlers, or for state,
-    /// call [`Worker::drain`].
+    /// Runs all due jobs of all queues one at a time, with the handlers of the derived job types.
+    /// For other handlers, or for state, call [`Worker::drain`].
     ///
     /// # Errors
     /// As for [`TestQueue::drain`](super::TestQueue::drain).
@@ -123,7 +126,8 @@ pub(super) fn read<T>(result: Result<T>) -> T {
     }
 }
 
-/// Returns the driver's own `Inspect` if it has one. That way, reading an in-memory queue needs no tokio runtime.
+/// Returns the driver's own `Inspect` if it has one. That way, reading an in-memory queue needs no
+/// tokio runtime.
 fn inspect(queue: &Queue) -> Result<&dyn Inspect> {
     let driver = queue.driver().inspect();
     driver.map_or_else(|| queue.inspect(), Ok)

@@ -48,9 +48,11 @@ use crate::MemoryDriver;
 pub use any::QueueExt;
 use any::{Stored, decode};
 
-/// An in-memory queue for tests. Each has its own store, so tests can run in parallel. Cheap to clone.
+/// An in-memory queue for tests. Each has its own store, so tests can run in parallel. Cheap to
+/// clone.
 ///
-/// It has no transactions. For code that enqueues in a transaction, use a queue on your database with [`QueueExt`].
+/// It has no transactions. For code that enqueues in a transaction, use a queue on your database
+/// with [`QueueExt`].
 #[derive(Clone, Debug)]
 pub struct TestQueue {
     driver: MemoryDriver,
@@ -66,8 +68,9 @@ impl TestQueue {
         Self { driver, queue }
     }
 
-    /// Turns all schedules off: those of job types, those of workers and those that are set at run time. Without this, a schedule on
-    /// any job type of the program adds its jobs to each test that lets time pass. Call it before you use the [queue](Self::queue).
+    /// Turns all schedules off: those of job types, those of workers and those that are set at run
+    /// time. Without this, a schedule on any job type of the program adds its jobs to each test
+    /// that lets time pass. Call it before you use the [queue](Self::queue).
     #[must_use]
     pub fn without_schedules(mut self) -> Self {
         self.queue = self.queue.without_schedules();
@@ -86,8 +89,8 @@ impl TestQueue {
         &self.driver
     }
 
-    /// Returns the live jobs of this type in all queues (ready, scheduled and running), in the order in which
-    /// they were enqueued.
+    /// Returns the live jobs of this type in all queues (ready, scheduled and running), in the
+    /// order in which they were enqueued.
     ///
     /// # Panics
     /// Panics if a payload cannot be deserialized as `J`, or if the queue is closed.
@@ -120,19 +123,19 @@ impl TestQueue {
         any::assert_among(&self.stored(), is_meant);
     }
 
-    /// Runs all due jobs of all queues one at a time, including the jobs that they enqueue, until none is
-    /// left. Jobs that are due later stay; see [`advance`](TestQueue::advance). Uses the handlers of the
-    /// derived job types.
+    /// Runs all due jobs of all queues one at a time, including the jobs that they enqueue, until
+    /// none is left. Jobs that are due later stay; see [`advance`](TestQueue::advance). Uses the
+    /// handlers of the derived job types.
     ///
     /// # Errors
-    /// See [`WorkerBuilder::build`] and [`Worker::drain`]. A failed job is not an error: it is retried or
-    /// dead-lettered.
+    /// See [`WorkerBuilder::build`] and [`Worker::drain`]. A failed job is not an error: it is
+    /// retried or dead-lettered.
     pub async fn drain(&self) -> Result<Report> {
         self.queue.drain().await
     }
 
-    /// Like [`drain`](TestQueue::drain), with your own worker: its state, layers, job types and concurrency,
-    /// and the queues that are set on it or declared on its job types.
+    /// Like [`drain`](TestQueue::drain), with your own worker: its state, layers, job types and
+    /// concurrency, and the queues that are set on it or declared on its job types.
     ///
     /// # Errors
     /// See [`drain`](TestQueue::drain).
@@ -146,8 +149,8 @@ impl TestQueue {
         Worker::builder(&self.queue)
     }
 
-    /// Returns the last error of each job that will be retried, the oldest job first. The errors of other
-    /// failed jobs are in their [dead letters](TestQueue::dead_letters).
+    /// Returns the last error of each job that will be retried, the oldest job first. The errors of
+    /// other failed jobs are in their [dead letters](TestQueue::dead_letters).
     ///
     /// # Panics
     /// Panics if the queue is closed.

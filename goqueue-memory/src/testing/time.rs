@@ -12,25 +12,28 @@ use crate::store::Store;
 
 /// The shortest time after which jobs that are due, but were held back, are tried again.
 const SHORTEST_RECHECK: Duration = Duration::from_secs(1);
-/// The pause between those tries grows: it is the time for which the jobs have been held back, divided by this number.
+/// The pause between those tries grows: it is the time for which the jobs have been held back,
+/// divided by this number.
 const RECHECK_FRACTION: u32 = 32;
 
 impl TestQueue {
-    /// Returns the time of the queue's clock, as `Queue::now` and `JobContext::now` do. It starts at the system's time, and
-    /// runs with tokio's clock.
+    /// Returns the time of the queue's clock, as `Queue::now` and `JobContext::now` do. It starts
+    /// at the system's time, and runs with tokio's clock.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         self.queue.now()
     }
 
-    /// Moves the queue's clock in one jump, as if no worker had been running. Delayed jobs, retries and schedules become due,
-    /// rates start over, and deadlines, leases and holds of unique keys expire. Runs no job.
+    /// Moves the queue's clock in one jump, as if no worker had been running. Delayed jobs, retries
+    /// and schedules become due, rates start over, and deadlines, leases and holds of unique keys
+    /// expire. Runs no job.
     pub fn advance(&self, by: Duration) {
         self.driver.advance(by);
     }
 
-    /// Lets this much time pass, as if a worker were running. It [drains](Self::drain) the queue, moves the clock to the
-    /// next job or schedule that becomes due, and so on. Returns the sum of the reports.
+    /// Lets this much time pass, as if a worker were running. It [drains](Self::drain) the queue,
+    /// moves the clock to the next job or schedule that becomes due, and so on. Returns the sum of
+    /// the reports.
     ///
     /// A job that a `Limit` holds back may start late, by a second or by 3 % of its wait.
     ///
@@ -41,7 +44,8 @@ impl TestQueue {
         self.pass(time, drain).await
     }
 
-    /// Like [`run_for`](Self::run_for), with your own worker as in [`drain_with`](Self::drain_with).
+    /// Like [`run_for`](Self::run_for), with your own worker as in
+    /// [`drain_with`](Self::drain_with).
     ///
     /// # Errors
     /// See [`drain`](Self::drain).
@@ -87,8 +91,9 @@ impl TestQueue {
 }
 
 impl Store {
-    /// Returns the number of due jobs, and the time until the next scheduled job or timer is due. The clock runs during a drain,
-    /// which may therefore have missed the timers after `drained_at`.
+    /// Returns the number of due jobs, and the time until the next scheduled job or timer is due.
+    /// The clock runs during a drain, which may therefore have missed the timers after
+    /// `drained_at`.
     fn outlook(&mut self, drained_at: Duration) -> (usize, Option<Duration>) {
         let mut due = 0;
         let mut next = None;

@@ -6,7 +6,8 @@ use super::place::Place;
 
 /// The error of a job that panicked. It counts as a failure, and the job is retried.
 ///
-/// Use [`JobError::downcast_ref`](goqueue_core::JobError::downcast_ref) to find it in a job's result.
+/// Use [`JobError::downcast_ref`](goqueue_core::JobError::downcast_ref) to find it in a job's
+/// result.
 #[derive(Debug)]
 pub struct Panicked {
     message: String,
@@ -24,8 +25,8 @@ impl Panicked {
         &self.message
     }
 
-    /// The source file, line and column, such as `src/mail.rs:12:9`. `None` if a panic hook was set after
-    /// the layer was created and does not call the previous hook.
+    /// The source file, line and column, such as `src/mail.rs:12:9`. `None` if a panic hook was set
+    /// after the layer was created and does not call the previous hook.
     #[must_use]
     pub fn location(&self) -> Option<&str> {
         self.place.as_ref().map(|place| place.location.as_str())

@@ -2,7 +2,8 @@
 
 /// The last frame of the panic machinery, whose frames come first.
 const MACHINERY: &str = "rust_begin_unwind";
-/// The first frame of the layer. The frames after it, worker and runtime, are the same for every job.
+/// The first frame of the layer. The frames after it, worker and runtime, are the same for every
+/// job.
 const LAYER: &str = "catch_panic::Caught<";
 
 /// Returns the frames from the panic to the layer, or all of them if there are no symbol names.

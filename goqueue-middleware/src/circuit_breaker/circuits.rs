@@ -22,7 +22,8 @@ struct Known {
     ended: Option<Instant>,
     /// Runs in progress.
     runs: usize,
-    /// How often the circuit has opened. Results of runs that started before it last opened are ignored.
+    /// How often the circuit has opened. Results of runs that started before it last opened are
+    /// ignored.
     opened: u64,
 }
 
@@ -92,7 +93,8 @@ impl Circuits {
 }
 
 impl Known {
-    /// Returns whether the key can be forgotten. After twice `open_for` without a run, even an open circuit would admit a trial.
+    /// Returns whether the key can be forgotten. After twice `open_for` without a run, even an open
+    /// circuit would admit a trial.
     fn is_over(&self, now: Instant, rule: &Rule) -> bool {
         let is_long_ago = self
             .ended

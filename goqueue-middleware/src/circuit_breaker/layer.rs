@@ -5,12 +5,12 @@ use std::time::Duration;
 use super::{circuit::Rule, circuits::Circuits};
 use crate::key::{Key, countable, keyed};
 
-/// Pauses jobs whose dependency is down: after a number of consecutive failures, no job of the same key
-/// runs for a while. Then one job runs as a trial, and its result closes the circuit or keeps it open.
-/// Paused jobs are snoozed, which uses no attempt.
+/// Pauses jobs whose dependency is down: after a number of consecutive failures, no job of the same
+/// key runs for a while. Then one job runs as a trial, and its result closes the circuit or keeps
+/// it open. Paused jobs are snoozed, which uses no attempt.
 ///
-/// A failure is an error that would be retried, a panic or a timeout. A success resets the count. Runs
-/// that started before the circuit opened are ignored afterwards.
+/// A failure is an error that would be retried, a panic or a timeout. A success resets the count.
+/// Runs that started before the circuit opened are ignored afterwards.
 /// [`permanent`](goqueue_core::JobError::permanent), [`discard`](goqueue_core::JobError::discard)
 /// and [`snooze`](goqueue_core::JobError::snooze) concern only the job, and count as neither.
 ///
@@ -35,8 +35,8 @@ pub struct CircuitBreakerLayer {
 keyed!(CircuitBreakerLayer);
 
 impl CircuitBreakerLayer {
-    /// Creates a layer that opens after `failures` consecutive failures (at least one) for `open_for` (at
-    /// most a year).
+    /// Creates a layer that opens after `failures` consecutive failures (at least one) for
+    /// `open_for` (at most a year).
     #[must_use]
     pub fn new(failures: u32, open_for: Duration) -> Self {
         Self {

@@ -12,12 +12,13 @@ use crate::key::{ByKey, Key, countable, keyed};
 const SOON: Duration = Duration::from_millis(100);
 
 /// Limits how many jobs of a key run at once: one per customer, or three per printer. A job that is
-/// expected to start within 100 ms, or within the shortest delay that the backend supports, waits in the
-/// worker, for at most a tenth of its timeout. The others are snoozed, so they occupy no worker slot and use no attempt.
+/// expected to start within 100 ms, or within the shortest delay that the backend supports, waits
+/// in the worker, for at most a tenth of its timeout. The others are snoozed, so they occupy no
+/// worker slot and use no attempt.
 ///
 /// By default the key is the job name. Only the jobs of this worker are counted; a
-/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. To run the jobs of a key one at a time and in order
-/// across all workers, enqueue them with an ordering key.
+/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. To run the jobs of a key
+/// one at a time and in order across all workers, enqueue them with an ordering key.
 ///
 /// Add it outside of [`RateLimitLayer`](crate::rate_limit::RateLimitLayer) and
 /// [`TimeoutLayer`](crate::timeout::TimeoutLayer).
@@ -50,11 +51,12 @@ impl ConcurrencyLimitLayer {
         }
     }
 
-    /// Sets the longest snooze. A slot that becomes free earlier than expected may stay unused for that long.
-    /// By default it is 1 s at first and grows to an hour while a backlog lasts, so that each job is snoozed a few times.
+    /// Sets the longest snooze. A slot that becomes free earlier than expected may stay unused for
+    /// that long. By default it is 1 s at first and grows to an hour while a backlog lasts, so that
+    /// each job is snoozed a few times.
     ///
-    /// So after one unusually long job, a slot may stay unused for several times the length of that job. A fixed maximum
-    /// prevents this, at the price of more snoozes.
+    /// So after one unusually long job, a slot may stay unused for several times the length of that
+    /// job. A fixed maximum prevents this, at the price of more snoozes.
     #[must_use]
     pub fn snooze_for(mut self, delay: Duration) -> Self {
         self.snooze = Some(countable(delay).max(Duration::from_millis(1)));

@@ -1,6 +1,8 @@
-//! The slots of a key: which jobs run, which wait in the worker, and how long the others are snoozed.
+//! The slots of a key: which jobs run, which wait in the worker, and how long the others are
+//! snoozed.
 //!
-//! A snoozed job *returns* when its snooze ends. The *pace* is the average time between two freed slots.
+//! A snoozed job *returns* when its snooze ends. The *pace* is the average time between two freed
+//! slots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +16,8 @@ use crate::backlog::Backlog;
 
 /// The longest snooze at the start of a backlog.
 const FIRST_SNOOZE: Duration = Duration::from_secs(1);
-/// How many jobs return per freed slot. With one, a slot would stay unused whenever its job returns a little early.
+/// How many jobs return per freed slot. With one, a slot would stay unused whenever its job returns
+/// a little early.
 const RETURNS: u32 = 4;
 /// The assumed pace before the first run has ended.
 const FIRST_PACE: Duration = Duration::from_millis(10);
@@ -76,8 +79,8 @@ impl Line {
         }
     }
 
-    /// Takes a slot, or returns how long to snooze the job. A job that will soon get a slot waits for it,
-    /// so that no slot stays unused between two short jobs.
+    /// Takes a slot, or returns how long to snooze the job. A job that will soon get a slot waits
+    /// for it, so that no slot stays unused between two short jobs.
     pub(super) async fn take(self: Arc<Self>, patience: Patience) -> Result<Place, Duration> {
         let permit = match Arc::clone(&self.free).try_acquire_owned() {
             Ok(permit) => Some(permit),
@@ -137,8 +140,8 @@ impl State {
         self.pace.max(now - self.since)
     }
 
-    /// Returns how long to snooze a job. Snoozed jobs return one after the other, after those that wait in
-    /// the worker. If there are too many for that, several return at the same time.
+    /// Returns how long to snooze a job. Snoozed jobs return one after the other, after those that
+    /// wait in the worker. If there are too many for that, several return at the same time.
     fn come_back(&mut self, now: Instant, patience: Patience) -> Duration {
         let (pace, away) = match patience.away {
             Some(away) => (self.pace_at(now), away),
@@ -172,7 +175,8 @@ impl Drop for Place {
         if self.line.is_full() {
             let now = Instant::now();
             let mut state = self.line.lock();
-            // A moving average, so that neither one long run nor several that end together dominate.
+            // A moving average, so that neither one long run nor several that end together
+            // dominate.
             state.pace = (state.pace * 7 + (now - state.since)) / 8;
             state.since = now;
             state.samples = state.samples.saturating_add(1);

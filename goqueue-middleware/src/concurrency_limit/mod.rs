@@ -61,7 +61,8 @@ where
         let line = key.map(|key| self.layer.line_of(&key));
         let patience = self.layer.patience(&request);
 
-        // Only `self.inner` has been polled ready, so the future takes it and leaves the clone behind.
+        // Only `self.inner` has been polled ready, so the future takes it and leaves the clone
+        // behind.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
 

@@ -7,7 +7,8 @@ use goqueue_core::{
     queue::{Enqueue, EnqueueAll, IncomingJob},
 };
 
-/// The header with the latest time at which a job may start, in whole milliseconds since the Unix epoch.
+/// The header with the latest time at which a job may start, in whole milliseconds since the Unix
+/// epoch.
 pub const EXPIRES_AT: &str = "goqueue-expires-at";
 
 /// Sets an expiry time on jobs before they are enqueued. Workers need a
@@ -27,7 +28,8 @@ pub trait ExpireExt: Sized {
     #[must_use]
     fn expires_at(self, time: impl Into<SystemTime>) -> Self;
 
-    /// Expires the job this long from now, including its delay. Compares the clocks of enqueuer and worker.
+    /// Expires the job this long from now, including its delay. Compares the clocks of enqueuer and
+    /// worker.
     #[must_use]
     fn expires_in(self, time: Duration) -> Self {
         self.expires_at(after(goqueue_core::system::now(), time))
@@ -63,9 +65,10 @@ pub struct ExpiryHook {
 }
 
 impl ExpiryHook {
-    /// Creates a hook that expires jobs this long after they are first due. For a callback or a job of a workflow, that is
-    /// when the jobs before it have ended and its own delay is over. The members of a batch from `into_job` are due when it
-    /// is unpacked, and the job of a schedule when it is enqueued.
+    /// Creates a hook that expires jobs this long after they are first due. For a callback or a job
+    /// of a workflow, that is when the jobs before it have ended and its own delay is over. The
+    /// members of a batch from `into_job` are due when it is unpacked, and the job of a schedule
+    /// when it is enqueued.
     #[must_use]
     pub fn new(after_due: Duration) -> Self {
         Self { after_due }

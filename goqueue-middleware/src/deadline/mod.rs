@@ -1,7 +1,7 @@
 //! Expiry of jobs.
 //!
-//! The header [`EXPIRES_AT`] has the latest time at which a job may start. [`ExpireExt`] sets it on one
-//! job, [`ExpiryHook`] on all jobs of a queue handle, and [`DeadlineLayer`] applies it.
+//! The header [`EXPIRES_AT`] has the latest time at which a job may start. [`ExpireExt`] sets it on
+//! one job, [`ExpiryHook`] on all jobs of a queue handle, and [`DeadlineLayer`] applies it.
 //!
 //! ```
 //! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::DeadlineLayer};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// Logs every run through `tracing`. The [module](super) lists the lines.
 ///
-/// Add it as the outermost layer, or directly inside of [`TraceLayer`](crate::trace::TraceLayer): then the
-/// lines belong to the job's span and have the final result.
+/// Add it as the outermost layer, or directly inside of [`TraceLayer`](crate::trace::TraceLayer):
+/// then the lines belong to the job's span and have the final result.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogLayer {
     pub(super) quiet_below: Duration,

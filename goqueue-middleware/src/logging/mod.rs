@@ -18,10 +18,11 @@
 //! | `job failed` | `WARN`, or `DEBUG` if it is dead; the worker logs that at `ERROR` | the same, `took`, `error`, `outcome` |
 //! | `job panicked`, `job dropped` | `WARN` | the same, `took` |
 //!
-//! The worker also logs the `WARN` for a job that was enqueued with `replace`, since only it learns whether that job is retried.
+//! The worker also logs the `WARN` for a job that was enqueued with `replace`, since only it learns
+//! whether that job is retried.
 //!
-//! Inside of the span of [`TraceLayer`](crate::trace::TraceLayer) the lines omit the first four fields,
-//! which the span has.
+//! Inside of the span of [`TraceLayer`](crate::trace::TraceLayer) the lines omit the first four
+//! fields, which the span has.
 
 mod layer;
 

@@ -3,8 +3,8 @@
 use goqueue_core::telemetry::metric;
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
-/// Registers descriptions and units of all metrics, for exporters that use them. Call it once, after
-/// installing the recorder.
+/// Registers descriptions and units of all metrics, for exporters that use them. Call it once,
+/// after installing the recorder.
 pub fn describe() {
     describe_counter!(metric::ENQUEUED, "Jobs enqueued");
     describe_counter!(

@@ -13,11 +13,11 @@ use metrics::{counter, histogram};
 
 use super::{labels, zeros};
 
-/// Counts the jobs that are enqueued through a queue handle, and the batches and workflows that it ends, for
-/// [`Queue::with_hook`](goqueue_core::Queue::with_hook).
+/// Counts the jobs that are enqueued through a queue handle, and the batches and workflows that it
+/// ends, for [`Queue::with_hook`](goqueue_core::Queue::with_hook).
 ///
-/// Does not count jobs that were refused before the call of the backend, or that were enqueued in the
-/// caller's own transaction.
+/// Does not count jobs that were refused before the call of the backend, or that were enqueued in
+/// the caller's own transaction.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct MetricsHook {}

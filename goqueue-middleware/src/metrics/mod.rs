@@ -1,8 +1,8 @@
 //! Counters, gauges and histograms through the `metrics` facade. Needs the Cargo feature `metrics`.
 //!
-//! They work with any recorder, such as that of `metrics-exporter-prometheus`. Install it before the
-//! worker runs. The names are constants of [`goqueue_core::telemetry::metric`]; durations are in
-//! seconds.
+//! They work with any recorder, such as that of `metrics-exporter-prometheus`. Install it before
+//! the worker runs. The names are constants of [`goqueue_core::telemetry::metric`]; durations are
+//! in seconds.
 //!
 //! ```
 //! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::metrics::with_metrics};
@@ -39,11 +39,11 @@
 //! | `goqueue_worker_reserve_seconds` | gauge | | [`Sampler::worker`] |
 //! | `goqueue_worker_settle_seconds` | gauge | | [`Sampler::worker`] |
 //!
-//! The name of a run is `unknown` if the worker has no handler for it or cannot decode the job, so there
-//! are no more names than job types.
+//! The name of a run is `unknown` if the worker has no handler for it or cannot decode the job, so
+//! there are no more names than job types.
 //!
-//! The result of a run is counted once the backend has confirmed it. That is after the layers have ended,
-//! so it needs a callback as well: [`with_metrics`] adds both.
+//! The result of a run is counted once the backend has confirmed it. That is after the layers have
+//! ended, so it needs a callback as well: [`with_metrics`] adds both.
 
 mod describe;
 mod hook;

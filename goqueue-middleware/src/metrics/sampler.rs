@@ -22,13 +22,13 @@ use tokio::time::{MissedTickBehavior, interval};
 /// A search for problems that takes longer counts as failed.
 const PROBLEMS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reads the state of the queues periodically: the number of jobs in each state, the age of the oldest
-/// ready one, and whether it is paused. Also reads the schedules, and looks for the
-/// problems that the dashboard shows.
+/// Reads the state of the queues periodically: the number of jobs in each state, the age of the
+/// oldest ready one, and whether it is paused. Also reads the schedules, and looks for the problems
+/// that the dashboard shows.
 ///
-/// All samplers of a backend read the same numbers for its queues, so one is enough for those. But the
-/// load of a [worker](Self::worker) is only known in its process. To report it for all workers, run a
-/// sampler beside each one, and combine the gauges of queues with `max`.
+/// All samplers of a backend read the same numbers for its queues, so one is enough for those. But
+/// the load of a [worker](Self::worker) is only known in its process. To report it for all workers,
+/// run a sampler beside each one, and combine the gauges of queues with `max`.
 ///
 /// ```
 /// # use std::time::Duration;
@@ -98,15 +98,15 @@ impl Sampler {
         self
     }
 
-    /// Counts every job. By default, large backlogs on SQL databases are estimated, and the retrying jobs are counted among the
-    /// first 1,000 scheduled jobs of each queue.
+    /// Counts every job. By default, large backlogs on SQL databases are estimated, and the
+    /// retrying jobs are counted among the first 1,000 scheduled jobs of each queue.
     pub fn exact(mut self) -> Self {
         self.is_exact = true;
         self
     }
 
-    /// Samples until it is dropped. Failures are logged at level `WARN` and counted; the gauges keep their
-    /// last values until the next interval.
+    /// Samples until it is dropped. Failures are logged at level `WARN` and counted; the gauges
+    /// keep their last values until the next interval.
     pub async fn run(self) {
         counter!(SAMPLE_ERRORS).increment(0);
 
@@ -128,7 +128,8 @@ impl Sampler {
     /// Returns an error if the backend is unavailable or does not support counts.
     pub async fn sample(&self) -> Result<()> {
         self.sample_worker();
-        // Sample the problems before any call that can fail, since a failing backend is reported as a problem.
+        // Sample the problems before any call that can fail, since a failing backend is reported as
+        // a problem.
         self.sample_problems(PROBLEMS_TIMEOUT).await;
 
         let inspect = self.queue.inspect()?;
@@ -190,7 +191,8 @@ impl Sampler {
         }
     }
 
-    /// Searches for problems, and sets only the gauge `goqueue_problems`. A search that fails or takes longer than `limit` counts as a problem itself.
+    /// Searches for problems, and sets only the gauge `goqueue_problems`. A search that fails or
+    /// takes longer than `limit` counts as a problem itself.
     pub async fn sample_problems(&self, limit: Duration) {
         let names = self.names.as_deref();
         let read = self
@@ -219,7 +221,8 @@ impl Sampler {
             gauge!(PAUSED, QUEUE_LABEL => name.to_string()).set(u8::from(is_paused));
         }
 
-        // Only declared schedules get gauges. Schedules that are set at run time would create too many labels.
+        // Only declared schedules get gauges. Schedules that are set at run time would create too
+        // many labels.
         let schedules = self.queue.declared_schedules().await?;
         for schedule in &schedules {
             let label = [(SCHEDULE_LABEL, schedule.name.clone())];

@@ -1,7 +1,7 @@
 //! Starts counters at zero.
 //!
-//! Prometheus computes `increase` and `rate` from two samples. If a series only appeared with its first errors, an alert
-//! would miss these errors.
+//! Prometheus computes `increase` and `rate` from two samples. If a series only appeared with its
+//! first errors, an alert would miss these errors.
 
 use std::{
     cell::RefCell,
@@ -23,7 +23,8 @@ use metrics::counter;
 use super::Labels;
 
 thread_local! {
-    /// The hashes of the counters and labels that this thread has started, so that a job takes no lock for that.
+    /// The hashes of the counters and labels that this thread has started, so that a job takes no
+    /// lock for that.
     static STARTED: RefCell<BTreeSet<u64>> = const { RefCell::new(BTreeSet::new()) };
 }
 

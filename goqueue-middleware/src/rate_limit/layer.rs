@@ -7,20 +7,21 @@ use tokio::time::Instant;
 use super::window::Window;
 use crate::key::{ByKey, Key, countable, keyed};
 
-/// The longest snooze at the start of a backlog. It grows to an hour while the backlog lasts. A job that must
-/// wait longer is snoozed again.
+/// The longest snooze at the start of a backlog. It grows to an hour while the backlog lasts. A job
+/// that must wait longer is snoozed again.
 pub const MAX_SNOOZE: Duration = Duration::from_secs(600);
 
 /// Limits how many jobs of a key start per period, for example the requests that an API allows per
 /// customer. Jobs over the limit are snoozed, so they occupy no worker slot and use no attempt.
 ///
 /// By default the key is the job name. Only the jobs of this worker are counted; a
-/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. The order of snoozed jobs is not defined.
+/// [`Limit`](goqueue_core::limit::Limit) counts the jobs of all workers. The order of snoozed jobs
+/// is not defined.
 ///
 /// With the rate limit of the `tower` crate, in contrast, waiting jobs occupy worker slots.
 ///
-/// Add it inside of all other layers that may keep a job from running, so that only jobs that run are
-/// counted, and outside of [`TimeoutLayer`](crate::timeout::TimeoutLayer).
+/// Add it inside of all other layers that may keep a job from running, so that only jobs that run
+/// are counted, and outside of [`TimeoutLayer`](crate::timeout::TimeoutLayer).
 ///
 /// ```
 /// use std::time::Duration;
@@ -41,8 +42,8 @@ pub struct RateLimitLayer {
 keyed!(RateLimitLayer);
 
 impl RateLimitLayer {
-    /// Creates a layer that starts up to `most` jobs of a key (at least one) within any period of length
-    /// `per` (at most a year).
+    /// Creates a layer that starts up to `most` jobs of a key (at least one) within any period of
+    /// length `per` (at most a year).
     #[must_use]
     pub fn new(most: usize, per: Duration) -> Self {
         Self {

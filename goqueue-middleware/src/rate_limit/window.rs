@@ -16,9 +16,10 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// Records a start if that keeps every period of length `per` within `most` starts. Otherwise returns
-    /// how long to snooze the job. Snoozed jobs return one after the other, at the pace at which they may
-    /// start. If there are too many for that, several return at the same time, so that no start is missed.
+    /// Records a start if that keeps every period of length `per` within `most` starts. Otherwise
+    /// returns how long to snooze the job. Snoozed jobs return one after the other, at the pace at
+    /// which they may start. If there are too many for that, several return at the same time, so
+    /// that no start is missed.
     pub(super) fn take(
         &mut self,
         now: Instant,
@@ -54,7 +55,8 @@ impl Window {
     }
 }
 
-/// Rounds up to milliseconds: backends store no finer delays, and the job must not return too early.
+/// Rounds up to milliseconds: backends store no finer delays, and the job must not return too
+/// early.
 fn whole_millis(wait: Duration) -> Duration {
     let millis = wait.as_nanos().div_ceil(1_000_000);
     Duration::from_millis(millis.try_into().unwrap_or(u64::MAX))

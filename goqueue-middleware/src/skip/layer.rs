@@ -7,8 +7,8 @@ use goqueue_core::{JobError, middleware::JobRequest};
 /// Skips jobs that match a condition: jobs of a former tenant, of a disabled feature, or during a
 /// maintenance window.
 ///
-/// Add it outside of the layers that limit, so that skipped jobs do not count there, and inside of those
-/// that observe.
+/// Add it outside of the layers that limit, so that skipped jobs do not count there, and inside of
+/// those that observe.
 ///
 /// ```
 /// use std::time::Duration;
@@ -30,8 +30,8 @@ pub struct SkipLayer(Arc<AnswerOf>);
 type AnswerOf = dyn Fn(&JobRequest) -> Option<JobError> + Send + Sync;
 
 impl SkipLayer {
-    /// Calls `answer` before each run. If it returns an error, that is the result of the job; on `None` the
-    /// job runs.
+    /// Calls `answer` before each run. If it returns an error, that is the result of the job; on
+    /// `None` the job runs.
     ///
     /// The function must be fast, since it blocks the other jobs of the worker.
     #[must_use]

@@ -2,8 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-/// The error of a run that exceeded the limit of its [`TimeoutLayer`](super::TimeoutLayer). It counts as a
-/// failure, and the job is retried.
+/// The error of a run that exceeded the limit of its [`TimeoutLayer`](super::TimeoutLayer). It
+/// counts as a failure, and the job is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TimedOut {

@@ -6,9 +6,9 @@ use goqueue_core::JobContext;
 
 /// Cancels runs that take too long. They fail with the error [`TimedOut`](super::TimedOut).
 ///
-/// The timeouts of jobs and workers cover the whole stack and need no layer. This one covers only the inner
-/// layers and the handler, for example without the time that a job waits for a concurrency limit. Add it
-/// inside of layers that make jobs wait, and outside of
+/// The timeouts of jobs and workers cover the whole stack and need no layer. This one covers only
+/// the inner layers and the handler, for example without the time that a job waits for a
+/// concurrency limit. Add it inside of layers that make jobs wait, and outside of
 /// [`CatchPanicLayer`](crate::catch_panic::CatchPanicLayer).
 #[derive(Clone, Debug)]
 pub struct TimeoutLayer {

@@ -9,8 +9,9 @@ use goqueue_core::{
 /// Opens a tracing span for every job that is enqueued through a queue handle, for
 /// [`Queue::with_hook`](goqueue_core::Queue::with_hook). The [module](super) lists its fields.
 ///
-/// With the feature `opentelemetry` it also adds the span's `traceparent` and `tracestate` headers to the
-/// job, so that the spans of its runs continue the trace. Headers that the caller has set are kept.
+/// With the feature `opentelemetry` it also adds the span's `traceparent` and `tracestate` headers
+/// to the job, so that the spans of its runs continue the trace. Headers that the caller has set
+/// are kept.
 ///
 /// Add it last, so that jobs refused by another hook create no span.
 #[derive(Clone, Copy, Debug, Default)]

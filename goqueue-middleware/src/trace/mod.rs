@@ -1,9 +1,9 @@
 //! Tracing spans for runs and for enqueued jobs.
 //!
 //! [`TraceLayer`] opens a span `goqueue.job` of level `INFO` around every run, from the call of the
-//! first inner layer to its result. [`TraceHook`] opens a span `goqueue.enqueue` of level `INFO` for
-//! every enqueued job. Their fields follow the OpenTelemetry semantic conventions for messaging; the
-//! names are constants of [`goqueue_core::telemetry::field`].
+//! first inner layer to its result. [`TraceHook`] opens a span `goqueue.enqueue` of level `INFO`
+//! for every enqueued job. Their fields follow the OpenTelemetry semantic conventions for
+//! messaging; the names are constants of [`goqueue_core::telemetry::field`].
 //!
 //! ```
 //! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::TraceLayer};
@@ -33,27 +33,32 @@
 //! | `error` | the error, or the reason for a discard, recorded at the end |
 //! | `error.type` | the kind of failure, recorded at the end: `retry`, `permanent`, `undecodable`, `panicked` or `dropped` |
 //!
-//! The outcome is a label of [`JobOutcome`](goqueue_core::JobOutcome), as far as the result of the run
-//! determines it: `succeeded`, `retried`, `snoozed`, `discarded` or `dead`. Runs without a result have one
-//! of two others: `panicked`, or `dropped` if the run timed out or the worker was stopped.
+//! The outcome is a label of [`JobOutcome`](goqueue_core::JobOutcome), as far as the result of the
+//! run determines it: `succeeded`, `retried`, `snoozed`, `discarded` or `dead`. Runs without a
+//! result have one of two others: `panicked`, or `dropped` if the run timed out or the worker was
+//! stopped.
 //!
 //! # OpenTelemetry
 //!
 //! With the feature `opentelemetry` and a subscriber that has the layer of `tracing-opentelemetry`,
-//! [`TraceHook`] sends the enqueuer's trace context in the headers `traceparent` and `tracestate`, and
-//! [`TraceLayer`] makes it the parent of the run's span, or a link of it with `TraceLayer::linked`. The
-//! spans are named `enqueue QUEUE` and `process QUEUE` and have the kinds producer and consumer. Failed
-//! runs have the status error. All attempts of a job have the same parent.
+//! [`TraceHook`] sends the enqueuer's trace context in the headers `traceparent` and `tracestate`,
+//! and [`TraceLayer`] makes it the parent of the run's span, or a link of it with
+//! `TraceLayer::linked`. The spans are named `enqueue QUEUE` and `process QUEUE` and have the kinds
+//! producer and consumer. Failed runs have the status error. All attempts of a job have the same
+//! parent.
 //!
-//! If the program has set a global text map propagator, its headers are written too, and read first. So baggage reaches the
-//! handler. `traceparent` is always sent, and is used if the propagator finds no parent.
+//! If the program has set a global text map propagator, its headers are written too, and read
+//! first. So baggage reaches the handler. `traceparent` is always sent, and is used if the
+//! propagator finds no parent.
 //!
-//! All jobs and callbacks of a batch or workflow belong to one trace, under the span `goqueue.batch` or `goqueue.workflow`.
+//! All jobs and callbacks of a batch or workflow belong to one trace, under the span
+//! `goqueue.batch` or `goqueue.workflow`.
 //!
 //! # The message log
 //!
-//! The hook and the layer also work for the log. Add [`TraceHook`] with `Log::with_hook`, and [`TraceLayer`] to a `Consumer`. The spans are
-//! `goqueue.log.create` for each message and `goqueue.log.process` for each attempt. The context travels in the metadata.
+//! The hook and the layer also work for the log. Add [`TraceHook`] with `Log::with_hook`, and
+//! [`TraceLayer`] to a `Consumer`. The spans are `goqueue.log.create` for each message and
+//! `goqueue.log.process` for each attempt. The context travels in the metadata.
 
 mod hook;
 mod layer;
@@ -82,8 +87,9 @@ use crate::{
 /// The W3C Trace Context header with vendor-specific data.
 const TRACESTATE: &str = "tracestate";
 
-/// Returns the HTTP headers that continue the trace in a request of a handler: the context of the current span if OpenTelemetry
-/// records it, or else `traceparent` and `tracestate` from the headers of the job.
+/// Returns the HTTP headers that continue the trace in a request of a handler: the context of the
+/// current span if OpenTelemetry records it, or else `traceparent` and `tracestate` from the
+/// headers of the job.
 #[must_use]
 pub fn outgoing_context(of_job: &Headers) -> Headers {
     let mut headers = Headers::new();
@@ -205,7 +211,8 @@ impl Drop for Run {
     }
 }
 
-/// Returns the value of `messaging.system`. Of the drivers, the conventions of OpenTelemetry name only SQS.
+/// Returns the value of `messaging.system`. Of the drivers, the conventions of OpenTelemetry name
+/// only SQS.
 fn system(driver: &str) -> &str {
     match driver {
         "sqs" => "aws_sqs",

@@ -1,5 +1,5 @@
-//! The trace context in the headers of jobs: in the format of the program's propagator, and as W3C Trace Context for
-//! workers that have no propagator.
+//! The trace context in the headers of jobs: in the format of the program's propagator, and as W3C
+//! Trace Context for workers that have no propagator.
 
 use goqueue_core::job::{Headers, MAX_HEADER_NAME, TRACEPARENT};
 use opentelemetry::{
@@ -42,7 +42,8 @@ impl Extractor for Carrier<&Headers> {
     }
 }
 
-/// Adds the span's context to the headers, unless they already have one or no subscriber collects spans.
+/// Adds the span's context to the headers, unless they already have one or no subscriber collects
+/// spans.
 pub(super) fn inject(span: &Span, headers: &mut Headers) {
     if headers.contains_key(TRACEPARENT) {
         return;

@@ -18,7 +18,8 @@ async fn limited(rate: &str) -> Queue {
     queue
 }
 
-/// Returns two queues with these jobs: one has the rate as a limit, and the other as that of a group.
+/// Returns two queues with these jobs: one has the rate as a limit, and the other as that of a
+/// group.
 async fn with_rate(rate: &str, jobs: Vec<Act>) -> [Queue; 2] {
     let (limited, grouped) = (limited(rate).await, memory());
     limited.enqueue_all(jobs.clone()).await.unwrap();

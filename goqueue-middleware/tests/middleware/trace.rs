@@ -369,7 +369,8 @@ async fn the_answer_passes_through_unchanged() {
     let current = || tracing::Span::current().metadata().map(|span| span.name());
     worker(&queue)
         .layer(from_fn(move |request: JobRequest, next: Next| {
-            // Events of an inner layer belong to the job's span, both in its call and in its future.
+            // Events of an inner layer belong to the job's span, both in its call and in its
+            // future.
             note_within.lock().unwrap().push(current());
             let note = Arc::clone(&note_within);
             async move {

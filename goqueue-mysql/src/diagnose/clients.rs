@@ -1,4 +1,5 @@
-//! Checks that concern all clients of the server: old transactions, and the shared limit on prepared statements.
+//! Checks that concern all clients of the server: old transactions, and the shared limit on
+//! prepared statements.
 
 use goqueue_core::driver::Finding;
 use sqlx::MySqlConnection;

@@ -19,8 +19,8 @@ use crate::{
     sql::{Hex, Message, Name, joined, list, sql},
 };
 
-/// The most jobs that are read to find their groups: 500 groups of the default concurrency. The server cannot be relied on to
-/// skip from one group to the next.
+/// The most jobs that are read to find their groups: 500 groups of the default concurrency. The
+/// server cannot be relied on to skip from one group to the next.
 const SCANNED: u64 = 50_000;
 
 impl Shared {

@@ -43,7 +43,8 @@ impl Shared {
         stats_of(&answers)
     }
 
-    /// Returns a page of jobs. A page of running jobs ends early once the query has skipped about `window` scheduled jobs.
+    /// Returns a page of jobs. A page of running jobs ends early once the query has skipped about
+    /// `window` scheduled jobs.
     pub(super) async fn peek(
         &self,
         queue: &QueueName,
@@ -192,8 +193,8 @@ impl Shared {
         .await
     }
 
-    /// Removes one copy of a job, and returns how many are still to be removed. Returns `None` if another transaction
-    /// has locked one of its keys.
+    /// Removes one copy of a job, and returns how many are still to be removed. Returns `None` if
+    /// another transaction has locked one of its keys.
     async fn remove_copy(
         &self,
         queue: &QueueName,
@@ -230,8 +231,9 @@ impl Shared {
         Ok((deleted.count > 0).then_some((Removal::Removed(body), others)))
     }
 
-    /// Deletes the jobs of a queue, in repeated passes, until no job from before the call is left. A pass skips locked rows, and even
-    /// a claim that finds nothing may lock the first row after the ready ones.
+    /// Deletes the jobs of a queue, in repeated passes, until no job from before the call is left.
+    /// A pass skips locked rows, and even a claim that finds nothing may lock the first row after
+    /// the ready ones.
     pub(super) async fn purge(&self, queue: &QueueName) -> Result<u64, Fault> {
         let prefix = &self.settings.prefix;
         let last = self.seq(&sql!("last_job", prefix)).await?.unwrap_or(0);
@@ -328,7 +330,8 @@ impl Shared {
         Ok(deleted)
     }
 
-    /// Like `delete_and_commit`, but does not commit. Also returns the statements that are left to send.
+    /// Like `delete_and_commit`, but does not commit. Also returns the statements that are left to
+    /// send.
     pub(super) async fn delete(
         &self,
         session: &mut Session<'_>,

@@ -138,7 +138,8 @@ impl Shared {
     pub(super) async fn requeue(&self, queue: &QueueName, which: &Selection) -> Result<u64, Fault> {
         let mut moved = 0;
         for which in chunks(which) {
-            // A dead letter stays if its unique key is taken, so each chunk has to start after the previous chunk.
+            // A dead letter stays if its unique key is taken, so each chunk has to start after the
+            // previous chunk.
             let mut after = None;
             loop {
                 let which = format!("{which} {}", condition(">", after));
@@ -230,8 +231,8 @@ impl Shared {
         queue: &QueueName,
         letters: &[Letter],
     ) -> Result<BTreeSet<JobId>, Fault> {
-        // The keys are always locked in sorted order, to avoid deadlocks. Of two letters with one key, the older is
-        // requeued.
+        // The keys are always locked in sorted order, to avoid deadlocks. Of two letters with one
+        // key, the older is requeued.
         let mut keys: BTreeMap<&[u8], JobId> = BTreeMap::new();
         let mut kept_back = BTreeSet::new();
         for letter in letters {

@@ -57,13 +57,15 @@ impl Shared {
         }
         self.join_pushed(&Vec::from_iter(&moved)).await;
 
-        // In the source queue, other jobs may have taken the places that the moved jobs had in their groups.
+        // In the source queue, other jobs may have taken the places that the moved jobs had in
+        // their groups.
         self.scan_starts.reset([from]);
         self.dispatcher.wake([from, to]);
         Ok(true)
     }
 
-    /// Commits the move and returns the new jobs, or returns `None` and leaves the transaction open.
+    /// Commits the move and returns the new jobs, or returns `None` and leaves the transaction
+    /// open.
     async fn move_rows(
         &self,
         session: &mut Session<'_>,
@@ -115,7 +117,8 @@ impl Shared {
             return Ok(None);
         }
 
-        // Insert before deleting, since the insert may wait for a unique key, and the deletion takes locks that workers need.
+        // Insert before deleting, since the insert may wait for a unique key, and the deletion
+        // takes locks that workers need.
         let all = Vec::from_iter(&moved);
         let (outcomes, mut message) = store_in(
             session.connection()?,

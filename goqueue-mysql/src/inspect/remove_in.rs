@@ -1,11 +1,12 @@
 //! Removes a job in the caller's own transaction.
 //!
-//! Above READ COMMITTED, a transaction keeps the lock of each row that it has tried to change, or of the
-//! gap in which that row was. A row lock would block the acknowledgement of a running job, and a
-//! gap lock may block all new jobs. So the transaction must only touch a job that is sure to be waiting.
+//! Above READ COMMITTED, a transaction keeps the lock of each row that it has tried to change, or
+//! of the gap in which that row was. A row lock would block the acknowledgement of a running job,
+//! and a gap lock may block all new jobs. So the transaction must only touch a job that is sure to
+//! be waiting.
 //!
-//! A connection of the driver makes sure of that, with a shared lock that claims skip. It holds the lock
-//! until the caller's transaction has one too.
+//! A connection of the driver makes sure of that, with a shared lock that claims skip. It holds the
+//! lock until the caller's transaction has one too.
 
 use std::{pin::pin, time::Duration};
 
@@ -89,7 +90,8 @@ impl Shared {
         };
 
         let Some(job) = latest[3].rows.first().filter(|_| !rows.latest.is_empty()) else {
-            // If the caller still sees the job, another transaction has deleted it and may roll back.
+            // If the caller still sees the job, another transaction has deleted it and may roll
+            // back.
             let read = self.waiting_jobs(Message::new(), queue, &rows.committed, "");
             let is_gone = self.run_in(connection, read).await?.is_empty();
             return Ok(is_gone.then_some(Removal::Missing));
@@ -106,7 +108,8 @@ impl Shared {
             return Ok(None);
         }
 
-        // Free the unique key first, so that a commit after an interrupted call leaves no key without its job.
+        // Free the unique key first, so that a commit after an interrupted call leaves no key
+        // without its job.
         let prefix = &self.settings.prefix;
         let mut delete = Message::new();
         if let Some(key) = row::get::<Option<&[u8]>>(job, "unique_key")? {
@@ -145,7 +148,8 @@ impl Shared {
             return Ok(false);
         }
 
-        // `MARK` fails if the server has rolled the transaction back. Without this check, the removal would be committed by itself.
+        // `MARK` fails if the server has rolled the transaction back. Without this check, the
+        // removal would be committed by itself.
         let mut lock = Message::new();
         if matches!(connection, Connection::Native(_)) {
             lock.add(MARK);

@@ -183,7 +183,8 @@ impl Pass {
         Ok((page, seqs.last().copied()))
     }
 
-    /// Returns the rows that it has deleted, and whether a job stays because a transaction has pinned it.
+    /// Returns the rows that it has deleted, and whether a job stays because a transaction has
+    /// pinned it.
     async fn delete(&self, positions: &[usize]) -> Result<(Vec<u64>, bool), Fault> {
         let seqs = list(positions.iter().map(|at| self.page[*at]));
         let mut message = Message::new();

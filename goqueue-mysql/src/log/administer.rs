@@ -88,10 +88,12 @@ impl Inner {
         ));
     }
 
-    /// Removes all messages of a topic. It removes them before marking them as collected, so that an id can be published again as
-    /// soon as its message is gone, even if the purge is interrupted.
+    /// Removes all messages of a topic. It removes them before marking them as collected, so that
+    /// an id can be published again as soon as its message is gone, even if the purge is
+    /// interrupted.
     pub(super) async fn purge(&self, topic: &TopicName) -> Result<u64, Fault> {
-        // Read all partitions with one statement. Pages could miss a partition, since a publish moves it within the index.
+        // Read all partitions with one statement. Pages could miss a partition, since a publish
+        // moves it within the index.
         let query = sql!(
             "log/offsets/stored",
             self.prefix(),

@@ -1,4 +1,5 @@
-//! Implements `LogBackend` and `LogTransactions`, by passing each call to the module that does the work.
+//! Implements `LogBackend` and `LogTransactions`, by passing each call to the module that does the
+//! work.
 
 use std::time::Duration;
 

@@ -181,7 +181,8 @@ impl<'a> Batch<'a> {
             })
             .collect();
 
-        // Indexes into `unique` first appear in ascending order, so `told` is the index of the next new id.
+        // Indexes into `unique` first appear in ascending order, so `told` is the index of the next
+        // new id.
         let mut told = 0;
         let outcome = |place: &usize| {
             let outcome = outcomes.get(*place).copied().flatten()?;

@@ -137,7 +137,8 @@ impl<'a> Part<'a> {
             return;
         }
 
-        // A wrong `has_more` causes an empty fetch, which sends the partition to the end of those that wait for a reader.
+        // A wrong `has_more` causes an empty fetch, which sends the partition to the end of those
+        // that wait for a reader.
         let open = self.look.cursor.saturating_sub(self.look.watermark);
         let has_all_due = self.due.len() < self.limit || self.due.len() as u64 == open;
         let has_all_unread = self.unread.len() < self.limit;
@@ -149,7 +150,8 @@ impl<'a> Part<'a> {
                 continue;
             };
 
-            // A message that timed out may have crashed its consumer. It is fetched alone, so that another crash costs no other message an attempt.
+            // A message that timed out may have crashed its consumer. It is fetched alone, so that
+            // another crash costs no other message an attempt.
             let is_alone = candidate.is_lost && counting == Counting::AtOnce;
             let is_full = self.chosen.len() >= if is_alone { 1 } else { self.limit };
             let overtakes = candidate.offset > self.cursor && !has_all_due;
@@ -168,7 +170,8 @@ impl<'a> Part<'a> {
             self.cursor = end;
         }
 
-        // If nothing was visible, the next fetch stores the time at which a message becomes visible.
+        // If nothing was visible, the next fetch stores the time at which a message becomes
+        // visible.
         self.has_more = !has_all_due || self.cursor < self.look.head || self.chosen.is_empty();
     }
 }

@@ -109,7 +109,8 @@ impl Inner {
         topic: &TopicName,
     ) -> Result<bool, Fault> {
         let topic = Word::from(topic);
-        // If the gate's row does not exist, the first round creates it, and the second round locks it.
+        // If the gate's row does not exist, the first round creates it, and the second round locks
+        // it.
         for _ in 0..2 {
             let mut text = Text::new();
             text.add(BEGIN);
@@ -132,7 +133,8 @@ impl Inner {
         Ok(false)
     }
 
-    /// Removes messages from the fronts of partitions. Also returns how many a sweep should remove at most.
+    /// Removes messages from the fronts of partitions. Also returns how many a sweep should remove
+    /// at most.
     async fn collect_inside(
         &self,
         session: &mut Session<'_>,
@@ -290,7 +292,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Locks the partitions' own rows. Removes the partitions that open transactions publish to from `places`.
+    /// Locks the partitions' own rows. Removes the partitions that open transactions publish to
+    /// from `places`.
     async fn lock_tails(
         &self,
         session: &mut Session<'_>,

@@ -52,7 +52,8 @@ impl DeliveryStateStore for MysqlLog {
             let outcomes = self.extend(topic, group, &page, Duration::ZERO).await?;
             due += outcomes.iter().filter(|one| **one == Settled::Done).count() as u64;
 
-            // The last partition of a full page may have more messages. Messages that are due now are not listed again.
+            // The last partition of a full page may have more messages. Messages that are due now
+            // are not listed again.
             match page.get(RETRIES_AT_ONCE - 1) {
                 Some(last) => from = last.partition.clone(),
                 None => return Ok(due),
@@ -100,7 +101,8 @@ impl DeliveryStateStore for MysqlLog {
 }
 
 impl Inner {
-    /// Returns messages that wait for a retry. They have the receipt 0, as has every message that is not in flight.
+    /// Returns messages that wait for a retry. They have the receipt 0, as has every message that
+    /// is not in flight.
     async fn retrying(
         &self,
         topic: &TopicName,

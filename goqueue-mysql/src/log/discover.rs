@@ -113,8 +113,9 @@ impl Inner {
         Ok(Some(has_more))
     }
 
-    /// Copies the heads in `page` to the rows of all groups. It skips locked rows, whose heads are announced again later.
-    /// Returns `false` if a skipped row of `group` lacks a head that already counts as announced.
+    /// Copies the heads in `page` to the rows of all groups. It skips locked rows, whose heads are
+    /// announced again later. Returns `false` if a skipped row of `group` lacks a head that already
+    /// counts as announced.
     async fn announce(
         &self,
         topic: &TopicName,
@@ -212,7 +213,8 @@ impl Inner {
         Ok(is_done)
     }
 
-    /// Adds statements that create or update the rows of groups. Each tuple has a group, a partition, its head, and the time since which the partition waits for a reader.
+    /// Adds statements that create or update the rows of groups. Each tuple has a group, a
+    /// partition, its head, and the time since which the partition waits for a reader.
     pub(super) fn put_places(
         &self,
         text: &mut Text,

@@ -1,8 +1,8 @@
 //! Finds leased partitions with messages, and fetches from them.
 //!
-//! A fetch is one transaction of three to five round trips, for any number of partitions: it locks the
-//! group's rows, reads the visible messages, and records those that it returns. Neither acked nor
-//! invisible messages are read.
+//! A fetch is one transaction of three to five round trips, for any number of partitions: it locks
+//! the group's rows, reads the visible messages, and records those that it returns. Neither acked
+//! nor invisible messages are read.
 
 use std::collections::HashMap;
 
@@ -291,7 +291,8 @@ impl Inner {
     }
 
     /// Adds the statements that change the group's rows. A partition without a message to return
-    /// gets no settlement, so its watermark is moved here, and it stops waiting for a reader until it is due.
+    /// gets no settlement, so its watermark is moved here, and it stops waiting for a reader until
+    /// it is due.
     fn put_positions(&self, text: &mut Text, request: &PrefetchRequest, parts: &[Part<'_>]) {
         let topic = &request.topic;
         let group = Word::from(&request.group);

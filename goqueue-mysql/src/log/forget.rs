@@ -1,7 +1,8 @@
 //! Removes the offsets of keys that all groups have finished.
 //!
-//! A call locks the topic's gate as a collection does, and examines one page of the partitions without messages.
-//! It locks their own rows, so a publisher either keeps its key or creates it again.
+//! A call locks the topic's gate as a collection does, and examines one page of the partitions
+//! without messages. It locks their own rows, so a publisher either keeps its key or creates it
+//! again.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -20,8 +21,8 @@ use crate::{
     sql::{COMMIT, Message as Text, sql},
 };
 
-/// The next page follows at once if a page has at least this many keys to remove. Otherwise each collection would
-/// read all keys that are kept.
+/// The next page follows at once if a page has at least this many keys to remove. Otherwise each
+/// collection would read all keys that are kept.
 const WORTH_GOING_ON: usize = PAGE / 10;
 
 impl Inner {
@@ -114,7 +115,8 @@ impl Inner {
         Ok(self.scans.move_to(scan, next) && finished.len() >= WORTH_GOING_ON)
     }
 
-    /// Takes the keys that may have dead letters out of `finished`. Any topic whose name starts with the name of `topic` counts as a dead-letter topic.
+    /// Takes the keys that may have dead letters out of `finished`. Any topic whose name starts
+    /// with the name of `topic` counts as a dead-letter topic.
     async fn keep_those_with_letters(
         &self,
         session: &mut Session<'_>,

@@ -95,7 +95,8 @@ impl Inner {
         let subscriber = Word::from(name);
         let duration = clock::millis(request.duration);
 
-        // Read the time first. Inside the insert, the server would parse and compute it once for each row.
+        // Read the time first. Inside the insert, the server would parse and compute it once for
+        // each row.
         let now = self
             .ask(Text::of(&format!("SELECT {} AS now_ms", clock::NOW)))
             .await?;

@@ -1,4 +1,5 @@
-//! The first step of a fetch: locks a group's rows, and reads the offsets and open messages of their partitions into a `Look` each.
+//! The first step of a fetch: locks a group's rows, and reads the offsets and open messages of
+//! their partitions into a `Look` each.
 
 use std::collections::HashMap;
 
@@ -34,8 +35,8 @@ pub(super) struct Look {
     /// When the first open message of each kind becomes visible: never delivered, delivered,
     /// postponed.
     first: [Option<u64>; 3],
-    /// Until when a postponed message or an earlier reader blocks the partition. For a serial fetch, every
-    /// message that was fetched before blocks it too.
+    /// Until when a postponed message or an earlier reader blocks the partition. For a serial
+    /// fetch, every message that was fetched before blocks it too.
     held_until: Option<u64>,
 }
 
@@ -43,7 +44,8 @@ pub(super) struct Look {
 pub(super) type Looks = HashMap<PartitionKey, Look>;
 
 impl Inner {
-    /// Opens the transaction of a fetch. Waits for a locked row only if no row of the requested partitions is free.
+    /// Opens the transaction of a fetch. Waits for a locked row only if no row of the requested
+    /// partitions is free.
     pub(super) async fn look(
         &self,
         session: &mut Session<'_>,

@@ -20,9 +20,12 @@
 
 // Terms in this folder, beside those of `goqueue_log::store`:
 //
-// - In `queue_offsets`, each partition has its *own row*, with an empty group name, and a row for each group.
-// - The *gate* of a topic is a row that is locked to collect messages, and to register or reset a group.
-// - A `Text` is a list of statements that are sent together. A `put_…` method adds statements to it, and may return the index of an answer.
+// - In `queue_offsets`, each partition has its *own row*, with an empty group name, and a row for
+//   each group.
+// - The *gate* of a topic is a row that is locked to collect messages, and to register or reset a
+//   group.
+// - A `Text` is a list of statements that are sent together. A `put_…` method adds statements to
+//   it, and may return the index of an answer.
 
 mod administer;
 mod backend;
@@ -220,7 +223,8 @@ impl Inner {
     }
 }
 
-/// Runs a call under a concurrency limit. The call gives up its permit after `STUCK_AFTER`, so that waiting for a row lock does not block other calls.
+/// Runs a call under a concurrency limit. The call gives up its permit after `STUCK_AFTER`, so that
+/// waiting for a row lock does not block other calls.
 async fn in_turn<T>(turns: &Semaphore, call: impl Future<Output = T>) -> T {
     let turn = turns.acquire().await;
     let mut call = pin!(call);

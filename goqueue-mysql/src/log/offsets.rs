@@ -239,7 +239,8 @@ impl Inner {
     ) -> Result<Vec<PartitionOffsets>, Fault> {
         let topic = Word::from(topic);
         let mut text = Text::new();
-        // Read the group's rows before the heads, so that a cursor never appears to be beyond its head.
+        // Read the group's rows before the heads, so that a cursor never appears to be beyond its
+        // head.
         text.add(sql!(
             "log/offsets/group_offsets",
             self.prefix(),

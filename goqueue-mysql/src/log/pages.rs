@@ -176,7 +176,8 @@ impl Inner {
         ))
     }
 
-    /// Adds statements that change the rows of `groups`. Partitions with the same value share a statement.
+    /// Adds statements that change the rows of `groups`. Partitions with the same value share a
+    /// statement.
     pub(super) fn put_updates<'a>(
         &self,
         text: &mut Text,

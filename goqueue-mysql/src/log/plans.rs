@@ -68,8 +68,8 @@ struct Tables {
 }
 
 impl Tables {
-    /// Creates a hundred partitions, ten with a thousand messages, some read by a group, and one with many
-    /// open messages, on the server whose URL is in this variable.
+    /// Creates a hundred partitions, ten with a thousand messages, some read by a group, and one
+    /// with many open messages, on the server whose URL is in this variable.
     async fn on(variable: &str) -> Self {
         let url = std::env::var(variable).unwrap_or_else(|_| {
             panic!("{variable} is not set: `cargo xtask test` starts the server and sets it")

@@ -3,9 +3,9 @@
 //! A partition's row is locked from assigning offsets until the commit. So offsets are committed in
 //! order, and a reader never encounters a new message below one it has seen.
 //!
-//! Long batches are stored in chunks, with prepared statements of a few fixed sizes. If a later chunk has an id that
-//! exists already, the call starts over, or returns to a savepoint if it is in the program's transaction. Otherwise its
-//! own earlier chunks would count as duplicates.
+//! Long batches are stored in chunks, with prepared statements of a few fixed sizes. If a later
+//! chunk has an id that exists already, the call starts over, or returns to a savepoint if it is in
+//! the program's transaction. Otherwise its own earlier chunks would count as duplicates.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -102,7 +102,8 @@ impl Inner {
             .await
     }
 
-    /// Like `append`, for a call in which [`find_ids`](Self::find_ids) has already `found` some duplicates.
+    /// Like `append`, for a call in which [`find_ids`](Self::find_ids) has already `found` some
+    /// duplicates.
     pub(super) async fn append_except(
         &self,
         connection: &mut MySqlConnection,
@@ -188,7 +189,8 @@ impl Inner {
         Ok(send(connection, text).await?[raised].last_id)
     }
 
-    /// Stores the new messages after an insert has met a duplicate. A transaction that stays open passes its `heads`, and returns to its savepoint. The call's own transaction starts over.
+    /// Stores the new messages after an insert has met a duplicate. A transaction that stays open
+    /// passes its `heads`, and returns to its savepoint. The call's own transaction starts over.
     async fn append_unknown(
         &self,
         connection: &mut MySqlConnection,
@@ -320,7 +322,8 @@ impl Inner {
         let partitions = keys(batch.partitions.iter().map(|(partition, _)| *partition));
 
         text.add(sql!("log/across/raise_heads", self.prefix(), rows = rows));
-        // A statement of its own reads the time after the wait for the locks, so that times rise with the offsets.
+        // A statement of its own reads the time after the wait for the locks, so that times rise
+        // with the offsets.
         let found = text.add(sql!(
             "log/across/heads",
             self.prefix(),
@@ -335,7 +338,8 @@ impl Inner {
         batch.heads(&answers[found])
     }
 
-    /// Returns the query for messages whose ids already exist. None are added in the meantime, because the partitions are locked.
+    /// Returns the query for messages whose ids already exist. None are added in the meantime,
+    /// because the partitions are locked.
     pub(super) fn find_ids(&self, batch: &Batch<'_>, lock: &str) -> String {
         // One list per partition: the server takes quadratic time for pairs joined by OR.
         let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();

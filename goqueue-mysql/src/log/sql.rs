@@ -1,5 +1,5 @@
-//! The formatting of names and values for the log's statements. These are in `sql/log/`, with one folder
-//! per table and one for statements across tables.
+//! The formatting of names and values for the log's statements. These are in `sql/log/`, with one
+//! folder per table and one for statements across tables.
 
 use std::{
     collections::BTreeMap,
@@ -125,8 +125,9 @@ pub(crate) fn deliveries<'a>(
     whole_keys(deliveries.map(|(key, offset, receipt)| (key, Some(receipt), offset)))
 }
 
-/// Returns a condition that lists each offset, even consecutive offsets. With a range, MariaDB also locks the row after it, which belongs to the next partition key.
-/// The subscribers of neighbouring keys would then deadlock.
+/// Returns a condition that lists each offset, even consecutive offsets. With a range, MariaDB also
+/// locks the row after it, which belongs to the next partition key. The subscribers of neighbouring
+/// keys would then deadlock.
 fn whole_keys<'a>(rows: impl Iterator<Item = (&'a PartitionKey, Option<Receipt>, u64)>) -> String {
     let mut rows = Vec::from_iter(rows);
     rows.sort_unstable();

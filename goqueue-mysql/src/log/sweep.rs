@@ -1,7 +1,9 @@
-//! The part of a collection that removes messages behind a message that has to stay, such as a delayed message.
+//! The part of a collection that removes messages behind a message that has to stay, such as a
+//! delayed message.
 //!
-//! Any number of messages may stay. So a call examines only one window of the topic's messages, and the next call continues
-//! after it. A sweep leaves gaps in the offsets, as deleting a message does.
+//! Any number of messages may stay. So a call examines only one window of the topic's messages, and
+//! the next call continues after it. A sweep leaves gaps in the offsets, as deleting a message
+//! does.
 
 use std::collections::BTreeSet;
 
@@ -35,10 +37,12 @@ const NEVER: u64 = 1 << 62;
 struct Examined {
     partition: PartitionKey,
     offset: u64,
-    /// Whether the message is older than the retention period. A delayed message expires later than that.
+    /// Whether the message is older than the retention period. A delayed message expires later than
+    /// that.
     is_old: bool,
     is_expired: bool,
-    /// The state of the message in each group, from `state.sql`: `u` (unread), `o` (open) or `a` (acked).
+    /// The state of the message in each group, from `state.sql`: `u` (unread), `o` (open) or `a`
+    /// (acked).
     states: Vec<u8>,
 }
 
@@ -93,7 +97,8 @@ impl Inner {
         let (groups, keep, _) = self.topic_state(session, topic).await?;
         let window = self.window(session, request, &groups).await?;
 
-        // The time of an ack behind the watermark is unknown, so a topic that keeps acked messages has to keep these.
+        // The time of an ack behind the watermark is unknown, so a topic that keeps acked messages
+        // has to keep these.
         let is_done = |message: &&Examined| message.is_expired || (keep == 0 && message.is_acked());
         let mut gone = Vec::from_iter(window.iter().filter(is_done).take(room));
 

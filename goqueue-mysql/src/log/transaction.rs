@@ -128,7 +128,8 @@ impl Inner {
         let most = self.capabilities.max_messages;
         let bytes = self.capabilities.max_bytes;
 
-        // Locks all partitions in a fixed order, so that no other transaction has uncommitted messages in them.
+        // Locks all partitions in a fixed order, so that no other transaction has uncommitted
+        // messages in them.
         let topic = Word::from(&request.topic);
         for partitions in Batch::new(&request).partitions.chunks(most) {
             let rows = joined(partitions, ", ", |text, (partition, _)| {
@@ -163,9 +164,10 @@ impl Inner {
                 delay: request.delay,
             };
 
-            // Finds duplicates first, because an insert that meets one locks a gap in the index of ids, which all partitions share.
-            // All reads come before the first insert. The caller can still commit if the call is dropped during a read on another
-            // connection, and must not commit a part of the messages.
+            // Finds duplicates first, because an insert that meets one locks a gap in the index of
+            // ids, which all partitions share. All reads come before the first insert. The caller
+            // can still commit if the call is dropped during a read on another connection, and must
+            // not commit a part of the messages.
             let find = uncommitted(&[self.find_ids(&Batch::new(&batch), "")]);
             let found = self
                 .shared

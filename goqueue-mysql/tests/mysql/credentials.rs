@@ -135,7 +135,8 @@ fn write_packet(to: &mut impl Write, number: u8, body: &[u8]) {
     to.flush().unwrap();
 }
 
-/// Asks one client for its password in clear text, as a server does for an IAM token. Returns the answer.
+/// Asks one client for its password in clear text, as a server does for an IAM token. Returns the
+/// answer.
 fn ask_for_token(listener: &TcpListener, certificates: &Certificates) -> Option<Vec<u8>> {
     let (mut socket, _) = listener.accept().unwrap();
     // All capabilities, and a challenge in two parts.

@@ -58,8 +58,8 @@ impl Around for Watched {
     }
 }
 
-/// Starts a reservation that has already polled without finding a job. With a single thread, it waits
-/// by the time that the caller continues.
+/// Starts a reservation that has already polled without finding a job. With a single thread, it
+/// waits by the time that the caller continues.
 async fn waits(
     driver: &MysqlDriver,
     max: usize,

@@ -25,8 +25,8 @@ async fn jobs_are_released_in_front_of_an_uncommitted_one() {
     let open = queue.enqueue_raw("note", "1").queue("q");
     open.store_in(&mut tx).await.unwrap();
     assert_eq!(driver.purge(&support::queue("q")).await.unwrap(), 0);
-    // Splits and merges the pages of the index around the open job, which turns a lock on it into one on the gap.
-    // The large settlements also have lists that MariaDB would turn into joins.
+    // Splits and merges the pages of the index around the open job, which turns a lock on it into
+    // one on the gap. The large settlements also have lists that MariaDB would turn into joins.
     for count in [1_500, 3].repeat(8) {
         push(&driver, (0..count).map(|_| job("q", "x")).collect()).await;
         for verdict in [release(), Verdict::Ack] {

@@ -330,7 +330,8 @@ async fn run(scenario: Scenario) {
             since.elapsed() < Duration::from_secs(600),
             "not done: {left:?}"
         );
-        // The keys of a killed consumer wait so long that it would never catch up with further kills.
+        // The keys of a killed consumer wait so long that it would never catch up with further
+        // kills.
         if kills < 6 || (!has_handlers && next(3) == 0) {
             let victim = next(SUBSCRIBERS as u32) as usize;
             killed.push(subscribers[victim].id());

@@ -1,4 +1,5 @@
-//! `publish_in` fails only because of a transaction with the same partition, and holds up only that partition.
+//! `publish_in` fails only because of a transaction with the same partition, and holds up only that
+//! partition.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -153,7 +153,8 @@ async fn jobs_are_migrated_without_the_tables_of_the_log() {
     database.drop().await;
 }
 
-/// Relays a connection, and lets each statement with a named lock fail as on Percona XtraDB Cluster.
+/// Relays a connection, and lets each statement with a named lock fail as on Percona XtraDB
+/// Cluster.
 async fn refuse_named_locks(mut client: TcpStream, server: String) -> io::Result<()> {
     const REFUSAL: &[u8] = b"\x03SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1105, \
         MESSAGE_TEXT = 'Percona-XtraDB-Cluster prohibits use of GET_LOCK'";

@@ -31,7 +31,8 @@ impl Handler for Bad {
     }
 }
 
-/// Stores every letter twice, like a worker that dies between storing it and acking the job. Reports failures.
+/// Stores every letter twice, like a worker that dies between storing it and acking the job.
+/// Reports failures.
 #[derive(Clone)]
 struct Twice(MysqlDeadLetters, Arc<Notify>);
 

@@ -7,7 +7,8 @@ use tokio::time::timeout;
 
 use crate::support::*;
 
-/// Begins a transaction with a job, and brings it to the point of its commit at which the trigger has run.
+/// Begins a transaction with a job, and brings it to the point of its commit at which the trigger
+/// has run.
 pub(crate) async fn committing(database: &Database, queue: &str) -> PgConnection {
     let mut connection = database.connection().await;
     let insert = format!(

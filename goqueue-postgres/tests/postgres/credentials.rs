@@ -59,7 +59,8 @@ async fn disconnect(database: &Database) {
 async fn fails_with(database: &Database, driver: &dyn Driver, text: &str) {
     until(text, async || {
         let Err(error) = driver.ping().await else {
-            // The server does not list a connection that is logging in, such as that for a notification.
+            // The server does not list a connection that is logging in, such as that for a
+            // notification.
             disconnect(database).await;
             return false;
         };

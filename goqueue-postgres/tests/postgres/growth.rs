@@ -26,7 +26,8 @@ const NO_AUTOVACUUM: &str = "ALTER TABLE goqueue_jobs SET (autovacuum_enabled = 
 pub(crate) const BEGIN: &str =
     "BEGIN; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off";
 
-/// Returns how many rows a statement returns, and how many rows and index entries of jobs and records it reads.
+/// Returns how many rows a statement returns, and how many rows and index entries of jobs and
+/// records it reads.
 pub(crate) async fn reading(
     tx: &mut PgConnection,
     query: Query<'_, Postgres, PgArguments>,

@@ -53,7 +53,8 @@ async fn behind_pgbouncer_a_transaction_raises_jobs_without_a_second_connection(
     let mut tx = PgConnection::connect(&url).await.unwrap();
     tx.execute("BEGIN; SAVEPOINT own").await.unwrap();
     job(40, Priority::Low).store_in(&mut tx).await.unwrap();
-    // Waiting for the pooler would take five seconds for each call, which is more than `HANG` in all.
+    // Waiting for the pooler would take five seconds for each call, which is more than `HANG` in
+    // all.
     let calls = async {
         for key in 0..=40 {
             let urgent = job(key, Priority::High).store_in(&mut tx);
@@ -179,7 +180,8 @@ async fn a_holder_that_ends_during_a_call_with_several_keys_causes_no_deadlock()
     database.drop().await;
 }
 
-/// Above READ COMMITTED, the driver checks on a connection of its own whether the holder of a key has started.
+/// Above READ COMMITTED, the driver checks on a connection of its own whether the holder of a key
+/// has started.
 #[tokio::test]
 async fn behind_pgbouncer_a_duplicate_with_a_snapshot_does_without_a_second_connection() {
     let database = own_database().await;

@@ -79,7 +79,8 @@ impl SqlClient for Racing<'_> {
     }
 }
 
-/// Enqueues a duplicate while its holder is claimed, and perhaps ends, before each of the statements in turn.
+/// Enqueues a duplicate while its holder is claimed, and perhaps ends, before each of the
+/// statements in turn.
 async fn race(hold: Duration, ends: bool) {
     let database = Database::new().await;
     let driver = database.driver().await;

@@ -108,7 +108,8 @@ fn statements() -> BTreeMap<String, String> {
     all
 }
 
-/// Returns the scans of the driver's tables in the plan for any parameters, each with the number of its conditions.
+/// Returns the scans of the driver's tables in the plan for any parameters, each with the number of
+/// its conditions.
 async fn scans(connection: &mut PgConnection, statement: &str) -> Vec<String> {
     let prepare = format!("PREPARE explained AS {statement}");
     connection.execute(AssertSqlSafe(prepare)).await.unwrap();

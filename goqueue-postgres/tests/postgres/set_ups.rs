@@ -305,7 +305,8 @@ async fn servers_that_are_not_postgresql_are_refused_by_name() {
     database.drop().await;
 }
 
-/// Stores the jobs `a` and `b` of one key, and a finished job, with numbers that the sequences have not reached.
+/// Stores the jobs `a` and `b` of one key, and a finished job, with numbers that the sequences have
+/// not reached.
 async fn replicate(database: &Database, first: u64) {
     let copy = format!(
         "ALTER TABLE goqueue_jobs ALTER seq RESTART {first}; ALTER TABLE goqueue_finished ALTER seq RESTART {first};

@@ -210,7 +210,8 @@ async fn jobs_of_one_key_never_overlap_and_never_stay_behind() {
     database.drop().await;
 }
 
-/// A transaction deletes the second job of a key while the first one is acknowledged. Neither sees what the other does.
+/// A transaction deletes the second job of a key while the first one is acknowledged. Neither sees
+/// what the other does.
 #[tokio::test]
 async fn a_job_does_not_stay_behind_one_that_is_deleted() {
     let database = Database::new().await;

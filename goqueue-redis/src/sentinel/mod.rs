@@ -1,7 +1,7 @@
 //! Finds the primary through Redis Sentinel, and follows failovers.
 //!
-//! Each sentinel is polled all the time, and not only after an error: a former primary may be silent, or
-//! accept writes that it loses when it is demoted.
+//! Each sentinel is polled all the time, and not only after an error: a former primary may be
+//! silent, or accept writes that it loses when it is demoted.
 
 mod diagnose;
 mod url;
@@ -140,7 +140,8 @@ impl Sentinels {
         self.views.subscribe()
     }
 
-    /// Returns why there is no primary: a tie, or the error of one sentinel. Prefers an error that the configuration has caused.
+    /// Returns why there is no primary: a tie, or the error of one sentinel. Prefers an error that
+    /// the configuration has caused.
     fn no_answer(&self, views: &[View]) -> RedisError {
         let answers = Vec::from_iter(self.all.iter().zip(views).filter_map(|(sentinel, view)| {
             let (_, (host, port)) = view.answer.as_ref()?;
@@ -192,7 +193,8 @@ impl Sentinel {
         let state: HashMap<String, String> = self.query(&mut connection, "MASTER").await?;
         let epoch = state.get("config-epoch").and_then(|text| text.parse().ok());
 
-        // Ask for the address separately: during a failover, `state` has the new epoch and still the former address.
+        // Ask for the address separately: during a failover, `state` has the new epoch and still
+        // the former address.
         let address = self
             .query(&mut connection, "GET-MASTER-ADDR-BY-NAME")
             .await?;

@@ -24,7 +24,8 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Parses any URL of the driver. For a sentinel URL, also returns the name of the primary. The servers then have the addresses of the sentinels with the login and the database of the primary.
+/// Parses any URL of the driver. For a sentinel URL, also returns the name of the primary. The
+/// servers then have the addresses of the sentinels with the login and the database of the primary.
 pub(crate) fn parse_url(
     url: &DriverUrl,
     has_password: bool,
@@ -73,7 +74,8 @@ pub(crate) fn parse_url(
     Ok((servers, Some(name.into())))
 }
 
-/// Returns the logins to try at a sentinel. Unless the `[redis]` table has a login for sentinels, the first try has no login, and the second has the login of the URL.
+/// Returns the logins to try at a sentinel. Unless the `[redis]` table has a login for sentinels,
+/// the first try has no login, and the second has the login of the URL.
 pub(super) fn logins(
     node: &ConnectionInfo,
     table: &RedisConfig,

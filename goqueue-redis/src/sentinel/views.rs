@@ -1,7 +1,7 @@
 //! What each sentinel has said, and which primary follows from that.
 //!
-//! The answer with the highest epoch wins, since the first answer may come from a sentinel that is cut off together
-//! with a former primary. Within an epoch, the majority wins.
+//! The answer with the highest epoch wins, since the first answer may come from a sentinel that is
+//! cut off together with a former primary. Within an epoch, the majority wins.
 
 use redis::RedisError;
 
@@ -30,8 +30,8 @@ fn has_majority(views: &[View]) -> bool {
     views.iter().filter(|view| view.is_live()).count() > views.len() / 2
 }
 
-/// Returns whether to stop waiting for answers. The first answer may be from a sentinel that is cut off
-/// together with a former primary.
+/// Returns whether to stop waiting for answers. The first answer may be from a sentinel that is cut
+/// off together with a former primary.
 pub(super) fn is_decided(views: &[View]) -> bool {
     let is_clear = match candidates(views)[..] {
         [_] => true,
@@ -43,7 +43,9 @@ pub(super) fn is_decided(views: &[View]) -> bool {
 
 /// Returns the primaries that are named for the latest epoch, with the best candidate last.
 ///
-/// Each has two counts: the votes of live sentinels, and the votes including the last replies of sentinels that are down. Without a majority of live sentinels, both counts include those replies.
+/// Each has two counts: the votes of live sentinels, and the votes including the last replies of
+/// sentinels that are down. Without a majority of live sentinels, both counts include those
+/// replies.
 fn candidates(views: &[View]) -> Vec<((usize, usize), &Address)> {
     let has_majority = has_majority(views);
     let counted = || views.iter().filter(|view| view.is_live() || !has_majority);
@@ -71,7 +73,8 @@ pub(super) fn primary(views: &[View]) -> Option<&Address> {
     }
 }
 
-/// Returns whether to leave the `current` primary. After a tie, it stays in use if it is one of the candidates.
+/// Returns whether to leave the `current` primary. After a tie, it stays in use if it is one of the
+/// candidates.
 pub(super) fn is_replaced(views: &[View], current: &Address) -> bool {
     // Fast path: this runs for every command, and usually all sentinels agree.
     let mut answers = views.iter().filter_map(|view| view.answer.as_ref());

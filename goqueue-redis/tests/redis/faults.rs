@@ -71,7 +71,8 @@ async fn a_restarted_server_is_gone_on_with() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_still_loading_is_waited_for() {
-    // Loading would take over half a minute, in which the server responds with `LOADING` now and then.
+    // Loading would take over half a minute, in which the server responds with `LOADING` now and
+    // then.
     let mut server = Server::with(&["--key-load-delay", "600"]).await;
     let driver = connect(&server.url()).await;
     driver.push(vec![job("q", "x")]).await.unwrap();

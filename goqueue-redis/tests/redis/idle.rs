@@ -33,7 +33,8 @@ async fn every_way_to_make_a_job_ready_wakes() {
     driver.push(keyed.to_vec()).await.unwrap();
     let mut held = woken.await.unwrap().remove(0);
 
-    // An unblocked job, a release, an immediate retry, and a retry that is due before the next poll.
+    // An unblocked job, a release, an immediate retry, and a retry that is due before the next
+    // poll.
     let (delay, soon) = (Duration::ZERO, Duration::from_millis(50));
     for verdict in [
         Verdict::Ack,

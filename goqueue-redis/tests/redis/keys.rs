@@ -1,4 +1,5 @@
-//! What the keys of jobs leave behind, where the next job of an ordering key goes, and how jobs are found by their keys.
+//! What the keys of jobs leave behind, where the next job of an ordering key goes, and how jobs are
+//! found by their keys.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

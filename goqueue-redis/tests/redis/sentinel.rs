@@ -84,7 +84,8 @@ impl Group {
             sentinels.push(sentinel(&address(&primary), count / 2 + 1, "").await);
         }
         for sentinel in &sentinels {
-            // After a stall of 2 s, a sentinel would do nothing for 30 s, and then find the replica too old.
+            // After a stall of 2 s, a sentinel would do nothing for 30 s, and then find the replica
+            // too old.
             ask(sentinel, "DEBUG tilt-trigger 600000").await.unwrap();
             for (line, expected) in [("REPLICAS jobs", 1), ("SENTINELS jobs", count - 1)] {
                 until(async || {

@@ -12,7 +12,8 @@ use tokio::{
 
 use crate::support::*;
 
-/// Returns a cluster node with all slots, and the URL of a relay that makes it look like a single server.
+/// Returns a cluster node with all slots, and the URL of a relay that makes it look like a single
+/// server.
 async fn sharded(policy: &str) -> (Server, String) {
     let node = Cluster::node(&["--maxmemory-policy", policy]).await;
     let slots = Vec::from_iter(0..16_384);

@@ -22,7 +22,8 @@ use crate::{
     problem::Problem,
 };
 
-/// Declares the body that creates a batch or workflow. `#[serde(flatten)]` would not keep the bytes of payloads.
+/// Declares the body that creates a batch or workflow. `#[serde(flatten)]` would not keep the bytes
+/// of payloads.
 macro_rules! definition {
     ($name:ident, $job:ident, $jobs:ty) => {
         #[derive(Deserialize, ToSchema)]
@@ -33,8 +34,8 @@ macro_rules! definition {
             /// Its jobs.
             #[schema(value_type = Vec<$job>)]
             jobs: $jobs,
-            /// An idempotency key. While a batch or workflow with this key is kept, the request returns it. If it is `incomplete`,
-            /// the request also stores the missing jobs.
+            /// An idempotency key. While a batch or workflow with this key is kept, the request
+            /// returns it. If it is `incomplete`, the request also stores the missing jobs.
             key: Option<String>,
             /// Tags that all its jobs inherit.
             #[schema(value_type = Option<Vec<String>>, required = false)]
@@ -56,7 +57,8 @@ macro_rules! definition {
 definition!(NewBatch, NewJob, Vec<ValidJob>);
 definition!(NewWorkflow, NewNode, AtMost<NewNode, MAX_JOBS>);
 
-/// A job that was read, checked and dropped. The jobs of a batch would otherwise take many times the memory of its body.
+/// A job that was read, checked and dropped. The jobs of a batch would otherwise take many times
+/// the memory of its body.
 struct ValidJob;
 
 impl<'de> Deserialize<'de> for ValidJob {
@@ -73,7 +75,8 @@ struct Members<'a> {
     jobs: Vec<&'a RawValue>,
 }
 
-/// Returns the builder with the options of a definition. The two builders have the same setters, but no common trait.
+/// Returns the builder with the options of a definition. The two builders have the same setters,
+/// but no common trait.
 macro_rules! builder {
     ($call:ident, $begin:ident, $given:ident) => {{
         let callback = |job: Option<NewJob>| job.map(|job| job.traced(&$call)).transpose();

@@ -70,7 +70,8 @@ impl Call {
         &self.shared.queue
     }
 
-    /// Returns a parameter of the path. Takes the last match, since the parameters of an outer router come first.
+    /// Returns a parameter of the path. Takes the last match, since the parameters of an outer
+    /// router come first.
     pub(super) fn param(&self, name: &str) -> &str {
         let found = self.path.iter().filter(|(known, _)| *known == name).last();
         found.map_or("", |(_, value)| value)
@@ -177,7 +178,8 @@ pub(super) struct Paging {
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "only for the description of the API")]
 pub(super) struct RunningJob {
-    /// The `id` of the forwarded job whose endpoint makes this request. A full Redis then takes the new jobs, within a bound.
+    /// The `id` of the forwarded job whose endpoint makes this request. A full Redis then takes the
+    /// new jobs, within a bound.
     #[param(rename = "Goqueue-Job", nullable = false, format = "uuid")]
     id: Option<String>,
 }

@@ -70,7 +70,8 @@ pub(super) async fn get_dead_letter(call: Call) -> Reply {
 
 /// Retry a dead letter
 ///
-/// The reply is 409, and nothing changes, if a live job has its unique key or if its batch is cancelled.
+/// The reply is 409, and nothing changes, if a live job has its unique key or if its batch is
+/// cancelled.
 #[utoipa::path(post, path = "/v1/queues/{queue}/dead-letters/{id}/retry",
     responses((status = 200, description = "The job is ready, and starts again at attempt 1", body = replies::Changed)))]
 pub(super) async fn retry_dead_letter(call: Call) -> Reply {

@@ -29,8 +29,8 @@ impl Description {
         Self(all)
     }
 
-    /// Adds the right, the parameters of the path and the errors to the operation of a handler. Returns its method, its path and
-    /// the parameters of its query.
+    /// Adds the right, the parameters of the path and the errors to the operation of a handler.
+    /// Returns its method, its path and the parameters of its query.
     pub(super) fn complete(
         &mut self,
         handler: &str,

@@ -27,7 +27,8 @@ const OUTPUT_WAIT: Duration = Duration::from_secs(10);
 /// The data of each `status` event in the stream of a job.
 #[derive(Serialize, ToSchema)]
 pub(super) struct JobEvent {
-    /// The values are those of `status` in the reply about a job, and `gone` if nothing is stored of the job.
+    /// The values are those of `status` in the reply about a job, and `gone` if nothing is stored
+    /// of the job.
     status: String,
     /// Whether this is the last event.
     ended: bool,
@@ -87,7 +88,8 @@ pub(super) async fn watch_batch(call: Call) -> Reply {
 
 /// Follow a workflow until it has ended
 ///
-/// Each event `status` has a `Batch` as its data, which is a workflow without `jobs`. An event `problem` ends the stream early.
+/// Each event `status` has a `Batch` as its data, which is a workflow without `jobs`. An event
+/// `problem` ends the stream early.
 #[utoipa::path(get, path = "/v1/workflows/{id}/events",
     responses((status = 200, description = "The current status, and then each change", content_type = "text/event-stream")))]
 pub(super) async fn watch_workflow(call: Call) -> Reply {
@@ -115,7 +117,8 @@ fn event(name: &str, json: &impl Serialize) -> Event {
         .data(json.replace(['\r', '\n'], " "))
 }
 
-/// Replies with a stream. Its first event is already read, so that an error before it gets a status code.
+/// Replies with a stream. Its first event is already read, so that an error before it gets a status
+/// code.
 fn open(
     call: &Call,
     permit: OwnedSemaphorePermit,

@@ -39,8 +39,8 @@ enum NewJobs {
 
 /// Enqueue one job, or a list
 ///
-/// If a job of a list is invalid, none is stored. After a 503, some or all may have been stored, so repeat the request with the same
-/// `Idempotency-Key`.
+/// If a job of a list is invalid, none is stored. After a 503, some or all may have been stored, so
+/// repeat the request with the same `Idempotency-Key`.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs", request_body = NewJobs,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
         description = "For 24 hours, a request to this queue with the same key stores only what is missing, and returns the same ids. \
@@ -82,7 +82,8 @@ fn prepare(call: &Call, queue: &QueueName, at: usize, job: NewJob) -> Result<Enq
         return Ok(job);
     };
 
-    // The idempotency key becomes the unique key, which the backend takes in the same step as it stores the job. So no crash can separate them.
+    // The idempotency key becomes the unique key, which the backend takes in the same step as it
+    // stores the job. So no crash can separate them.
     if is_unique {
         return Err(Problem::bad_request(
             "expected either an `Idempotency-Key` or a unique key, got both; `unique_for_ms` makes a unique key safe to repeat",
@@ -101,7 +102,8 @@ fn prepare(call: &Call, queue: &QueueName, at: usize, job: NewJob) -> Result<Enq
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct InState {
-    /// `ready`, `scheduled`, `retrying`, `running`, or `live` for all of them. The default is `ready`.
+    /// `ready`, `scheduled`, `retrying`, `running`, or `live` for all of them. The default is
+    /// `ready`.
     #[param(pattern = "^(ready|scheduled|retrying|running|live)$")]
     state: Option<String>,
 }

@@ -43,10 +43,11 @@ pub(crate) const DEFAULT_MAX_STREAMS: u32 = 2_000;
 
 /// The HTTP API of a queue's backend, as a [`tower::Service`]. Cheap to clone.
 ///
-/// Its paths begin with `/v1/`, and `/v1/openapi.json` describes them. Each error is a reply with RFC 9457 problem details.
+/// Its paths begin with `/v1/`, and `/v1/openapi.json` describes them. Each error is a reply with
+/// RFC 9457 problem details.
 ///
-/// Its jobs pass the hooks of the `Queue`. Run it with [`serve`](fn@crate::serve), which closes the connections of clients
-/// that stall.
+/// Its jobs pass the hooks of the `Queue`. Run it with [`serve`](fn@crate::serve), which closes the
+/// connections of clients that stall.
 #[derive(Clone, Debug)]
 pub struct Api(Arc<Shared>);
 
@@ -61,14 +62,16 @@ struct Shared {
 }
 
 impl Api {
-    /// Creates an API for callers that have one of these tokens. Use HTTPS outside of a private network.
+    /// Creates an API for callers that have one of these tokens. Use HTTPS outside of a private
+    /// network.
     #[must_use]
     pub fn new(queue: &Queue, tokens: Tokens) -> Self {
         Self::guarded(queue, Guard::Tokens(tokens))
     }
 
-    /// Creates an API that lets every caller do everything. Only for servers that listen on a loopback address. It refuses host
-    /// names other than `localhost`, and changes that a page of another site asks for.
+    /// Creates an API that lets every caller do everything. Only for servers that listen on a
+    /// loopback address. It refuses host names other than `localhost`, and changes that a page of
+    /// another site asks for.
     #[must_use]
     pub fn local(queue: &Queue) -> Self {
         Self::guarded(queue, Guard::Local)
@@ -92,7 +95,8 @@ impl Api {
         self
     }
 
-    /// Sets how many streams of events may be open at once. The default is 2,000, or what the limit of open files allows.
+    /// Sets how many streams of events may be open at once. The default is 2,000, or what the limit
+    /// of open files allows.
     #[must_use]
     pub fn max_streams(mut self, streams: u32) -> Self {
         let streams = Semaphore::MAX_PERMITS.min(streams as usize);
@@ -100,7 +104,9 @@ impl Api {
         self
     }
 
-    /// Ends the event streams of all clones. Streams that are opened later end after their first event. Call this when the server begins to shut down; otherwise the server waits for the streams.
+    /// Ends the event streams of all clones. Streams that are opened later end after their first
+    /// event. Call this when the server begins to shut down; otherwise the server waits for the
+    /// streams.
     pub fn close_streams(&self) {
         self.0.closed.cancel();
     }

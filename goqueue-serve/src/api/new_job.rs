@@ -26,7 +26,8 @@ pub(super) struct NewJob {
     /// The name by which workers find its handler.
     #[schema(pattern = "^[A-Za-z0-9_.:/-]{1,128}$")]
     name: String,
-    /// Any JSON. Its bytes reach the handler unchanged, so large integers stay exact. The default is null.
+    /// Any JSON. Its bytes reach the handler unchanged, so large integers stay exact. The default
+    /// is null.
     #[schema(value_type = Value, required = false)]
     payload: Option<Box<RawValue>>,
     /// The queue, for jobs of batches, workflows and schedules. The default is `default`.
@@ -34,10 +35,12 @@ pub(super) struct NewJob {
     pub(super) queue: Option<String>,
     /// Delays the job by this long.
     delay_ms: Option<Millis>,
-    /// Delays the job until this time, instead of `delay_ms`. A time that looks like seconds is refused.
+    /// Delays the job until this time, instead of `delay_ms`. A time that looks like seconds is
+    /// refused.
     #[schema(value_type = Option<Millis>)]
     at: Option<Time>,
-    /// Tracks the job: stores its progress, and keeps its outcome and output this long after it ends.
+    /// Tracks the job: stores its progress, and keeps its outcome and output this long after it
+    /// ends.
     tracked_ms: Option<Millis>,
     /// The timeout of one run.
     timeout_ms: Option<Millis>,
@@ -49,8 +52,8 @@ pub(super) struct NewJob {
     /// `high`, `normal` or `low`.
     #[schema(value_type = Option<String>, pattern = "^(high|normal|low)$")]
     priority: Option<Priority>,
-    /// The job is not stored while another one of the queue with this key is waiting or running. The reply then has
-    /// `"duplicate": true` and the id of that job.
+    /// The job is not stored while another one of the queue with this key is waiting or running.
+    /// The reply then has `"duplicate": true` and the id of that job.
     unique_key: Option<String>,
     /// Sets `unique_key` to the job's name, `#` and this value.
     unique_by: Option<String>,
@@ -70,7 +73,8 @@ pub(super) struct NewJob {
     /// Up to 8 texts, such as `order:4711`, by which the job is found and erased.
     #[schema(value_type = Option<Vec<String>>, required = false)]
     tags: Tags,
-    /// Texts that are stored beside the payload. The headers `traceparent` and `tracestate` of the request are added.
+    /// Texts that are stored beside the payload. The headers `traceparent` and `tracestate` of the
+    /// request are added.
     headers: Option<BTreeMap<String, String>>,
 }
 
@@ -116,7 +120,8 @@ impl NewJob {
             || self.replace == Some(true)
     }
 
-    /// Like [`into_enqueue`](Self::into_enqueue), and the job continues the trace of the request unless it has its own.
+    /// Like [`into_enqueue`](Self::into_enqueue), and the job continues the trace of the request
+    /// unless it has its own.
     pub(super) fn traced(mut self, call: &Call) -> Result<Enqueue, Problem> {
         let headers = self.headers.get_or_insert_default();
         if !headers.contains_key("traceparent") {

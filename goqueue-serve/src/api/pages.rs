@@ -12,7 +12,8 @@ use crate::problem::Problem;
 
 /// A page ends once its entries reach this size.
 const BYTES: usize = 4 << 20;
-/// The most entries per call. The number is small, since the next entries may be far larger than the earlier ones.
+/// The most entries per call. The number is small, since the next entries may be far larger than
+/// the earlier ones.
 const STEP: usize = 16;
 
 static READERS: Semaphore = Semaphore::const_new(2);

@@ -1,4 +1,5 @@
-//! Refuses parameters that look like a filter or an option which the route does not have. Ignoring one would widen a list or a change.
+//! Refuses parameters that look like a filter or an option which the route does not have. Ignoring
+//! one would widen a list or a change.
 
 use http::Uri;
 use url::form_urlencoded;
@@ -22,7 +23,8 @@ fn is_near(given: &str, known: &str) -> bool {
     given.len().abs_diff(known.len()) <= slips && strsim::osa_distance(&given, &known) <= slips
 }
 
-/// Refuses an unknown parameter that resembles one of `own` or `LIKELY`. Ignores other parameters, such as those that a browser or a gateway adds.
+/// Refuses an unknown parameter that resembles one of `own` or `LIKELY`. Ignores other parameters,
+/// such as those that a browser or a gateway adds.
 pub(super) fn check(uri: &Uri, own: &[String]) -> Result<(), Problem> {
     let pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     for (name, _) in pairs.filter(|(name, _)| !own.iter().any(|own| own == name)) {

@@ -1,4 +1,5 @@
-//! The handlers, and the right that each one needs. A handler's method and path come from its OpenAPI description, so the routes and the description cannot differ.
+//! The handlers, and the right that each one needs. A handler's method and path come from its
+//! OpenAPI description, so the routes and the description cannot differ.
 
 use std::{
     sync::{Arc, LazyLock},

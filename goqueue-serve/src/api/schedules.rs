@@ -60,7 +60,8 @@ struct NewSchedule {
     every_ms: Option<Millis>,
     /// The time zone of `cron`, such as `Europe/Berlin`. The default is UTC.
     timezone: Option<String>,
-    /// Which missed runs to make up: `"latest"` (the default), `"none"`, or `{"all": N}` for up to N.
+    /// Which missed runs to make up: `"latest"` (the default), `"none"`, or `{"all": N}` for up to
+    /// N.
     #[schema(value_type = Value, required = false)]
     catch_up: Option<CatchUp>,
     /// What to do while the last job has not ended: `skip` (the default), `queue` or `allow`.

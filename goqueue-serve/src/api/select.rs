@@ -39,12 +39,13 @@ macro_rules! with_conditions {
             tag: Option<String>,
             /// Only jobs of exactly this group.
             group: Option<String>,
-            /// Only jobs whose last error has this text, ignoring case. Numbers, tags and keys have to match in full: `7` does not
-            /// match `71`.
+            /// Only jobs whose last error has this text, ignoring case. Numbers, tags and keys have
+            /// to match in full: `7` does not match `71`.
             error: Option<String>,
             /// Only jobs with this value in their payload, such as `user.id=42`.
             payload: Option<String>,
-            /// Only jobs that are at least this old. Age counts from enqueueing or, for a dead letter, from its death.
+            /// Only jobs that are at least this old. Age counts from enqueueing or, for a dead
+            /// letter, from its death.
             older_than_ms: Option<Millis>,
             /// Only jobs that are at most this old, counted in the same way as for `older_than_ms`.
             newer_than_ms: Option<Millis>,
@@ -56,7 +57,8 @@ macro_rules! with_conditions {
         impl $name {
             pub(super) fn selector(&self) -> Result<Selector, Problem> {
                 let texts = [&self.name, &self.tag, &self.group, &self.error];
-                // An empty text most likely comes from an unset variable, and an empty `error` would match all jobs.
+                // An empty text most likely comes from an unset variable, and an empty `error`
+                // would match all jobs.
                 if texts.into_iter().flatten().any(String::is_empty) {
                     return Err(Problem::bad_request("expected some text in each condition, got none"));
                 }
@@ -79,8 +81,8 @@ with_conditions! {
 }
 
 with_conditions! {
-    /// The jobs to change. A job has to meet every condition that is given, and `queue` must not be the only condition.
-    /// A request searches for up to 15 seconds.
+    /// The jobs to change. A job has to meet every condition that is given, and `queue` must not be
+    /// the only condition. A request searches for up to 15 seconds.
     #[derive(Deserialize, ToSchema)]
     #[serde(deny_unknown_fields)]
     Selection {
@@ -192,7 +194,8 @@ async fn change(call: &Call, action: Action) -> Reply {
 
 /// Cancel the jobs that meet conditions
 ///
-/// Waiting jobs are removed, and running ones are stopped. Jobs that are enqueued after the first request are left alone.
+/// Waiting jobs are removed, and running ones are stopped. Jobs that are enqueued after the first
+/// request are left alone.
 #[utoipa::path(post, path = "/v1/jobs/cancel", request_body = Selection,
     responses((status = 200, description = "What this request has done. Repeat it with `after` while there is a `next`", body = replies::Selected)))]
 pub(super) async fn cancel_matching_jobs(call: Call) -> Reply {

@@ -33,7 +33,8 @@ fn value(call: &Call) -> Result<&RawValue, Problem> {
 
 /// Send a value to the jobs that wait for a key
 ///
-/// The body is the value: any JSON of up to 48 KiB, or nothing for null. The first value of a key wins, so a repeat is harmless.
+/// The body is the value: any JSON of up to 48 KiB, or nothing for null. The first value of a key
+/// wins, so a repeat is harmless.
 #[utoipa::path(post, path = "/v1/signals/{key}", params(Keep), request_body = Option<Value>,
     responses((status = 200, description = "`changed` is false if the key had a value", body = replies::Signal)))]
 pub(super) async fn send_signal(call: Call) -> Reply {
@@ -77,7 +78,8 @@ pub(super) async fn delete_signal(call: Call) -> Reply {
 
 /// Send a message to one job that receives from a key
 ///
-/// The body is the value: any JSON of up to 48 KiB, or nothing for null. A key has at most 1,000 unread messages.
+/// The body is the value: any JSON of up to 48 KiB, or nothing for null. A key has at most 1,000
+/// unread messages.
 #[utoipa::path(post, path = "/v1/messages/{key}", request_body = Option<Value>,
     params(("Idempotency-Key" = Option<String>, Header, nullable = false,
         description = "The id of the message. A further one to this key with the same id is dropped, until 30 days after the first was received.")),

@@ -32,10 +32,11 @@ pub(crate) const PATH: &str = "/v1/callbacks/";
 
 /// The tower service behind the `callback` of forwarded jobs: `POST /v1/callbacks/{token}`.
 ///
-/// The body is `{"output": …}`, `{}`, `{"error": "…"}` or `{"error": "…", "permanent": true}`. Until then, `{"progress": {…}}` shows
-/// that the work goes on. The answer is 202 once that is stored, 410 if the job is cancelled or its request has a result or has timed
-/// out, and 404 for a token that no worker has issued. The token is all the authorization that a caller needs. Any process of the
-/// same backend accepts it.
+/// The body is `{"output": …}`, `{}`, `{"error": "…"}` or `{"error": "…", "permanent": true}`.
+/// Until then, `{"progress": {…}}` shows that the work goes on. The answer is 202 once that is
+/// stored, 410 if the job is cancelled or its request has a result or has timed out, and 404 for a
+/// token that no worker has issued. The token is all the authorization that a caller needs. Any
+/// process of the same backend accepts it.
 ///
 /// ```
 /// # fn example(queue: &goqueue_core::Queue) {
@@ -49,7 +50,8 @@ pub struct Callbacks {
 }
 
 impl Callbacks {
-    /// Creates the service. Give its address to [`Endpoint::public_url`](super::Endpoint::public_url).
+    /// Creates the service. Give its address to
+    /// [`Endpoint::public_url`](super::Endpoint::public_url).
     #[must_use]
     pub fn new(queue: &Queue) -> Self {
         Self {

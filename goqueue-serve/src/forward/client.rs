@@ -1,6 +1,7 @@
 //! The HTTP client. It keeps connections open, follows no redirect and uses no proxy.
 //!
-//! It has a pool of its own, since the caller has to know whether a request was sent, and on which kind of connection.
+//! It has a pool of its own, since the caller has to know whether a request was sent, and on which
+//! kind of connection.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -32,7 +33,8 @@ use super::endpoint::Invalid;
 
 /// Servers close an idle connection after as little as two seconds.
 pub(super) const IDLE: Duration = Duration::from_secs(1);
-/// The greatest age at which a connection gets a request. New ones also reach the servers that a balancer has added since.
+/// The greatest age at which a connection gets a request. New ones also reach the servers that a
+/// balancer has added since.
 const OLDEST: Duration = Duration::from_secs(20);
 /// Ends a request to a machine that is gone, also if the job has no timeout.
 const KEEPALIVE: Duration = Duration::from_secs(15);
@@ -150,7 +152,8 @@ impl Connection {
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Failure> {
         let mut reply = pin!(self.sender.try_send_request(request));
-        // If the connection's task ends just as it is handed a request, the request stays in the channel and would never get an answer.
+        // If the connection's task ends just as it is handed a request, the request stays in the
+        // channel and would never get an answer.
         let reply = match self.closed.run_until_cancelled(&mut reply).await {
             Some(reply) => reply,
             None => unconstrained(reply).now_or_never().ok_or(Failure::Unsent)?,
@@ -162,7 +165,8 @@ impl Connection {
         })
     }
 
-    /// An endpoint may reply before it has read the request. The connection then keeps writing that request, perhaps for ever.
+    /// An endpoint may reply before it has read the request. The connection then keeps writing that
+    /// request, perhaps for ever.
     async fn is_ready(&mut self) -> bool {
         matches!(
             timeout(READY_TIMEOUT, self.sender.ready()).await,

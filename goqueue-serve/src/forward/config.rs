@@ -25,22 +25,25 @@ const LARGEST: u64 = 1 << 20;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table with `jobs` and `url`")]
 struct Table {
-    /// The name of the jobs to forward, or a prefix followed by `*`. If several tables match, those that list the job's queue come
-    /// first. Among equals, the longest pattern wins. Required.
+    /// The name of the jobs to forward, or a prefix followed by `*`. If several tables match, those
+    /// that list the job's queue come first. Among equals, the longest pattern wins. Required.
     jobs: String,
     /// The `http` or `https` URL to which the jobs are posted. Required.
     url: String,
-    /// The queues to serve, as a list. `worker.queues` gives their weights. Default: the queue `default`.
+    /// The queues to serve, as a list. `worker.queues` gives their weights. Default: the queue
+    /// `default`.
     queues: Option<Queues>,
-    /// A file with a signing key of at least 24 bytes in base64, with or without `whsec_`. Default: requests are not signed.
+    /// A file with a signing key of at least 24 bytes in base64, with or without `whsec_`. Default:
+    /// requests are not signed.
     secret: Option<PathBuf>,
     /// A PEM file with the only certificate authorities to trust. Default: the system's roots.
     ca_file: Option<PathBuf>,
-    /// After answering 202, how long the endpoint has for each report of progress or of the result. Default: an hour.
+    /// After answering 202, how long the endpoint has for each report of progress or of the result.
+    /// Default: an hour.
     #[serde(default, deserialize_with = "deserialize_duration_opt")]
     callback_timeout: Option<Duration>,
-    /// How many unfinished jobs the endpoint may have from all workers, including those answered with 202: 1 to 10,000. Default: no
-    /// bound.
+    /// How many unfinished jobs the endpoint may have from all workers, including those answered
+    /// with 202: 1 to 10,000. Default: no bound.
     max_accepted: Option<u32>,
     /// A table of headers for each request. Default: none.
     #[serde(default)]
@@ -58,11 +61,11 @@ enum Queues {
     Text(String),
 }
 
-/// Returns a builder for the worker that the tables `[forward.NAME]` of the queue's configuration describe, or `None` if there
-/// is no such table.
+/// Returns a builder for the worker that the tables `[forward.NAME]` of the queue's configuration
+/// describe, or `None` if there is no such table.
 ///
-/// The worker runs only forwarded jobs. It serves the queues of those tables, with the weights in `worker.queues`. Callbacks go
-/// to `public_url`, as with [`Endpoint::public_url`].
+/// The worker runs only forwarded jobs. It serves the queues of those tables, with the weights in
+/// `worker.queues`. Callbacks go to `public_url`, as with [`Endpoint::public_url`].
 ///
 /// # Errors
 /// [`Error::Config`] for an invalid setting, or a file that cannot be read.
@@ -170,8 +173,8 @@ impl Table {
 
 /// Returns the keys of a file.
 ///
-/// Several lines may be one wrapped key. If they form a valid key when joined, that key is returned. The lines are then only
-/// returned as separate keys too if each of them is a valid key.
+/// Several lines may be one wrapped key. If they form a valid key when joined, that key is
+/// returned. The lines are then only returned as separate keys too if each of them is a valid key.
 fn keys_in(text: &str) -> Vec<String> {
     let lines = Vec::from_iter(secret_lines(text).flat_map(str::split_whitespace));
     let mut keys = Vec::new();

@@ -108,8 +108,9 @@ impl Endpoint {
         }
     }
 
-    /// Signs requests as Standard Webhooks specifies. The key is at least 24 bytes in base64, with or without `whsec_`
-    /// before it. Each call adds a signature, so that a key can be replaced without a failed request.
+    /// Signs requests as Standard Webhooks specifies. The key is at least 24 bytes in base64, with
+    /// or without `whsec_` before it. Each call adds a signature, so that a key can be replaced
+    /// without a failed request.
     pub fn secret(mut self, key: impl Into<String>) -> Self {
         self.secrets.push(key.into());
         self
@@ -121,15 +122,16 @@ impl Endpoint {
         self
     }
 
-    /// Sets the URL at which the endpoint reaches [`Callbacks`](super::Callbacks), without `/v1`. Only then do requests
-    /// have a `callback`, and the endpoint may answer 202. It costs a read of the state store, which jobs share.
+    /// Sets the URL at which the endpoint reaches [`Callbacks`](super::Callbacks), without `/v1`.
+    /// Only then do requests have a `callback`, and the endpoint may answer 202. It costs a read of
+    /// the state store, which jobs share.
     pub fn public_url(mut self, url: impl Into<String>) -> Self {
         self.public_url = Some(url.into());
         self
     }
 
-    /// Sets how long a job waits for its next callback before the attempt fails: at least 1 ms, by default an hour. A callback with
-    /// progress begins this time again.
+    /// Sets how long a job waits for its next callback before the attempt fails: at least 1 ms, by
+    /// default an hour. A callback with progress begins this time again.
     pub fn callback_timeout(mut self, timeout: Duration) -> Self {
         self.callback_timeout = timeout;
         self
@@ -141,8 +143,9 @@ impl Endpoint {
         self
     }
 
-    /// Sets how many jobs the endpoint may have at once, from 1 to 10,000, over all workers that forward the same pattern. A job
-    /// counts from its request until its result, so also after a 202. Needs [`public_url`](Self::public_url).
+    /// Sets how many jobs the endpoint may have at once, from 1 to 10,000, over all workers that
+    /// forward the same pattern. A job counts from its request until its result, so also after
+    /// a 202. Needs [`public_url`](Self::public_url).
     pub fn max_accepted(mut self, jobs: u32) -> Self {
         self.max_accepted = Some(jobs);
         self

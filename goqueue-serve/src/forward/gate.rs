@@ -1,9 +1,13 @@
-//! Tracks the state of an endpoint in one worker, and decides whether the job or the endpoint is at fault for a missing reply.
+//! Tracks the state of an endpoint in one worker, and decides whether the job or the endpoint is at
+//! fault for a missing reply.
 //!
-//! A *miss* is a request without a reply from the handler. An *absence* is a period in which the endpoint gets no jobs, and a *rest* is an absence that the endpoint has asked for. A *trial* is a single job that is sent to test whether the endpoint is back.
+//! A *miss* is a request without a reply from the handler. An *absence* is a period in which the
+//! endpoint gets no jobs, and a *rest* is an absence that the endpoint has asked for. A *trial* is
+//! a single job that is sent to test whether the endpoint is back.
 //!
-//! An endpoint that refuses connections is probed with connections alone, since no request is harmless to every handler. Behind a
-//! proxy, and after a rest, one job is the trial while the others wait.
+//! An endpoint that refuses connections is probed with connections alone, since no request is
+//! harmless to every handler. Behind a proxy, and after a rest, one job is the trial while the
+//! others wait.
 
 use std::{
     collections::HashMap,
@@ -27,11 +31,13 @@ const LONGEST_REST: Duration = Duration::from_secs(300);
 const DOUBT: Duration = Duration::from_millis(250);
 /// The number of jobs without a reply from which the endpoint may count as down.
 const FEWEST_MISSES: usize = 3;
-/// The endpoint stays up if it gives more replies than this for each miss. A server that stops may still reply on open connections.
+/// The endpoint stays up if it gives more replies than this for each miss. A server that stops may
+/// still reply on open connections.
 const REPLIES_PER_MISS: usize = 2;
 /// How many earlier misses are remembered.
 const MOST_MISSES: usize = 256;
-/// How often a request that may have arrived costs a job no attempt. The job itself may be what stops the endpoint.
+/// How often a request that may have arrived costs a job no attempt. The job itself may be what
+/// stops the endpoint.
 const EXCUSES: u8 = 3;
 const MOST_EXCUSED: usize = 10_000;
 
@@ -91,7 +97,8 @@ impl State {
         self.misses.retain(is_kept);
     }
 
-    /// Returns whether the endpoint is at fault for this job's miss: several jobs have had misses, and few replies have followed.
+    /// Returns whether the endpoint is at fault for this job's miss: several jobs have had misses,
+    /// and few replies have followed.
     fn is_failing(&mut self, job: JobId) -> bool {
         self.forget_old_misses();
         let own = self.misses.iter().find(|miss| miss.job == job);
@@ -128,7 +135,8 @@ impl Gate {
         self.state.lock().absence.as_ref().is_none_or(is_due)
     }
 
-    /// Ends an absence that no job has tried in time. Otherwise returns when the trial or that end is due.
+    /// Ends an absence that no job has tried in time. Otherwise returns when the trial or that end
+    /// is due.
     pub(super) fn review(&self) -> Option<Instant> {
         let mut state = self.state.lock();
         let now = Instant::now();
@@ -143,7 +151,8 @@ impl Gate {
         next
     }
 
-    /// Waits until a job may be sent. If the endpoint is away, fails with the known remaining time, or with zero.
+    /// Waits until a job may be sent. If the endpoint is away, fails with the known remaining time,
+    /// or with zero.
     pub(super) async fn admit(&self) -> Result<(), Duration> {
         loop {
             let news = self.news.notified();
@@ -255,8 +264,8 @@ impl Gate {
         self.changed.notify_one();
     }
 
-    /// Returns whether the endpoint is down, after a job that was sent at this time has had no reply from its handler. `probe`
-    /// tries a connection.
+    /// Returns whether the endpoint is down, after a job that was sent at this time has had no
+    /// reply from its handler. `probe` tries a connection.
     pub(super) async fn is_down<F: Future<Output = ()>>(
         &self,
         (job, sent_at): (JobId, Instant),

@@ -1,4 +1,5 @@
-//! Handlers in any language: a worker posts each job to an HTTP endpoint, and the reply is the result of the run.
+//! Handlers in any language: a worker posts each job to an HTTP endpoint, and the reply is the
+//! result of the run.
 //!
 //! ```
 //! # use goqueue_core::{Queue, Worker};
@@ -21,8 +22,8 @@
 //!
 //! The jobs of an endpoint that is down or rests stay in their queue, and keep their attempts.
 //!
-//! HTTPS uses the rustls provider that the program has installed, or else that of the drivers. For another transport, use
-//! `WorkerBuilder::register_raw`.
+//! HTTPS uses the rustls provider that the program has installed, or else that of the drivers. For
+//! another transport, use `WorkerBuilder::register_raw`.
 //!
 //! Guide: `docs/src/other-languages.md`.
 
@@ -58,10 +59,12 @@ const PROBE: Duration = Duration::from_millis(500);
 
 /// Adds [`forward`](Forward::forward) to [`WorkerBuilder`].
 pub trait Forward {
-    /// Posts the jobs whose name matches `pattern` to an endpoint. The pattern is a whole name, or its start and `*`. A job
-    /// type comes before all patterns, and a longer pattern before a shorter one. It is also the name of the endpoint in logs and metrics.
+    /// Posts the jobs whose name matches `pattern` to an endpoint. The pattern is a whole name, or
+    /// its start and `*`. A job type comes before all patterns, and a longer pattern before a
+    /// shorter one. It is also the name of the endpoint in logs and metrics.
     ///
-    /// [`build`](WorkerBuilder::build) fails if the pattern or a setting of the endpoint is invalid.
+    /// [`build`](WorkerBuilder::build) fails if the pattern or a setting of the endpoint is
+    /// invalid.
     #[must_use = "call `build` to create the worker"]
     fn forward(self, pattern: impl Into<String>, endpoint: Endpoint) -> Self;
 }
@@ -110,7 +113,8 @@ impl RawHandler for Forwarder {
 }
 
 impl Target {
-    /// Returns whether a connection to the endpoint is available, and keeps that connection for the next job.
+    /// Returns whether a connection to the endpoint is available, and keeps that connection for the
+    /// next job.
     async fn probe(&self) -> bool {
         let connection = self.client.connection().await;
         let put = connection.map(|connection| self.client.put(connection));

@@ -20,7 +20,8 @@ use crate::{body, fields::Whole, problem::Problem};
 /// The most bytes of a body that are read.
 pub(super) const LARGEST: usize = 256 * 1024;
 
-/// The result of a job that was answered with 202, or its progress. `{}` is a success without an output.
+/// The result of a job that was answered with 202, or its progress. `{}` is a success without an
+/// output.
 #[derive(Deserialize, ToSchema)]
 #[schema(as = Callback)]
 #[serde(
@@ -35,7 +36,8 @@ pub(crate) struct Report {
     error: Option<String>,
     /// Whether the error makes the job a dead letter at once.
     permanent: Option<bool>,
-    /// Reports that the work continues, and restarts the callback timeout. `{}` keeps the last progress.
+    /// Reports that the work continues, and restarts the callback timeout. `{}` keeps the last
+    /// progress.
     #[schema(inline)]
     progress: Option<Steps>,
 }
@@ -70,7 +72,8 @@ pub(super) struct Outcome {
 pub(super) enum Callback {
     /// A report of progress. `None` keeps the previous progress.
     Progress(Option<Progress>),
-    /// The result of the job. The `Problem` is the reply to the endpoint if its result was too large and has been replaced.
+    /// The result of the job. The `Problem` is the reply to the endpoint if its result was too
+    /// large and has been replaced.
     Result(Outcome, Option<Problem>),
 }
 
@@ -133,7 +136,8 @@ impl Callback {
         Ok(Self::Result(outcome, None))
     }
 
-    /// Returns the result for an output that is too large. The endpoint has done the work, so the job is not retried.
+    /// Returns the result for an output that is too large. The endpoint has done the work, so the
+    /// job is not retried.
     fn too_large(needs_output: bool) -> Self {
         if !needs_output {
             return Self::Result(Outcome::default(), None);
@@ -152,7 +156,8 @@ impl Callback {
     }
 }
 
-/// Returns the fields that are not `null` in the start of a JSON object, including the field that is cut off.
+/// Returns the fields that are not `null` in the start of a JSON object, including the field that
+/// is cut off.
 fn fields_with_values(start: &[u8]) -> Vec<String> {
     struct Fields<'a>(&'a mut Vec<String>);
 

@@ -1,9 +1,10 @@
 //! One run of a forwarded job, which may wait for a callback.
 //!
-//! Each request has a random id. After a 202, the step `request N` stores it, and the job waits for the signal with that id,
-//! which the callback sends. If that reports an error or times out, the step `failure N` closes the round, and the next
-//! attempt makes request N + 1. So a result reaches only the attempt that asked for it, also after a dead letter is requeued. A
-//! job whose endpoint never answers 202 stores nothing.
+//! Each request has a random id. After a 202, the step `request N` stores it, and the job waits for
+//! the signal with that id, which the callback sends. If that reports an error or times out, the
+//! step `failure N` closes the round, and the next attempt makes request N + 1. So a result reaches
+//! only the attempt that asked for it, also after a dead letter is requeued. A job whose endpoint
+//! never answers 202 stores nothing.
 
 use std::{future::ready, time::Duration};
 
@@ -185,9 +186,11 @@ async fn wait(target: &Target, cx: &JobContext, request: JobId) -> Result<Outcom
         None => format!("no callback from the endpoint within {timeout}"),
     });
 
-    // The first value of a signal wins: either later callbacks are refused, or one has been accepted and counts.
+    // The first value of a signal wins: either later callbacks are refused, or one has been
+    // accepted and counts.
     Ticket::send(cx.queue_handle(), request, &failure).await?;
-    // The job reads its result even if this failure was the first value, since an earlier run may have taken a result that has expired by now.
+    // The job reads its result even if this failure was the first value, since an earlier run may
+    // have taken a result that has expired by now.
     Ok(cx.wait_for(&key, Duration::ZERO).await?.unwrap_or(failure))
 }
 

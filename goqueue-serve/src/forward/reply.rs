@@ -14,7 +14,8 @@ const EXCERPT: usize = 1024;
 const EXCERPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The body of a 202 is only read so that its connection can be used again.
 const ACCEPTED_TIMEOUT: Duration = Duration::from_millis(50);
-/// The bounds of a snooze. Without the lower bound, `Retry-After: 0` would keep a worker and the endpoint busy.
+/// The bounds of a snooze. Without the lower bound, `Retry-After: 0` would keep a worker and the
+/// endpoint busy.
 const SHORTEST_SNOOZE: Duration = Duration::from_secs(1);
 const LONGEST_SNOOZE: Duration = Duration::from_secs(24 * 3600);
 
@@ -91,8 +92,8 @@ pub(super) fn snooze(cx: &JobContext, delay: Duration) -> JobError {
     JobError::snooze(delay.min(longest.unwrap_or(delay)))
 }
 
-/// Returns whether this is how FastAPI refuses a body that its model does not fit. No handler has decided that, and after a
-/// deploy the job may fit.
+/// Returns whether this is how FastAPI refuses a body that its model does not fit. No handler has
+/// decided that, and after a deploy the job may fit.
 fn is_of_fastapi(body: &str) -> bool {
     body.starts_with(r#"{"detail":[{"#) && body.contains(r#""loc":["#)
 }
@@ -109,7 +110,8 @@ async fn read_beyond(limit: usize, body: &mut Incoming, bytes: &mut Vec<u8>) -> 
     Ok(())
 }
 
-/// Sets the body as the job's output. Its errors are permanent, since the endpoint has done the work.
+/// Sets the body as the job's output. Its errors are permanent, since the endpoint has done the
+/// work.
 fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
     if body.len() > MAX_OUTPUT {
         let error = format!("reply of the endpoint is too large: limit is {MAX_OUTPUT} bytes");

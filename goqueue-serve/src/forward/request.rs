@@ -29,7 +29,8 @@ use super::{
     signature::sign,
 };
 
-/// A server that closes a used connection within this time has most likely done so before the request came.
+/// A server that closes a used connection within this time has most likely done so before the
+/// request came.
 const CROSSED: Duration = Duration::from_secs(1);
 
 /// A job, as its endpoint gets it.
@@ -50,7 +51,8 @@ pub(crate) struct Forwarded<'a> {
     /// Its headers.
     #[schema(value_type = BTreeMap<String, String>)]
     headers: &'a Headers,
-    /// Where to post progress and the result after a 202. Null without a public URL or a state store, and on SQS FIFO queues.
+    /// Where to post progress and the result after a 202. Null without a public URL or a state
+    /// store, and on SQS FIFO queues.
     #[schema(required)]
     callback: Option<&'a str>,
     /// The most attempts that it may have.
@@ -62,7 +64,8 @@ pub(crate) struct Forwarded<'a> {
     /// How long the endpoint has to answer this request.
     #[schema(required)]
     timeout_ms: Option<u64>,
-    /// How long the endpoint has for its next callback, after it has answered 202 or has reported progress.
+    /// How long the endpoint has for its next callback, after it has answered 202 or has reported
+    /// progress.
     #[schema(required)]
     callback_timeout_ms: Option<u64>,
     /// Its tags.
@@ -84,7 +87,8 @@ struct OfBatch {
     id: String,
     /// Its name.
     name: String,
-    /// For `on_success`, `on_end` and `on_first_failure`, the state and the counts, as `GET /v1/batches/{id}` has them.
+    /// For `on_success`, `on_end` and `on_first_failure`, the state and the counts, as
+    /// `GET /v1/batches/{id}` has them.
     #[schema(value_type = Value)]
     status: Option<Value>,
 }
@@ -229,7 +233,8 @@ async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
     let is_excused = miss.kind == MissKind::Unsent
         || ((is_down || miss.kind == MissKind::Crossed) && gate.excuse(cx.id()));
     match is_excused {
-        // Without a delay, this job would be the next to test the endpoint, although the job may have caused the outage.
+        // Without a delay, this job would be the next to test the endpoint, although the job may
+        // have caused the outage.
         true if is_down => cx.put_back(TRIAL),
         true => cx.put_back(Duration::ZERO),
         false => miss.error.into(),

@@ -1,8 +1,9 @@
-//! Issues and verifies the end of a callback URL. The path has the id of one request and a MAC. The query has the request's ticket and a second MAC. Earlier releases
-//! have no ticket, and ignore it.
+//! Issues and verifies the end of a callback URL. The path has the id of one request and a MAC. The
+//! query has the request's ticket and a second MAC. Earlier releases have no ticket, and ignore it.
 //!
-//! A callback may arrive before the 202, when nothing is stored about its request yet. So the token has to prove itself. Its key
-//! is in the state store, so that every process accepts it, also after a restart and without the endpoint's settings.
+//! A callback may arrive before the 202, when nothing is stored about its request yet. So the token
+//! has to prove itself. Its key is in the state store, so that every process accepts it, also after
+//! a restart and without the endpoint's settings.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use tokio::{
 
 use super::client::provider;
 
-/// How long a process uses the key before it reads it again. So all processes agree on a key again after the store has lost its data.
+/// How long a process uses the key before it reads it again. So all processes agree on a key again
+/// after the store has lost its data.
 const TRUSTED_FOR: Duration = Duration::from_secs(60);
 
 /// Begins the query.

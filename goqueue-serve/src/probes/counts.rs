@@ -1,7 +1,7 @@
 //! The gauges of each queue.
 //!
-//! Counting may read many jobs, and all processes would get the same numbers. So a process leaves them in the state store, and
-//! until they expire the others take them from there.
+//! Counting may read many jobs, and all processes would get the same numbers. So a process leaves
+//! them in the state store, and until they expire the others take them from there.
 
 use std::{iter, time::Duration};
 
@@ -26,7 +26,8 @@ pub(super) const GROUP_HELD: &str = "goqueue_group_held";
 
 /// How many of the largest groups of a queue have gauges.
 const GROUPS: usize = 10;
-/// How many queues get their gauges at once. A sample that times out still has the gauges of the earlier chunks.
+/// How many queues get their gauges at once. A sample that times out still has the gauges of the
+/// earlier chunks.
 const CHUNK: usize = 50;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -111,7 +112,8 @@ impl From<GroupInfo> for Group {
     }
 }
 
-/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that kind.
+/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that
+/// kind.
 fn key(queue: &QueueName) -> RecordKey {
     RecordKey::new("worker", format!("counts {queue}"))
 }

@@ -1,6 +1,7 @@
 //! The text of `/metrics`.
 //!
-//! Each sample has a recorder of its own. So it needs no process-wide one, and a queue or group that is gone leaves no gauge.
+//! Each sample has a recorder of its own. So it needs no process-wide one, and a queue or group
+//! that is gone leaves no gauge.
 
 use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
@@ -125,7 +126,8 @@ async fn sample(queue: &Queue, mut sampler: Sampler, worker: Option<WorkerHandle
     }
 }
 
-/// The exporter takes a backslash for an escape if it can be one, so different texts would become the same label.
+/// The exporter takes a backslash for an escape if it can be one, so different texts would become
+/// the same label.
 pub(super) fn label_of(text: &str) -> String {
     text.replace('\\', r"\\")
 }

@@ -39,8 +39,9 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// | `GET /ready?exclude=endpoints` | the same whatever the endpoints do, for a process that also serves the API |
 /// | `GET /metrics` | the problems, queues, limits, groups and schedules of the backend, and the load of the worker |
 ///
-/// The first two fail with 503, and never wait for the backend. Without a worker, `/ready` has the result of the last ping, and
-/// starts the next one. `/metrics` reads the backend at most every five seconds.
+/// The first two fail with 503, and never wait for the backend. Without a worker, `/ready` has the
+/// result of the last ping, and starts the next one. `/metrics` reads the backend at most every
+/// five seconds.
 ///
 /// ```
 /// # fn example(queue: &goqueue_core::Queue, worker: &goqueue_core::Worker) {
@@ -81,16 +82,18 @@ impl Probes {
         self
     }
 
-    /// Has `/metrics` report the problems of this message log, in place of that of the queue's backend.
+    /// Has `/metrics` report the problems of this message log, in place of that of the queue's
+    /// backend.
     #[must_use]
     pub fn with_log(mut self, log: &Log) -> Self {
         self.sampler = self.sampler.with_log(log);
         self
     }
 
-    /// Installs the process-wide recorder of the `metrics` crate, and adds all that it records to `/metrics`, such as the
-    /// counters of [`with_metrics`](goqueue_middleware::with_metrics). Run no [`Sampler`] then,
-    /// or its gauges appear twice. Only logs a warning if the process already has a recorder.
+    /// Installs the process-wide recorder of the `metrics` crate, and adds all that it records to
+    /// `/metrics`, such as the counters of [`with_metrics`](goqueue_middleware::with_metrics). Run
+    /// no [`Sampler`] then, or its gauges appear twice. Only logs a warning if the process already
+    /// has a recorder.
     ///
     /// # Panics
     /// Outside of a Tokio runtime.
@@ -100,7 +103,8 @@ impl Probes {
         self
     }
 
-    /// Makes `/ready` fail from now on, in all clones. The shutdown of the worker does that by itself.
+    /// Makes `/ready` fail from now on, in all clones. The shutdown of the worker does that by
+    /// itself.
     pub fn begin_shutdown(&self) {
         self.is_stopping.store(true, Relaxed);
     }
@@ -113,7 +117,8 @@ impl Probes {
             }
     }
 
-    /// The text has a line for each endpoint that takes no jobs. It omits their errors, since `/ready` needs no token.
+    /// The text has a line for each endpoint that takes no jobs. It omits their errors, since
+    /// `/ready` needs no token.
     fn readiness(&self, counts_endpoints: bool) -> Response {
         let mut endpoints = self
             .worker

@@ -18,8 +18,8 @@ use crate::support::Folder;
 /// The driver on a file per store.
 struct SqliteHarness {
     name: &'static str,
-    /// Whether a store has one handle. Otherwise each handle opens the file again, as another process
-    /// does.
+    /// Whether a store has one handle. Otherwise each handle opens the file again, as another
+    /// process does.
     is_shared: bool,
     folders: Mutex<Vec<Folder>>,
     handles: Mutex<HashMap<Store, SqliteDriver>>,

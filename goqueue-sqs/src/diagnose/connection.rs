@@ -137,7 +137,8 @@ fn latency(name: &str, took: Duration, timeout: Duration) -> Finding {
 fn fix(fault: &Fault, role: Option<&str>) -> String {
     let is_about = |parts: &[&str]| parts.iter().any(|part| fault.text().contains(part));
     let mut fixes = FIXES.iter().filter(|(parts, _)| is_about(parts));
-    // Skip the advice about roles if none is configured: loading the credentials has then failed for another reason.
+    // Skip the advice about roles if none is configured: loading the credentials has then failed
+    // for another reason.
     if let Some((_, fix)) = fixes.find(|(_, fix)| role.is_some() || !fix.contains("ROLE")) {
         return fix.replace("ROLE", role.unwrap_or_default());
     }

@@ -62,8 +62,8 @@ impl Found {
 }
 
 impl Survey {
-    /// Looks for the queues of the configuration and for other queues of goqueue. Without a prefix, a
-    /// queue may belong to another program, unless it has a matching dead-letter queue.
+    /// Looks for the queues of the configuration and for other queues of goqueue. Without a prefix,
+    /// a queue may belong to another program, unless it has a matching dead-letter queue.
     pub(super) async fn of(client: &Client, wanted: &Wanted<'_>) -> Self {
         let names = &wanted.settings.names;
         let has_prefix = !names.prefix.is_empty();

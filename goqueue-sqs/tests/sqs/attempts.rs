@@ -112,7 +112,8 @@ async fn of_ten_jobs_only_the_one_that_kills_workers_dies() {
     assert_eq!(crashes, 1);
 }
 
-/// Gives 16 jobs in the first `used` of four queues to idle workers, and then one job in each other queue.
+/// Gives 16 jobs in the first `used` of four queues to idle workers, and then one job in each other
+/// queue.
 async fn first_runs(workers: usize, slots: usize, used: usize) {
     const QUEUES: [&str; 4] = ["a", "b", "c", "d"];
     let url = MINISTACK.url(Kind::Fifo);

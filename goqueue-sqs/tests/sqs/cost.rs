@@ -1,5 +1,5 @@
-//! The number of HTTP calls per job, and of an idle worker. On one thread, jobs that arrive together end
-//! together, however slow the machine is.
+//! The number of HTTP calls per job, and of an idle worker. On one thread, jobs that arrive
+//! together end together, however slow the machine is.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -115,8 +115,8 @@ async fn jobs_of_many_callers_share_calls() {
     assert!(each <= 0.15, "{each:.3} calls per enqueued job: {calls:?}");
 }
 
-/// One call to receive it, and one to delete it. On a FIFO queue, another one finds that there are no
-/// more.
+/// One call to receive it, and one to delete it. On a FIFO queue, another one finds that there are
+/// no more.
 #[tokio::test]
 async fn a_job_of_an_idle_queue_costs_two_calls() {
     const JOBS: usize = 5;

@@ -69,7 +69,8 @@ async fn a_retry_beyond_the_longest_visibility_is_a_copy_with_its_attempts() {
                 settle(&driver, &job.lease, retry(delay)).await,
                 LeaseOutcome::Done
             );
-            // With the lowered limit, the number of early receives would depend on the machine's speed.
+            // With the lowered limit, the number of early receives would depend on the machine's
+            // speed.
             job = next(&patient, "q", PATIENCE).await;
             let took = began.elapsed();
             assert!(took >= delay, "a retry in {delay:?} came after {took:?}");

@@ -1,4 +1,5 @@
-//! Listing, requeueing, deleting and purging are complete with every reply that the service may give.
+//! Listing, requeueing, deleting and purging are complete with every reply that the service may
+//! give.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

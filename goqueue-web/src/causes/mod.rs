@@ -1,8 +1,8 @@
 //! The failures of all queues, grouped by their cause: the name of the job and its error.
 //!
-//! Only the constant part of an error counts: its first line, without addresses and without words that contain digits. Of a Python
-//! traceback, the line with the exception counts.
-//! The link to a cause contains this text, so it keeps its meaning over time.
+//! Only the constant part of an error counts: its first line, without addresses and without words
+//! that contain digits. Of a Python traceback, the line with the exception counts. The link to a
+//! cause contains this text, so it keeps its meaning over time.
 
 mod seen_job;
 mod text;
@@ -137,7 +137,8 @@ impl<'a> Unread<'a> {
     }
 }
 
-/// Reads the newest dead letters and the first scheduled jobs of the queues in `lines`. Reads a page of each queue in turn, so that few queues are left out when time is up.
+/// Reads the newest dead letters and the first scheduled jobs of the queues in `lines`. Reads a
+/// page of each queue in turn, so that few queues are left out when time is up.
 pub(crate) async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Result<Causes> {
     let started = Instant::now();
     let page = if can_page(queue) { PAGE } else { MAX_READ };
@@ -239,8 +240,8 @@ fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
 }
 
 impl Causes {
-    /// Builds the result from the counts alone, without reading any job. Overviews use only this on a backend that cannot page,
-    /// since listing its dead letters receives and hides all of them.
+    /// Builds the result from the counts alone, without reading any job. Overviews use only this on
+    /// a backend that cannot page, since listing its dead letters receives and hides all of them.
     pub(crate) fn unread(queue: &Queue, lines: &[&QueueLine]) -> Self {
         // SQS counts a job that waits for a retry as running.
         let unlisted = lines
@@ -265,12 +266,14 @@ impl Causes {
         }
     }
 
-    /// Returns how many jobs of a queue died in the last hour, among the dead letters that were read.
+    /// Returns how many jobs of a queue died in the last hour, among the dead letters that were
+    /// read.
     pub(crate) fn last_hour_of(&self, queue: &str) -> u64 {
         self.counts_of(queue).map(|counts| counts.last_hour).sum()
     }
 
-    /// Returns the number of a queue's retrying jobs. There may be more if it [is partial](Self::is_partial).
+    /// Returns the number of a queue's retrying jobs. There may be more if it
+    /// [is partial](Self::is_partial).
     pub(crate) fn retrying_of(&self, queue: &str) -> u64 {
         self.counts_of(queue).map(|counts| counts.retrying).sum()
     }

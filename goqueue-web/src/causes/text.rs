@@ -9,10 +9,11 @@ const MAX_CAUSE: usize = 160;
 /// The maximum length for an error with JSON, whose code may come after a long message.
 const MAX_WITH_FIELDS: usize = 800;
 
-/// Returns what the errors of one cause have in common: the first line without words that have digits, and
-/// without addresses. Status codes remain, as in `status 503` and `mail server: 550`.
+/// Returns what the errors of one cause have in common: the first line without words that have
+/// digits, and without addresses. Status codes remain, as in `status 503` and `mail server: 550`.
 ///
-/// In JSON and the like, each field counts as a word, and the error goes on after a line that opens an object.
+/// In JSON and the like, each field counts as a word, and the error goes on after a line that opens
+/// an object.
 pub(crate) fn constant_part(error: &str) -> String {
     let exception = exception_of(error.trim_start());
     let error = exception.as_deref().unwrap_or(error.trim_start());
@@ -69,7 +70,8 @@ fn exception_of(error: &str) -> Option<String> {
     Some(format!("{before}{exception}"))
 }
 
-/// Replaces the varying fields of a word such as `{"code":"stolen_card","request":"req_47"}`, or else the whole word.
+/// Replaces the varying fields of a word such as `{"code":"stolen_card","request":"req_47"}`, or
+/// else the whole word.
 fn constant_fields(word: &str) -> String {
     const SEPARATORS: [char; 10] = ['"', '{', '}', '[', ']', ',', ';', '=', '&', '|'];
 

@@ -1,4 +1,5 @@
-//! The pages of an action on many jobs: the question that asks for confirmation, the progress and the result.
+//! The pages of an action on many jobs: the question that asks for confirmation, the progress and
+//! the result.
 
 use goqueue_core::select::{Action, Summary};
 use maud::{Markup, html};

@@ -1,4 +1,5 @@
-//! Charts of the history. The plot is SVG that stretches to any width; its labels are HTML, so they keep their size.
+//! Charts of the history. The plot is SVG that stretches to any width; its labels are HTML, so they
+//! keep their size.
 
 use std::time::Duration;
 
@@ -80,7 +81,8 @@ pub(super) fn bars(title: &str, history: &History, series: &[Series<Count>]) -> 
     )
 }
 
-/// Draws the median and the 95th percentile. The axis is about logarithmic, so one outlier does not flatten the rest.
+/// Draws the median and the 95th percentile. The axis is about logarithmic, so one outlier does not
+/// flatten the rest.
 pub(super) fn lines(
     title: &str,
     history: &History,

@@ -31,7 +31,8 @@ const MAX_JOBS: usize = 50;
 #[derive(Default, Serialize)]
 pub(super) struct Ended {
     finished: Vec<Finished>,
-    /// How the jobs were found: `id`, `tag` or `name` for a lookup among all finished jobs, `text` for a search of only the latest.
+    /// How the jobs were found: `id`, `tag` or `name` for a lookup among all finished jobs, `text`
+    /// for a search of only the latest.
     finished_by: Option<&'static str>,
     /// How many finished jobs were searched for a text.
     finished_checked: usize,
@@ -202,7 +203,8 @@ impl Ended {
 
         let page = all().limit(LATEST).await?;
         let lower = text.to_lowercase();
-        // Searches the redacted job, since a search in the stored job would confirm guesses of hidden values.
+        // Searches the redacted job, since a search in the stored job would confirm guesses of
+        // hidden values.
         let has_text = |job: &Finished| {
             let payload = job.payload.as_ref().map(|json| json.get());
             let others = [

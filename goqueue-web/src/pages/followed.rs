@@ -1,4 +1,5 @@
-//! Asks for confirmation before retrying dead letters that ran further steps after their failure. A retry skips these dead letters, and shows this question at its end.
+//! Asks for confirmation before retrying dead letters that ran further steps after their failure. A
+//! retry skips these dead letters, and shows this question at its end.
 
 use std::collections::BTreeSet;
 

@@ -78,7 +78,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }))
 }
 
-/// Reads the last hour for another page, unless there is no state store or the backend is unavailable.
+/// Reads the last hour for another page, unless there is no state store or the backend is
+/// unavailable.
 pub(super) async fn read_last_hour(
     cx: &RequestContext<'_>,
     queue: Option<&str>,

@@ -180,7 +180,8 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
     })
 }
 
-/// Says how many jobs were checked, or that there is none. `what` is the singular noun, such as "dead letter".
+/// Says how many jobs were checked, or that there is none. `what` is the singular noun, such as
+/// "dead letter".
 fn summary(what: &str, is_filtered: bool, found: &Found) -> Markup {
     let checked = counted(found.checked as u64, what);
     let end = if found.complete {

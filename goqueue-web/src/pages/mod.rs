@@ -1,7 +1,8 @@
 //! The pages.
 //!
-//! They are HTML from the server, and work without the script. The script only refreshes numbers, shows local times and
-//! adds keyboard shortcuts. It never moves rows, since a visitor may be reading them.
+//! They are HTML from the server, and work without the script. The script only refreshes numbers,
+//! shows local times and adds keyboard shortcuts. It never moves rows, since a visitor may be
+//! reading them.
 
 mod backend;
 pub(crate) mod batches;

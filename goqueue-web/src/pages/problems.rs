@@ -28,7 +28,8 @@ pub(super) fn list(cx: &RequestContext<'_>, found: &Problems) -> Markup {
     }
 }
 
-/// Shows the results other than problems: the all-clear, blind spots and leftovers. The box is only green if everything was checked.
+/// Shows the results other than problems: the all-clear, blind spots and leftovers. The box is only
+/// green if everything was checked.
 pub(super) fn summary(cx: &RequestContext<'_>, found: &Problems, is_quiet: bool) -> Markup {
     html! {
         @if is_quiet && found.blind_spots.is_empty() {

@@ -68,7 +68,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }))
 }
 
-/// Finds the current problems. Skips the checks while the counts cannot be read, since the page already shows that error.
+/// Finds the current problems. Skips the checks while the counts cannot be read, since the page
+/// already shows that error.
 async fn problems(
     cx: &RequestContext<'_>,
     causes: &Causes,
@@ -90,7 +91,8 @@ async fn problems(
     find(cx.queue(), &seen).await
 }
 
-/// Formats a number of retrying jobs. It is partial if some scheduled jobs of these queues were not checked.
+/// Formats a number of retrying jobs. It is partial if some scheduled jobs of these queues were not
+/// checked.
 fn retrying(causes: &Causes, queues: &[&WatchedQueue]) -> String {
     let mut names = queues.iter().map(|queue| queue.line.queue.as_str());
     let jobs = names.clone().map(|name| causes.retrying_of(name)).sum();

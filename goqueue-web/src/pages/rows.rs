@@ -83,7 +83,8 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
     }
 }
 
-/// Buttons for all jobs that match the filter, also those beyond the page. Without a `state` they are for all live jobs.
+/// Buttons for all jobs that match the filter, also those beyond the page. Without a `state` they
+/// are for all live jobs.
 pub(super) fn all(cx: &RequestContext<'_>, state: Option<State>, with_dead: bool) -> Markup {
     let which = if Filter::is_in(&cx.params) {
         "all matches"
@@ -116,7 +117,8 @@ pub(super) fn payload(content: &Content) -> Markup {
     html! { td.text { @if is_encoded { span.faint { "(encoded)" } } @else { (cell(payload.unwrap_or_default())) } } }
 }
 
-/// Says how many jobs were checked, with a link to the rest of each list. `what` is the singular noun, such as "running job".
+/// Says how many jobs were checked, with a link to the rest of each list. `what` is the singular
+/// noun, such as "running job".
 pub(super) fn coverage(cx: &RequestContext<'_>, found: &Found, what: &str) -> Markup {
     let errors: BTreeSet<_> = found
         .lists

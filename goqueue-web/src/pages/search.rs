@@ -158,7 +158,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     Ok(cx.page("Search", &command, &content))
 }
 
-/// Returns the first jobs that wait for a signal or a message with this key. Errors are ignored, since most search texts are not keys.
+/// Returns the first jobs that wait for a signal or a message with this key. Errors are ignored,
+/// since most search texts are not keys.
 async fn waiters(cx: &RequestContext<'_>, key: &str) -> Vec<WaitingJob> {
     let mut all = Vec::new();
     for for_message in [false, true] {

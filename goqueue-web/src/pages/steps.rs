@@ -24,7 +24,8 @@ pub(super) async fn read(cx: &RequestContext<'_>, job: JobId) -> Result<Vec<Step
 
 pub(super) fn redacted(cx: &RequestContext<'_>, mut steps: Vec<Step>) -> Vec<Step> {
     for step in &mut steps {
-        // The value is redacted as a field with the step's name, since a step called `token` may return a bare token.
+        // The value is redacted as a field with the step's name, since a step called `token` may
+        // return a bare token.
         let hide = |value: Box<RawValue>| {
             if cx.hides_payloads() {
                 return RawValue::from_string(cx.shown_json(value.get())).ok();

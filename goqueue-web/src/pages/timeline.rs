@@ -37,7 +37,8 @@ pub(super) fn show(story: &Timeline<'_>, dead: Option<[(&str, &str); 2]>) -> Mar
 fn event(state: &str, title: &Markup, at: Option<u64>, rest: &Markup) -> Markup {
     html! {
         li.(state) data-mark=(mark(state)) {
-            // The time is shown without its changing age, so that a refresh does not replace text that the visitor has selected.
+            // The time is shown without its changing age, so that a refresh does not replace text
+            // that the visitor has selected.
             p { span { (title) } " " @if let Some(at) = at.map(human::time) { time.faint datetime=(at) { (at) } } }
             (rest)
         }

@@ -77,7 +77,8 @@ pub(super) fn group(queue: &str, body: &[u8]) -> Markup {
     }
 }
 
-/// Says what blocks the ready jobs of a queue, as in `1,968 waiting for a group`. Empty if nothing does.
+/// Says what blocks the ready jobs of a queue, as in `1,968 waiting for a group`. Empty if nothing
+/// does.
 pub(super) fn blockers(cx: &RequestContext<'_>, queue: &str) -> Markup {
     let blocked = cx
         .sample
@@ -98,7 +99,8 @@ pub(super) fn blockers(cx: &RequestContext<'_>, queue: &str) -> Markup {
     }
 }
 
-/// Says how many jobs of a queue could start, if some wait for something else than a worker or their time.
+/// Says how many jobs of a queue could start, if some wait for something else than a worker or
+/// their time.
 pub(super) fn queue(cx: &RequestContext<'_>, queue: &str) -> Markup {
     let Some(backlog) = cx.sample.backlogs.get(queue) else {
         return html! {};

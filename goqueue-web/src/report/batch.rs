@@ -43,10 +43,11 @@ pub struct Status<'a> {
     cancelled: u64,
     /// Workflow jobs skipped because a dependency did not succeed.
     skipped: u64,
-    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs and callbacks such as
-    /// `on_success` count.
+    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs
+    /// and callbacks such as `on_success` count.
     duplicates: u64,
-    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not include these jobs.
+    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not
+    /// include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,

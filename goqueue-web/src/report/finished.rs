@@ -54,7 +54,8 @@ pub struct Finished {
     pub payload_size: u64,
     /// The output of a job that has succeeded.
     pub output: Option<Box<RawValue>>,
-    /// Why the payload or the output cannot be decoded, for example because its encryption key is not configured.
+    /// Why the payload or the output cannot be decoded, for example because its encryption key is
+    /// not configured.
     pub unreadable: Option<String>,
     /// Whether it can be enqueued again, which needs the whole payload.
     pub can_run_again: bool,
@@ -64,7 +65,8 @@ pub struct Finished {
 pub struct Attempt {
     /// The number of the attempt. It does not increase after a snooze or a wait.
     pub attempt: u32,
-    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or `lease_lost`.
+    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or
+    /// `lease_lost`.
     pub outcome: String,
     /// The worker, as `HOST:PID`.
     pub worker: String,
@@ -128,7 +130,8 @@ impl Finished {
         }
     }
 
-    /// Returns the number of attempts that are kept. A snooze counts only if it was the job's last run.
+    /// Returns the number of attempts that are kept. A snooze counts only if it was the job's last
+    /// run.
     pub fn attempt_count(&self) -> u64 {
         let earlier = self.attempts.iter().rev().skip(1);
         let earlier = earlier.filter(|one| one.outcome != "snoozed").count();

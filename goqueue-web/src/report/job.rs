@@ -52,7 +52,8 @@ impl Deployed {
     }
 }
 
-/// Decodes the stored bytes. If they are not an envelope, they are shown unchanged. An encoded payload is left out.
+/// Decodes the stored bytes. If they are not an envelope, they are shown unchanged. An encoded
+/// payload is left out.
 pub fn content(body: &[u8]) -> Content {
     content_with(None, body)
 }

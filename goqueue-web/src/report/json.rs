@@ -1,5 +1,6 @@
 //! The JSON output. The doc comments of its fields are the rows of `docs/src/json-output.md`.
-//! Fields are added, never removed. Times are milliseconds since the Unix epoch, durations milliseconds.
+//! Fields are added, never removed. Times are milliseconds since the Unix epoch, durations
+//! milliseconds.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -66,13 +67,13 @@ pub struct StatsUpdate {
 pub struct WatchedQueue {
     #[serde(flatten)]
     pub line: QueueLine,
-    /// The change of `ready` per second, averaged over at most 30 seconds. It is negative while `ready` falls, and null while `ready`
-    /// is only an estimate.
+    /// The change of `ready` per second, averaged over at most 30 seconds. It is negative while
+    /// `ready` falls, and null while `ready` is only an estimate.
     pub ready_per_second: Option<f64>,
     /// The change of `dead`, per minute.
     pub dead_per_minute: Option<f64>,
-    /// Which of `"ready"`, `"scheduled"` and `"running"` are [estimates](operation-details.md#estimated-counts). Empty with
-    /// `--exact`.
+    /// Which of `"ready"`, `"scheduled"` and `"running"` are
+    /// [estimates](operation-details.md#estimated-counts). Empty with `--exact`.
     pub estimated: Vec<String>,
 }
 
@@ -119,7 +120,8 @@ pub struct Content {
     pub headers: BTreeMap<String, String>,
     /// Its payload.
     pub payload: Option<Box<RawValue>>,
-    /// Why the stored bytes cannot be decoded as a job, or its payload cannot be [decrypted](encryption.md).
+    /// Why the stored bytes cannot be decoded as a job, or its payload cannot be
+    /// [decrypted](encryption.md).
     pub unreadable: Option<String>,
     /// The stored bytes as text, if they cannot be decoded.
     pub body: Option<String>,
@@ -155,7 +157,8 @@ pub struct Row {
     pub queue: QueueName,
     /// `ready`, `scheduled`, `retrying` or `running`.
     pub state: State,
-    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to
+    /// 15 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
     #[serde(flatten)]
@@ -181,8 +184,8 @@ pub struct Rows<'a> {
     pub queue: &'a str,
     /// The value of `--state`.
     pub state: &'a str,
-    /// The jobs of each queue and state, those of one priority in the order in which they will run. Running jobs are sorted by
-    /// the end of their leases.
+    /// The jobs of each queue and state, those of one priority in the order in which they will run.
+    /// Running jobs are sorted by the end of their leases.
     pub jobs: Vec<Row>,
     /// The cursor for the next page.
     pub next: Option<String>,
@@ -195,8 +198,8 @@ pub struct Shown {
     pub id: String,
     /// Its queue.
     pub queue: String,
-    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the error. On SQS it is
-    /// `not finished` until there is an outcome.
+    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the
+    /// error. On SQS it is `not finished` until there is an outcome.
     pub status: String,
     /// The stored job. Null if it has ended, and on SQS.
     pub job: Option<Job>,
@@ -208,10 +211,11 @@ pub struct Shown {
 pub struct Detailed {
     #[serde(flatten)]
     pub shown: Shown,
-    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue nor a dead letter. On SQS, it is
-    /// also null for an unfinished job.
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue
+    /// nor a dead letter. On SQS, it is also null for an unfinished job.
     pub state: Option<State>,
-    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to
+    /// 15 seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub run: Option<JobRun>,
     /// The name of the job's type. A tracked job keeps it after ending.
@@ -229,7 +233,8 @@ pub struct Detailed {
     pub steps: Vec<super::steps::Step>,
     /// The key of a live job's group.
     pub group: Option<String>,
-    /// [Why the job is not running](troubleshooting.md). Empty if it is running or has ended, and on SQS.
+    /// [Why the job is not running](troubleshooting.md). Empty if it is running or has ended, and
+    /// on SQS.
     pub reasons: Vec<goqueue_core::backlog::Reason>,
 }
 
@@ -286,7 +291,8 @@ pub struct ScheduleLine {
     pub last: Option<u64>,
     /// The id of its last job.
     pub last_job: Option<String>,
-    /// How many runs were skipped because no worker was running, the previous job had not ended, or the job's unique key was taken.
+    /// How many runs were skipped because no worker was running, the previous job had not ended, or
+    /// the job's unique key was taken.
     pub skipped: u64,
     /// The name of its jobs if it was set at run time. Null for a schedule declared in code.
     pub job_name: Option<String>,

@@ -32,7 +32,8 @@ pub struct LimitLine {
     pub set_at_run_time: bool,
     /// The permits that workers hold, for jobs that run or are about to.
     pub permits: u32,
-    /// How many jobs count towards the rate now, including those for which workers have reserved a share in advance.
+    /// How many jobs count towards the rate now, including those for which workers have reserved a
+    /// share in advance.
     pub starts: u32,
     /// When the rate allows the next start. Null if it does now.
     pub next_start_at: Option<u64>,

@@ -22,7 +22,8 @@ use goqueue_core::{
 
 use json::{QueueLine, WatchedQueue};
 
-/// Returns whether reading a page of dead letters costs only that page, and not a scan of all of them.
+/// Returns whether reading a page of dead letters costs only that page, and not a scan of all of
+/// them.
 pub fn can_page(queue: &Queue) -> bool {
     queue.capabilities().inspect == InspectCapability::Full
 }
@@ -65,7 +66,8 @@ pub fn state_config(config: &Config) -> Option<Config> {
     Some(config.clone().with_driver(url))
 }
 
-/// Returns the configuration of the backend that `finished.url` names, unless another setting names it too.
+/// Returns the configuration of the backend that `finished.url` names, unless another setting names
+/// it too.
 pub fn finished_config(config: &Config) -> Option<Config> {
     let is_other = |url: &_| *url != config.driver && config.state.as_ref() != Some(url);
     let url = config.finished.url.clone().filter(is_other)?;

@@ -47,7 +47,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Returns the events with their times. Events are sorted by their end, and unfinished waits by their start.
+    /// Returns the events with their times. Events are sorted by their end, and unfinished waits by
+    /// their start.
     pub fn events(&self) -> Vec<(Option<u64>, Event<'a>)> {
         // A step without a time stays behind the one before it.
         let mut place = 0;
@@ -155,7 +156,8 @@ impl Step {
     }
 }
 
-/// Returns the stored attempts of a job that is live or a dead letter, without the secrets in their errors and logs.
+/// Returns the stored attempts of a job that is live or a dead letter, without the secrets in their
+/// errors and logs.
 pub async fn attempts(queue: &Queue, id: JobId) -> Result<Vec<Attempt>> {
     if !queue.has_finished_store() {
         return Ok(Vec::new());

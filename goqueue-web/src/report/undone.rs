@@ -158,7 +158,8 @@ fn by_graph(job: &NodeStatus, states: &BTreeMap<&str, NodeState>) -> String {
     }
 }
 
-/// Reads why each job is not done. Leaves out the jobs that are neither in their queue nor dead letters.
+/// Reads why each job is not done. Leaves out the jobs that are neither in their queue nor dead
+/// letters.
 async fn look_up(queue: &Queue, jobs: Vec<(QueueName, JobId)>) -> Result<BTreeMap<JobId, Undone>> {
     let all = queue.why_each_waits(&jobs).await?;
     let mut found = BTreeMap::new();

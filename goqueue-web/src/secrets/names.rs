@@ -25,7 +25,8 @@ const PARTS: &[&str] = &[
 ];
 /// The starts of harmless words that happen to contain one of `PARTS`.
 const UNRELATED: &[&str] = &["secretary", "secretaria", "tokenize", "tokenise"];
-/// A name is also that of a secret if it ends with one of these words, which also occur in sentences.
+/// A name is also that of a secret if it ends with one of these words, which also occur in
+/// sentences.
 const LAST_WORDS: &[&str] = &["pass", "pwd", "auth", "jwt", "otp", "sig", "signature"];
 /// With one of these words in its name, a number is a quantity: `max_tokens`.
 const QUANTITIES: &[&str] = &[
@@ -36,7 +37,8 @@ const QUANTITIES: &[&str] = &[
 static NUMBER: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^(?:Some\(\s*)?(?:-?[\d.]+|null|None)(?:$|[\s,;&)}\]\x22\\])"));
 
-/// Returns whether the value of `name` is a secret. `rest` is the text from the start of that value.
+/// Returns whether the value of `name` is a secret. `rest` is the text from the start of that
+/// value.
 pub(super) fn is_secret(name: &str, rest: &str) -> bool {
     let words = words(name);
     let has_last_word = words

@@ -120,8 +120,9 @@ fn value_of<'a>(before: &str, name: &str, rest: &'a str) -> Option<&'a str> {
         .filter(|value| name.starts_with("--") && !value.starts_with("--"))
 }
 
-/// Returns the distance to the value if a string is the name of a pair: `["token", "x"]`, `"--token", "x"` or
-/// `"name": "token", "value": "x"`. `before` and `rest` are outside of its quotes.
+/// Returns the distance to the value if a string is the name of a pair: `["token", "x"]`,
+/// `"--token", "x"` or `"name": "token", "value": "x"`. `before` and `rest` are outside of its
+/// quotes.
 pub(super) fn pair(before: &str, name: &str, rest: &str) -> Option<usize> {
     let value = rest.trim_start().strip_prefix(',')?.trim_start();
     if !name.chars().all(is_in_name) {

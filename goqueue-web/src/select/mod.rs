@@ -1,4 +1,5 @@
-//! What the dashboard, the command and the HTTP API add to the selection of the core: its conditions as arguments, and its JSON.
+//! What the dashboard, the command and the HTTP API add to the selection of the core: its
+//! conditions as arguments, and its JSON.
 
 mod outcome;
 mod selector;

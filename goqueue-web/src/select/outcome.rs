@@ -23,7 +23,8 @@ pub struct Outcome<'a> {
     queue: &'a str,
     /// The number of jobs that were selected.
     matched: u64,
-    /// How many selected jobs were changed. After an interruption on SQS, this is derived from SQS's approximate counts.
+    /// How many selected jobs were changed. After an interruption on SQS, this is derived from
+    /// SQS's approximate counts.
     done: u64,
     /// How many running jobs were told to stop. `done` excludes them.
     stopping: u64,

@@ -23,7 +23,8 @@ pub struct Selector {
     /// A text in its last error. The match must not begin or end inside a number, a tag or a key.
     pub error: Option<String>,
     pub payload: Option<PayloadValue>,
-    /// The age of a live job counts from when it was enqueued, and that of a dead letter from its death.
+    /// The age of a live job counts from when it was enqueued, and that of a dead letter from its
+    /// death.
     pub older_than: Option<Duration>,
     pub newer_than: Option<Duration>,
     /// Only running jobs meet this.

@@ -52,7 +52,8 @@ impl Handler for Step {
     }
 }
 
-/// Returns a queue that keeps finished jobs, and keeps logs on this thread until the guard is dropped.
+/// Returns a queue that keeps finished jobs, and keeps logs on this thread until the guard is
+/// dropped.
 pub(crate) fn keeping() -> (Queue, DefaultGuard) {
     let config = Config::from_toml("finished.keep = '7d'").unwrap();
     let logs = tracing_subscriber::registry()
@@ -72,7 +73,8 @@ pub(crate) fn charge(order: u64) -> Step {
     Step::Charge { order, password }
 }
 
-/// Runs a workflow whose first job succeeds at its second attempt, whose second dies, and whose third is skipped.
+/// Runs a workflow whose first job succeeds at its second attempt, whose second dies, and whose
+/// third is skipped.
 pub(crate) async fn order(queue: &Queue, number: u64) -> BatchId {
     let mut flow = queue
         .workflow(format!("order {number}"))

@@ -12,7 +12,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 const HOSTILE: &str =
     "<script>alert(1)</script>\" onmouseover=\"x </title>\u{202e} password=hunter2";
 
-/// Fails some times, and then takes two steps. Its text is in each error, in its progress and in its output.
+/// Fails some times, and then takes two steps. Its text is in each error, in its progress and in
+/// its output.
 #[derive(Serialize, Deserialize)]
 struct Render(u32, String);
 

@@ -91,7 +91,8 @@ pub(crate) async fn import(queue: &Queue, name: &str) -> Batch {
     batch
 }
 
-/// Stores [`HOSTILE`] with a long word wherever text fits, and returns links to the pages that show it.
+/// Stores [`HOSTILE`] with a long word wherever text fits, and returns links to the pages that show
+/// it.
 pub(crate) async fn hostile(queue: &Queue) -> Vec<String> {
     let text = format!("{HOSTILE}{}", "W".repeat(150));
     let error = format!("password=hunter2 {text}");

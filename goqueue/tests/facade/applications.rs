@@ -1,4 +1,5 @@
-//! Function handlers, the errors of `anyhow` and `eyre`, names of generic and enum jobs, and blocking work.
+//! Function handlers, the errors of `anyhow` and `eyre`, names of generic and enum jobs, and
+//! blocking work.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::{

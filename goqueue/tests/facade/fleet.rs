@@ -26,8 +26,8 @@ use tokio::{sync::mpsc, time::sleep};
 use crate::support::{patient, unique, url};
 
 const HOUR: Duration = Duration::from_secs(3_600);
-/// Workers leave a job to each other for a multiple of the time of a poll. So slow polls make the counts independent of
-/// the speed of the machine.
+/// Workers leave a job to each other for a multiple of the time of a poll. So slow polls make the
+/// counts independent of the speed of the machine.
 const SLOW: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -84,7 +84,8 @@ impl Polling for Counting {
     }
 }
 
-/// Returns the median number of claims for a job. `settings` keep the jobs apart from those of other tests.
+/// Returns the median number of claims for a job. `settings` keep the jobs apart from those of
+/// other tests.
 async fn claims_per_job(variable: &str, settings: &str, workers: usize, queues: usize) -> usize {
     let settings = format!("{settings}\nredis.poll_interval = '1m'\npostgres.poll_interval = '1m'");
     let config = patient(&url(variable), &settings);

@@ -93,7 +93,8 @@ impl Host for Server {
         ))
     }
 
-    /// Ends with its runtime, so that the tasks and connections of a process that is killed end at once.
+    /// Ends with its runtime, so that the tasks and connections of a process that is killed end at
+    /// once.
     async fn run(&self, client: Client, process: BoxFuture<'static, ()>) {
         let frozen = Arc::clone(&self.frozen);
         let freezes = async move {

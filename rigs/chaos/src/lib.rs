@@ -1,13 +1,15 @@
 //! Chaos tests: the programs of the simulation, on real servers and with short times.
 //!
-//! A run has a private server of one backend. Each worker has a thread, a runtime and connections of its own, which
-//! pass through a proxy. Beside the faults of the simulation, a program kills and freezes the server, freezes workers,
-//! and cuts and slows down connections. The checker of the simulation then reads the history.
+//! A run has a private server of one backend. Each worker has a thread, a runtime and connections
+//! of its own, which pass through a proxy. Beside the faults of the simulation, a program kills and
+//! freezes the server, freezes workers, and cuts and slows down connections. The checker of the
+//! simulation then reads the history.
 //!
-//! A seed always gives the same program, but the timing varies. A seed that failed is therefore likely, but not
-//! certain, to fail again.
+//! A seed always gives the same program, but the timing varies. A seed that failed is therefore
+//! likely, but not certain, to fail again.
 //!
-//! See `cargo xtask chaos --help` for the command. A new driver needs a file in [`backend`] and a line in its table.
+//! See `cargo xtask chaos --help` for the command. A new driver needs a file in [`backend`] and a
+//! line in its table.
 
 pub mod backend;
 mod host;

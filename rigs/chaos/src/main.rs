@@ -8,8 +8,8 @@ use goqueue_chaos::{Plan, backend, run, supports};
 use goqueue_sim::{Excused, Feature, Outcome, Pairs, Planted, Program, Scenario};
 use tokio::{runtime::Builder, task::spawn_blocking};
 
-/// Run random programs on real servers, and check that no guarantee is violated while workers, connections and servers
-/// fail
+/// Run random programs on real servers, and check that no guarantee is violated while workers,
+/// connections and servers fail
 #[derive(Debug, Parser)]
 #[command(name = "goqueue-chaos", bin_name = "cargo xtask chaos")]
 struct Cli {

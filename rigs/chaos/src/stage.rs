@@ -14,7 +14,8 @@ use crate::{
 
 /// The timeouts of the observer's calls.
 const DIRECT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The delay of each reply of a slow backend: longer than the interval at which workers read pauses.
+/// The delay of each reply of a slow backend: longer than the interval at which workers read
+/// pauses.
 const SLOW: Duration = Duration::from_millis(1_100);
 /// The number of calls that a fault of a connection loses.
 const LOST: usize = 3;

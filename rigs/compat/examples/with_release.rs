@@ -69,8 +69,8 @@ async fn record(backend: Backend, release: &str, program: &str) -> Result {
     store.save(&format!("{release}/stops")).await
 }
 
-/// Lets the release run its own data after this version has migrated it, and data of this version. Also lets both
-/// work on one queue, and on one log.
+/// Lets the release run its own data after this version has migrated it, and data of this version.
+/// Also lets both work on one queue, and on one log.
 async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
     let read_migrated = async |dir: &str, step: &str| {
         let migrated = Store::restore(backend, dir).await?;

@@ -1,4 +1,5 @@
-//! Publishers and subscribers of a former release and of this version on the same topic, at the same time.
+//! Publishers and subscribers of a former release and of this version on the same topic, at the
+//! same time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +32,8 @@ struct Run<'a> {
     rounds: usize,
 }
 
-/// Lets `program`, the scenario as compiled with a release, publish and subscribe beside this version.
+/// Lets `program`, the scenario as compiled with a release, publish and subscribe beside this
+/// version.
 ///
 /// # Errors
 /// If a call fails, or a message is never acked and collected.

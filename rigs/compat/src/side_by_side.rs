@@ -28,8 +28,8 @@ const PLACES: u32 = 2;
 /// The number of jobs of each kind.
 const JOBS: usize = 12;
 
-/// Lets `program`, the scenario as compiled with a release, work beside a worker of this version while jobs of
-/// every kind are enqueued.
+/// Lets `program`, the scenario as compiled with a release, work beside a worker of this version
+/// while jobs of every kind are enqueued.
 ///
 /// # Errors
 /// If a call fails, or a job never runs.
@@ -102,7 +102,8 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     Ok(queue.close().await?)
 }
 
-/// Lets both workers run jobs of one kind at the same time, for each kind that the backend supports. Returns the jobs.
+/// Lets both workers run jobs of one kind at the same time, for each kind that the backend
+/// supports. Returns the jobs.
 async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
     let has_routes = queue.driver().routing_for(Feature::GroupLimits).is_some();
     let kinds = ["plain", "high", "low", "group"];
@@ -126,7 +127,8 @@ async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
     Ok(jobs)
 }
 
-/// Enqueues single jobs of every kind that the backend supports, and returns those that have to run.
+/// Enqueues single jobs of every kind that the backend supports, and returns those that have to
+/// run.
 async fn enqueue(queue: &Queue) -> Result<Vec<Mixed>> {
     let has_routes = queue.driver().routing_for(Feature::GroupLimits).is_some();
     let mut jobs = Vec::new();
@@ -162,7 +164,8 @@ async fn enqueue(queue: &Queue) -> Result<Vec<Mixed>> {
     Ok(jobs)
 }
 
-/// Gives the worker of the release a job whose priority a duplicate has raised, and extra jobs as overlapping transactions store them.
+/// Gives the worker of the release a job whose priority a duplicate has raised, and extra jobs as
+/// overlapping transactions store them.
 async fn enqueue_raised_and_extra(queue: &Queue) -> Result<Vec<Mixed>> {
     let mut jobs = vec![job("raised", 0)];
     for priority in [Priority::Low, Priority::High] {

@@ -217,7 +217,8 @@ pub(crate) enum Event {
     Hit {
         until: Time,
     },
-    /// All workers have run a job again, this long after the server became slow or its replica took over.
+    /// All workers have run a job again, this long after the server became slow or its replica took
+    /// over.
     Resumed {
         after: Duration,
     },

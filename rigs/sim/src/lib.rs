@@ -1,11 +1,12 @@
 //! The simulation: checks the guarantees on random combinations of features, under faults.
 //!
-//! The [generator](generate) makes a small [`Program`] from a seed. The [world](play) runs it with real queues and
-//! workers, and records a [`History`] of what callers were told and what handlers saw. The [checker](check) compares
-//! that with the promises of the guides.
+//! The [generator](generate) makes a small [`Program`] from a seed. The [world](play) runs it with
+//! real queues and workers, and records a [`History`] of what callers were told and what handlers
+//! saw. The [checker](check) compares that with the promises of the guides.
 //!
-//! [`simulate`] does this on the memory driver and on virtual time, where a seed gives the same history every time, and
-//! where [`shrink`] reduces a failure to a few lines. `goqueue-chaos` runs the same programs on real servers.
+//! [`simulate`] does this on the memory driver and on virtual time, where a seed gives the same
+//! history every time, and where [`shrink`] reduces a failure to a few lines. `goqueue-chaos` runs
+//! the same programs on real servers.
 
 mod check;
 mod feature;

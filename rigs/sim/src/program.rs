@@ -1,6 +1,7 @@
 //! A program: a set-up, and what producers, operators and faults do, step by step.
 //!
-//! Any element of a list and any field can be removed, and the rest is still a program. Shrinking relies on that.
+//! Any element of a list and any field can be removed, and the rest is still a program. Shrinking
+//! relies on that.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -366,7 +367,8 @@ pub enum ServerFault {
     SlowForAll,
     /// Lowers the server's memory limit below what it uses.
     Full,
-    /// Changes the password and closes all connections. The password file changes when the fault ends.
+    /// Changes the password and closes all connections. The password file changes when the fault
+    /// ends.
     NewPassword,
     /// Blocks the thread of a worker.
     FreezeWorker(usize),

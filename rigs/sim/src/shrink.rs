@@ -7,13 +7,15 @@ use crate::{Options, Program, simulate};
 /// The most calls to the backend in all runs of one search.
 const MOST_CALLS: u64 = 3_000_000;
 
-/// Removes all that a program does not need to break this rule. With a large fleet it may give up earlier.
+/// Removes all that a program does not need to break this rule. With a large fleet it may give up
+/// earlier.
 #[must_use]
 pub fn shrink(program: &Program, rule: &str, options: Options) -> Program {
     let (mut best, mut calls) = (program.clone(), 0);
     loop {
         let before = best.clone();
-        // Each part, outer ones first. A change leaves the positions of the earlier parts as they are.
+        // Each part, outer ones first. A change leaves the positions of the earlier parts as they
+        // are.
         let mut at = 0;
         while calls < MOST_CALLS
             && let Ok(whole) = serde_json::to_value(&best)
@@ -71,7 +73,8 @@ fn removals(whole: &Value) -> Vec<(String, Part)> {
             }
             Some(Value::Object(fields)) => {
                 for (name, field) in fields {
-                    // As a batch, a workflow would lose the order of its jobs, which the checker expects.
+                    // As a batch, a workflow would lose the order of its jobs, which the checker
+                    // expects.
                     if !(name == "is_workflow"
                         || field.is_null()
                         || *field == false

@@ -89,8 +89,8 @@ thread_local! {
     static PANIC: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// Keeps failed assertions of the core from going unnoticed, since a worker catches the panics of its jobs. The handlers of the
-/// simulation panic with `resume_unwind`, which calls no hook.
+/// Keeps failed assertions of the core from going unnoticed, since a worker catches the panics of
+/// its jobs. The handlers of the simulation panic with `resume_unwind`, which calls no hook.
 fn note_panics() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

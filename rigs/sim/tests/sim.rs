@@ -8,7 +8,8 @@ use goqueue_sim::{Feature, Options, Pairs, Planted, Program, Target, generate, s
 /// The fixed set runs in this many tests, which can run side by side.
 const PARTS: usize = 4;
 
-/// Returns few programs in which all pairs of features meet: each has the most pairs that have not met before.
+/// Returns few programs in which all pairs of features meet: each has the most pairs that have not
+/// met before.
 fn fixed_set() -> Vec<Program> {
     let mut left: Vec<_> = (1..=3_000)
         .map(|seed| generate(seed, Target::Virtual, &[]))

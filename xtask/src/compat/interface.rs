@@ -29,7 +29,8 @@ pub(super) fn flags(program: &Path, command: &str) -> Result<String> {
     Ok(format!("{own}\n{below}"))
 }
 
-/// Returns a line with the command, the name and the type of each field on the page about JSON output.
+/// Returns a line with the command, the name and the type of each field on the page about JSON
+/// output.
 pub(super) fn json_fields(source: &Path) -> Result<String> {
     let list = source.join("goqueue-cli/tests/cli/references/json.txt");
     if list.exists() {

@@ -99,8 +99,8 @@ async fn with_release(task: &str, release: &Release, workspace: &Metadata) -> Re
     }
 }
 
-/// Builds an example and returns its path. With `--workspace`, dependencies have the features with which
-/// they were built for the tests.
+/// Builds an example and returns its path. With `--workspace`, dependencies have the features with
+/// which they were built for the tests.
 fn build_example(name: &str, dir: &Path, workspace: &Metadata) -> Result<PathBuf> {
     run(cargo(dir, workspace).args(["build", "--workspace", "--example", name]))?;
     Ok(workspace
@@ -158,7 +158,8 @@ fn cached(name: &str, fill: impl FnOnce(&Path) -> Result) -> Result<PathBuf> {
     Ok(dir)
 }
 
-/// Returns the profiles in the workspace's manifest. Built dependencies are only reused with the same ones.
+/// Returns the profiles in the workspace's manifest. Built dependencies are only reused with the
+/// same ones.
 fn profiles(workspace: &Metadata) -> Result<String> {
     let manifest = fs::read_to_string(workspace.workspace_root.join("Cargo.toml"))?;
     Ok(manifest[manifest.find("[profile.").unwrap_or(manifest.len())..].into())

@@ -1,5 +1,5 @@
-//! What cargo-semver-checks does not see: lost re-exports from other crates, of which the facade consists,
-//! and new types that cannot grow.
+//! What cargo-semver-checks does not see: lost re-exports from other crates, of which the facade
+//! consists, and new types that cannot grow.
 
 use std::collections::BTreeMap;
 use std::fs;

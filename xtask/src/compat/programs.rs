@@ -1,5 +1,5 @@
-//! Compiles the examples and guide programs of every release with this version, and with the features of
-//! the facade that they had.
+//! Compiles the examples and guide programs of every release with this version, and with the
+//! features of the facade that they had.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -62,7 +62,8 @@ pub(super) fn check(workspace: &Metadata) -> Result {
     Ok(())
 }
 
-/// Compiles an example application of a release, if it has it, as the library and the program of the package.
+/// Compiles an example application of a release, if it has it, as the library and the program of
+/// the package.
 fn check_application(
     release: &Release,
     name: &str,

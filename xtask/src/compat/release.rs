@@ -151,8 +151,8 @@ impl Release {
         self.features.contains(&"serve")
     }
 
-    /// Returns the directory with the files of the commit. Its crates get a version of their own, by which
-    /// cargo tells them from the present ones.
+    /// Returns the directory with the files of the commit. Its crates get a version of their own,
+    /// by which cargo tells them from the present ones.
     pub(super) fn source(&self, workspace: &Metadata) -> Result<PathBuf> {
         let commit = self.commit;
         cached(&format!("releases/{commit}"), |dir| {
@@ -175,7 +175,8 @@ impl Release {
         })
     }
 
-    /// Builds the `scenario` of `goqueue-compat` or the `command` with this release, and returns its path.
+    /// Builds the `scenario` of `goqueue-compat` or the `command` with this release, and returns
+    /// its path.
     ///
     /// Their package joins a mirror of the workspace, so that it shares the built dependencies.
     pub(super) fn build(&self, program: &str, workspace: &Metadata) -> Result<PathBuf> {

@@ -1,6 +1,8 @@
-//! The safeguards of the core that are switched off: code that only matters in a race or after a fault.
+//! The safeguards of the core that are switched off: code that only matters in a race or after a
+//! fault.
 
-/// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true in the text `off`.
+/// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true
+/// in the text `off`.
 pub(super) struct Safeguard {
     pub(super) name: &'static str,
     /// Within `goqueue-core/src`.

@@ -1,4 +1,5 @@
-//! Shows that the simulation can fail: switches safeguards of the core off, one at a time, and looks for a seed that notices.
+//! Shows that the simulation can fail: switches safeguards of the core off, one at a time, and
+//! looks for a seed that notices.
 //!
 //! The switches are only in a copy of the workspace, which is built once.
 

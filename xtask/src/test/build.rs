@@ -14,7 +14,8 @@ use crate::services::Service;
 /// The features of the facade that no crate of the first tier turns on.
 const FACADE_FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry";
 
-/// Adds the crates of the second tier. Examples and guides leave some drivers out by default, so that they build quickly.
+/// Adds the crates of the second tier. Examples and guides leave some drivers out by default, so
+/// that they build quickly.
 const SECOND_TIER: [&str; 2] = [
     "--workspace",
     "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-examples/sqlite,goqueue-guides/mysql",
@@ -64,8 +65,8 @@ impl Test {
     }
 }
 
-/// Returns the tests of these crates. If none is named, these are the default members of the workspace, or all members
-/// for the second tier. The tests of the documentation count as one.
+/// Returns the tests of these crates. If none is named, these are the default members of the
+/// workspace, or all members for the second tier. The tests of the documentation count as one.
 pub(super) async fn tests(
     crates: &[String],
     is_second_tier: bool,
@@ -118,8 +119,8 @@ pub(super) async fn tests(
     Ok(tests)
 }
 
-/// Returns the arguments of cargo that select the test programs with `test = false`. Those need servers, and cargo only builds them if
-/// they are named.
+/// Returns the arguments of cargo that select the test programs with `test = false`. Those need
+/// servers, and cargo only builds them if they are named.
 pub(crate) fn programs_with_servers<'a>(
     packages: impl IntoIterator<Item = &'a Package>,
 ) -> Vec<String> {

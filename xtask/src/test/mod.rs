@@ -22,7 +22,8 @@ use results::Results;
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask test", no_binary_name = true)]
 pub(crate) struct Options {
-    /// Run the second tier instead of the first: repetitions, other servers, the rigs, the examples and the documentation
+    /// Run the second tier instead of the first: repetitions, other servers, the rigs, the examples
+    /// and the documentation
     #[arg(long, conflicts_with = "pass")]
     extended: bool,
     /// Run only these passes

@@ -8,7 +8,8 @@ use super::repetitions;
 pub(super) struct Pass {
     pub(super) name: &'static str,
     pub(super) services: &'static [&'static str],
-    /// Pairs of a variable that tests read and the one that gives its value, without `GOQUEUE_TEST_`.
+    /// Pairs of a variable that tests read and the one that gives its value, without
+    /// `GOQUEUE_TEST_`.
     pub(super) aliases: &'static [(&'static str, &'static str)],
     pub(super) runs: fn(&Test) -> bool,
 }
@@ -31,7 +32,8 @@ const EXTRAS: &[&str] = &[
     "::sqs_fifo",
 ];
 
-/// The crates whose tests all belong to the pass `extras`: the rigs, the benchmark, the examples and the guides.
+/// The crates whose tests all belong to the pass `extras`: the rigs, the benchmark, the examples
+/// and the guides.
 const EXTRA_CRATES: &[&str] = &[
     "goqueue-bench",
     "goqueue-chaos",

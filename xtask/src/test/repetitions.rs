@@ -115,8 +115,8 @@ const BACKENDS: &[&str] = &[
 
 /// Marks the repetitions among these tests of the first tier.
 ///
-/// A test of the command or of the core's features that is declared for several backends stays in the first tier on one of them.
-/// Its name decides on which, so all backends get a share.
+/// A test of the command or of the core's features that is declared for several backends stays in
+/// the first tier on one of them. Its name decides on which, so all backends get a share.
 pub(super) fn mark<'a>(tests: impl Iterator<Item = &'a mut Test>) {
     let mut alike = HashMap::<String, Vec<&mut Test>>::new();
     for test in tests {

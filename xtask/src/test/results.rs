@@ -59,7 +59,8 @@ impl Results {
         }
     }
 
-    /// Prints how many tests of a pass have ended, if it is time for that. `oldest` is the test that has run for the longest.
+    /// Prints how many tests of a pass have ended, if it is time for that. `oldest` is the test
+    /// that has run for the longest.
     pub(super) fn show_progress(&mut self, ended: usize, all: usize, oldest: &str) {
         if self.printed_at.elapsed() >= PROGRESS_EVERY {
             self.printed_at = Instant::now();

@@ -1,7 +1,7 @@
 //! Runs each test in a process of its own, many at once.
 //!
-//! `cargo test` runs one program after the other, and the processors are idle while its tests wait for
-//! leases and delays.
+//! `cargo test` runs one program after the other, and the processors are idle while its tests wait
+//! for leases and delays.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -43,8 +43,8 @@ pub(super) async fn run(
     session: Session<'_>,
     results: &mut Results,
 ) -> io::Result<ExitStatus> {
-    // A fixed order that mixes the crates, so that all servers share the load. Tests without a server come last: they use the
-    // processors while the others wait for their leases to end.
+    // A fixed order that mixes the crates, so that all servers share the load. Tests without a
+    // server come last: they use the processors while the others wait for their leases to end.
     let hasher = BuildHasherDefault::<DefaultHasher>::new();
     tests.sort_by_cached_key(|test| {
         let waits = services::ALL.iter().any(|service| test.needs(service))

@@ -1,4 +1,5 @@
-//! Checks the archives of the published crates without building them. `cargo xtask package` builds them.
+//! Checks the archives of the published crates without building them. `cargo xtask package` builds
+//! them.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 

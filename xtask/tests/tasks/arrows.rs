@@ -1,5 +1,5 @@
-//! Checks the dependencies between the crates against the diagram in ARCHITECTURE.md. A new crate or a
-//! new dependency needs a line here.
+//! Checks the dependencies between the crates against the diagram in ARCHITECTURE.md. A new crate
+//! or a new dependency needs a line here.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
@@ -79,7 +79,8 @@ const RULES: &[Rule] = &[
     ("xtask", &[]),
 ];
 
-/// The crates that must be optional dependencies, except in the conformance suite and in the crate that serves the dashboard.
+/// The crates that must be optional dependencies, except in the conformance suite and in the crate
+/// that serves the dashboard.
 const OPTIONAL: &[&str] = &[
     "goqueue-memory",
     "goqueue-redis",

@@ -1,5 +1,5 @@
-//! Checks that goqueue adds exactly one crypto library to a program. With two, rustls panics in the program's own
-//! set-up. Builds nothing.
+//! Checks that goqueue adds exactly one crypto library to a program. With two, rustls panics in the
+//! program's own set-up. Builds nothing.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! Checks that a program builds the dependencies of a feature only if it enables that feature. Builds nothing.
+//! Checks that a program builds the dependencies of a feature only if it enables that feature.
+//! Builds nothing.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 use std::{collections::BTreeSet, process::Command};

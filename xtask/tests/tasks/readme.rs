@@ -1,4 +1,5 @@
-//! Generates the driver table of the guide from the drivers' capabilities, and checks that it is current.
+//! Generates the driver table of the guide from the drivers' capabilities, and checks that it is
+//! current.
 
 use goqueue_core::driver::{Capabilities, Clock, Driver, InspectCapability, UniqueCapability};
 

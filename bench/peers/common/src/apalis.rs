@@ -1,5 +1,5 @@
-//! apalis with large fetches and notifications. It also polls, because a worker that misses a notification
-//! waits for its next heartbeat.
+//! apalis with large fetches and notifications. It also polls, because a worker that misses a
+//! notification waits for its next heartbeat.
 
 use apalis::prelude::*;
 use apalis_postgres::PostgresStorage;

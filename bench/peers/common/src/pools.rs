@@ -20,8 +20,9 @@ pub(crate) async fn postgres(url: &str) -> Outcome<PgPool> {
     Ok(pool.test_before_acquire(false).connect(url).await?)
 }
 
-/// Opens a file whose commits wait for the disk, as those of goqueue do. It has one connection, because writers
-/// that wait in the pool are faster than writers that sleep on the lock of the file.
+/// Opens a file whose commits wait for the disk, as those of goqueue do. It has one connection,
+/// because writers that wait in the pool are faster than writers that sleep on the lock of the
+/// file.
 pub(crate) async fn sqlite(url: &str) -> Outcome<SqlitePool> {
     let options = url
         .parse::<SqliteConnectOptions>()?

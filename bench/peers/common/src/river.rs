@@ -1,4 +1,5 @@
-//! River on PostgreSQL or SQLite, with the shortest pause between fetches unless it keeps its defaults.
+//! River on PostgreSQL or SQLite, with the shortest pause between fetches unless it keeps its
+//! defaults.
 
 use riverqueue::{
     BoxError, Client, ClientBuilder, FETCH_COOLDOWN_MIN, Job, QueueConfig, WorkContext,

@@ -1,4 +1,5 @@
-//! rsmq_async, a message queue without a worker. The loop around it receives batches and deletes each message.
+//! rsmq_async, a message queue without a worker. The loop around it receives batches and deletes
+//! each message.
 
 use rsmq_async::{Rsmq, RsmqConnection, RsmqError, RsmqOptions};
 use tokio::{task::JoinSet, time::sleep};

@@ -12,10 +12,11 @@ use harness::{Contender, Outcome, STEPS, Task, WITH_CHILD, ran};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-/// A queue starts its workflows one after the other, each with a commit. So several queues are faster than one.
+/// A queue starts its workflows one after the other, each with a commit. So several queues are
+/// faster than one.
 const QUEUES: usize = 16;
-/// The workflows of each queue that run at a time. Only a poll fills a free slot, so all queues together need many
-/// more slots than goqueue, and frequent polls.
+/// The workflows of each queue that run at a time. Only a poll fills a free slot, so all queues
+/// together need many more slots than goqueue, and frequent polls.
 const WORKER_CONCURRENCY: i32 = 100;
 const POLLING_INTERVAL: Duration = Duration::from_millis(10);
 /// As for the other peers. A pool of 50 was no faster.

@@ -1,4 +1,5 @@
-//! apalis-mysql with large fetches and frequent polls. `goqueue-bench` runs this program with a task.
+//! apalis-mysql with large fetches and frequent polls. `goqueue-bench` runs this program with a
+//! task.
 
 #[path = "../../harness.rs"]
 mod harness;

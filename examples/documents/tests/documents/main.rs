@@ -62,7 +62,8 @@ impl Program {
         std::io::read_to_string(self.open(request, body)).unwrap()
     }
 
-    /// Returns the events of a stream. The server's comments keep it open, so their number is limited.
+    /// Returns the events of a stream. The server's comments keep it open, so their number is
+    /// limited.
     fn events(&self, path: &str) -> impl Iterator<Item = Value> {
         let lines = self.open(&format!("GET {path}"), "").lines();
         let mut comments = 0;

@@ -1,4 +1,5 @@
-//! Runs the service as a program on the servers that `cargo xtask test` starts, and uses it over HTTP.
+//! Runs the service as a program on the servers that `cargo xtask test` starts, and uses it over
+//! HTTP.
 
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "helpers of tests are tests too")]
@@ -122,7 +123,8 @@ async fn welcomes_each_user_once(program: &str, url: &str) {
     assert_eq!(counts, [1, 1, 1, 0, 1], "{log:#?}");
 }
 
-/// Returns the URL in a variable, the name of a new database on that server, and the URL of that database.
+/// Returns the URL in a variable, the name of a new database on that server, and the URL of that
+/// database.
 fn places(variable: &str, test: &str) -> (String, String, String) {
     let url = std::env::var(variable)
         .unwrap_or_else(|_| panic!("{variable} is not set: `cargo xtask test` starts the server"));

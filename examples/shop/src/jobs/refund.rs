@@ -30,7 +30,8 @@ pub async fn answer(
     queue.signal(approval_key(tenant, order), is_approved).await
 }
 
-/// Returns the key of the signal. It names the order, since the approver does not know the job's id.
+/// Returns the key of the signal. It names the order, since the approver does not know the job's
+/// id.
 fn approval_key(tenant: &str, order: u64) -> String {
     format!("refund:{tenant}:{order}")
 }
@@ -44,7 +45,8 @@ struct Refund {
 }
 
 impl Handler for Refund {
-    // After each wait, the handler starts again from the top. So each effect before a wait is a step.
+    // After each wait, the handler starts again from the top. So each effect before a wait is a
+    // step.
     async fn handle(self, cx: JobContext) -> JobResult {
         let services = cx.state::<Services>()?;
         let order = self.order;

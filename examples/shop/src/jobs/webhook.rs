@@ -1,4 +1,5 @@
-//! Webhooks, limited per tenant: one tenant's backlog neither floods its server nor delays the others.
+//! Webhooks, limited per tenant: one tenant's backlog neither floods its server nor delays the
+//! others.
 
 use goqueue::prelude::*;
 use serde::{Deserialize, Serialize};

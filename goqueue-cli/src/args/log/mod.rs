@@ -152,7 +152,8 @@ pub(crate) struct Publish {
 
 /// Print the messages of a topic as they are published, until Ctrl-C
 ///
-/// This joins no group and acks nothing. Messages that all groups ack at once may be removed before they are printed, unless the topic keeps acked messages.
+/// This joins no group and acks nothing. Messages that all groups ack at once may be removed before
+/// they are printed, unless the topic keeps acked messages.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log tail orders
@@ -162,7 +163,8 @@ pub(crate) struct Tail {
     /// Name of the topic
     #[arg(value_parser = topic)]
     pub(crate) topic: TopicName,
-    /// Start with the stored messages since this time: `2h` for two hours ago, a date, or a time; in UTC unless it has an offset
+    /// Start with the stored messages since this time: `2h` for two hours ago, a date, or a time;
+    /// in UTC unless it has an offset
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) since: Option<SystemTime>,
     /// Only messages of this partition
@@ -177,7 +179,8 @@ pub(crate) struct Tail {
 
 /// Deliver the messages since a time to a group again, in all partitions
 ///
-/// Only messages that the log still has can come again; `goqueue log keep` keeps acked ones. No unread message is skipped.
+/// Only messages that the log still has can come again; `goqueue log keep` keeps acked ones. No
+/// unread message is skipped.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log replay orders --group billing --since 2h
@@ -200,7 +203,8 @@ pub(crate) struct Replay {
 
 /// Retry the failed messages of a group now, for example after an outage
 ///
-/// The pause before a retry grows to hours, and later messages of the key wait meanwhile. A message that fails again spends an attempt.
+/// The pause before a retry grows to hours, and later messages of the key wait meanwhile. A message
+/// that fails again spends an attempt.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log run-now orders --group billing

@@ -87,8 +87,8 @@ pub(crate) enum Offsets {
 
 /// Reset the offset of a group: it continues after the new offset
 ///
-/// Deliveries in progress can no longer be acked. Messages after the new offset are delivered again. If the given offset is outside
-/// the log, the nearest possible one is set.
+/// Deliveries in progress can no longer be acked. Messages after the new offset are delivered
+/// again. If the given offset is outside the log, the nearest possible one is set.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue log offsets reset orders --group billing --partition customer-3 --to 0

@@ -1,7 +1,7 @@
 //! Retrying and deleting dead letters.
 //!
-//! SQS shows a dead letter only to a receiver, so each step would have to go through all of them. There the driver makes one
-//! pass instead, in batches that always finish once they have started.
+//! SQS shows a dead letter only to a receiver, so each step would have to go through all of them.
+//! There the driver makes one pass instead, in batches that always finish once they have started.
 
 use std::collections::BTreeSet;
 
@@ -69,14 +69,16 @@ pub(in crate::commands) async fn purge(backend: &Backend, args: Purge) -> Result
 async fn change(run: &Run<'_>, ids: &[JobId], on_followed: OnFollowed) -> Result {
     let backend = run.backend;
     let queue = run.queues.queue.as_ref();
-    // A job has to be listed to be set aside. Without a state store, no job has steps, so none is set aside.
+    // A job has to be listed to be set aside. Without a state store, no job has steps, so none is
+    // set aside.
     let needs_ids = on_followed == OnFollowed::SetAside && backend.queue().state_store().is_some();
     let unpaged = Unpaged::of(backend, queue).await?;
     let before = unpaged.count().await?;
 
     let takes_all = queue.is_some() && ids.is_empty() && run.selector.is_empty() && !needs_ids;
     let is_whole = match run.action {
-        // A retry of `Selection::All` skips hidden dead letters, so name them if they fit a listing.
+        // A retry of `Selection::All` skips hidden dead letters, so name them if they fit a
+        // listing.
         Action::Retry => takes_all && before > MAX_LISTED,
         // A count of zero may be old, and would skip the confirmation.
         _ => takes_all && before > 0,
@@ -182,7 +184,9 @@ async fn apply(run: &Run<'_>, change: &mut Change) -> Result<bool> {
     }
 }
 
-/// Makes the change with one call, and returns whether it was interrupted. An interruption drops the call between two steps of the driver, and the number of changed dead letters is then computed from the counts.
+/// Makes the change with one call, and returns whether it was interrupted. An interruption drops
+/// the call between two steps of the driver, and the number of changed dead letters is then
+/// computed from the counts.
 async fn in_one_go(
     run: &Run<'_>,
     queue: &QueueName,

@@ -1,4 +1,5 @@
-//! Lists the dead letters that have run further steps after their failure, and asks before retrying them.
+//! Lists the dead letters that have run further steps after their failure, and asks before retrying
+//! them.
 
 use goqueue::select::{Change, OnFollowed};
 
@@ -56,7 +57,8 @@ pub(super) fn list(change: &Change) {
     }
 }
 
-/// Asks about the dead letters that were set aside. Returns the change that retries them, unless the user declines.
+/// Asks about the dead letters that were set aside. Returns the change that retries them, unless
+/// the user declines.
 pub(super) fn ask(run: &Run<'_>, change: &Change) -> Result<Option<Change>> {
     let followed = &change.details.followed;
     if followed.found.is_empty() {

@@ -141,7 +141,8 @@ fn read(input: impl Read, can: &Capabilities, chunks: &mpsc::Sender<Result<Chunk
             Ok(None) => return,
             Ok(Some(text)) if text.is_empty() => None,
             Ok(Some(text)) => {
-                // A large payload ends its chunk: with its envelope it may exceed the limit, and then no later line must be stored.
+                // A large payload ends its chunk: with its envelope it may exceed the limit, and
+                // then no later line must be stored.
                 is_large = text.len() > can.max_payload / 2;
                 let parsed = RawValue::from_string(text).map(|json| chunk.push((line, json)));
                 parsed.err().map(|error| {

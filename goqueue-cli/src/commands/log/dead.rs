@@ -104,7 +104,8 @@ pub(super) async fn requeue(admin: &LogAdmin, args: Requeue) -> Result {
     Ok(())
 }
 
-/// Requeues all dead letters, and returns whether the user interrupted that. An interruption drops the call between two of its steps.
+/// Requeues all dead letters, and returns whether the user interrupted that. An interruption drops
+/// the call between two of its steps.
 async fn requeue_all(
     admin: &LogAdmin,
     letters: &TopicName,

@@ -1,4 +1,5 @@
-//! The JSON output of the log commands. The doc comments of its fields are the rows of `docs/src/json-output.md`.
+//! The JSON output of the log commands. The doc comments of its fields are the rows of
+//! `docs/src/json-output.md`.
 
 use std::collections::BTreeMap;
 
@@ -157,8 +158,8 @@ pub(super) struct Open {
 pub(super) struct DeadLetters {
     /// The dead-letter topic.
     pub(super) topic: String,
-    /// Its messages, sorted by partition and offset. `requeue` takes their `id`, and their `metadata` includes the entries that
-    /// goqueue adds.
+    /// Its messages, sorted by partition and offset. `requeue` takes their `id`, and their
+    /// `metadata` includes the entries that goqueue adds.
     pub(super) dead_letters: Vec<DeadLetter>,
     /// The cursor for the next page.
     pub(super) next: Option<String>,
@@ -168,7 +169,8 @@ pub(super) struct DeadLetters {
 pub(super) struct DeadLetter {
     #[serde(flatten)]
     pub(super) message: MessageLine,
-    /// The group that failed to process it. This and the following fields are null if the message is not a dead letter.
+    /// The group that failed to process it. This and the following fields are null if the message
+    /// is not a dead letter.
     pub(super) group: Option<String>,
     /// When it last failed.
     pub(super) failed_at: Option<u64>,

@@ -8,8 +8,8 @@ use crate::output::{
     style::{BOLD, DIM, RED, RESET},
 };
 
-/// Columns after the name, each preceded by a space. They take 62 columns, which leaves 18 of 80 for the
-/// name.
+/// Columns after the name, each preceded by a space. They take 62 columns, which leaves 18 of 80
+/// for the name.
 const NUMBERS: [(&str, usize); 7] = [
     ("READY", 9),
     ("SCHED", 9),

@@ -1,7 +1,8 @@
 //! Random programs on virtual time. The page is red for each way to fail, and green for the same
 //! program without the fault.
 //!
-//! `GOQUEUE_TEST_SEEDS` sets their number for each way, and `GOQUEUE_TEST_FIRST_SEED` the first one.
+//! `GOQUEUE_TEST_SEEDS` sets their number for each way, and `GOQUEUE_TEST_FIRST_SEED` the first
+//! one.
 
 use std::time::Duration;
 

@@ -89,7 +89,8 @@ impl Scene {
         values_after(&page, "data-kind=\"")
     }
 
-    /// Returns what `goqueue queues` and `goqueue doctor` print. No other process sees this backend.
+    /// Returns what `goqueue queues` and `goqueue doctor` print. No other process sees this
+    /// backend.
     pub(super) async fn found(&self) -> Problems {
         let overview = Overview::read_quickly(&self.queue, None, Some(&self.log));
         overview.await.unwrap().found

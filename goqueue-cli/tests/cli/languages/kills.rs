@@ -1,6 +1,7 @@
 //! Kills `goqueue serve` and the endpoint while jobs are in progress.
 //!
-//! The file of such a job is a named pipe. So its handler works until the test writes to the pipe, and can read it only once.
+//! The file of such a job is a named pipe. So its handler works until the test writes to the pipe,
+//! and can read it only once.
 
 use std::{
     fs::{self, File},
@@ -96,7 +97,8 @@ async fn jobs_survive_kills(kind: Kind) {
     } = setup.start(&queue, "file.checksum_later", "a").await;
     let running = setup.start(&queue, "file.checksum", "b").await;
     drop(server);
-    // The handler repeats this callback until a server is back. A second request for the job would hang.
+    // The handler repeats this callback until a server is back. A second request for the job would
+    // hang.
     pipe.write_all(b"abc").unwrap();
     drop(pipe);
     setup.allow_repeat(&running);

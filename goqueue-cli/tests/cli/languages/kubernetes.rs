@@ -1,4 +1,5 @@
-//! Does with the manifests what a cluster would: runs the commands of their containers, and calls their probes.
+//! Does with the manifests what a cluster would: runs the commands of their containers, and calls
+//! their probes.
 //!
 //! Mounts become folders, and all addresses become free ports of the loopback interface.
 
@@ -26,7 +27,8 @@ use crate::{
 };
 
 const READ_TOKEN: &str = "a-token-that-may-read-0123456789";
-/// What a stopping process may need beyond `worker.shutdown_grace`: for the last results, and for open requests.
+/// What a stopping process may need beyond `worker.shutdown_grace`: for the last results, and for
+/// open requests.
 const AFTER_GRACE: Duration = Duration::from_secs(6 + 5);
 
 /// Returns the last document of a manifest with this kind.

@@ -158,11 +158,13 @@ async fn no_job_with_one_attempt_dies_of_ten_restarts_of_its_handler() {
         for _ in 0..10 {
             let mut handler = setup.handler(Language::Node).await;
             let id = Pid::from_raw(handler.0.id().try_into().unwrap());
-            // So that no job meets two restarts. The fourth would cost it an attempt, since the job may be what stops its handler.
+            // So that no job meets two restarts. The fourth would cost it an attempt, since the job
+            // may be what stops its handler.
             drain().await;
             enqueue().await;
             until("work resumes", async || left().await < jobs as u64 / 20).await;
-            // The handler is frozen until it has more requests, since one or two misses are no sign of a restart.
+            // The handler is frozen until it has more requests, since one or two misses are no sign
+            // of a restart.
             kill(id, Signal::SIGSTOP).unwrap();
             enqueue().await;
             until("more are sent", async || stats().await.running > 10).await;

@@ -93,8 +93,8 @@ fn dead(suffix: &str) -> Option<Verdict> {
     }))
 }
 
-/// Publishes four messages to two partitions; the group has acked one, dead-lettered one, failed one, and
-/// not read one.
+/// Publishes four messages to two partitions; the group has acked one, dead-lettered one, failed
+/// one, and not read one.
 async fn some_read(place: &Place) -> Log {
     let log = Log::connect(&place.config()).await.unwrap();
     let message = |id: &str, payload: &[u8], key: &str| NewMessage::new(id, payload.to_vec(), key);

@@ -55,7 +55,8 @@ impl Help {
             }
             is_new_paragraph = text.is_empty();
         }
-        // Each command aligns its descriptions in its own way, and an option is recognised by its description.
+        // Each command aligns its descriptions in its own way, and an option is recognised by its
+        // description.
         for (_, description) in lists.iter_mut().flat_map(|(_, entries)| entries) {
             *description = one_line(description);
         }
@@ -75,7 +76,8 @@ impl Help {
     }
 }
 
-/// Escapes what Markdown would interpret outside of backticks, and marks options as code, since mdBook makes a dash of `--`.
+/// Escapes what Markdown would interpret outside of backticks, and marks options as code, since
+/// mdBook makes a dash of `--`.
 fn prose(text: &str) -> String {
     let (text, mut is_code) = (one_line(text), false);
     let words = text.split(' ').map(|word| {
@@ -101,7 +103,8 @@ fn with_subcommands(command: &str) -> Vec<(String, Help)> {
     Vec::from_iter([(command.into(), help)].into_iter().chain(below))
 }
 
-/// Returns the section of a command. It leaves out the `global` options, and only names the `shared` ones.
+/// Returns the section of a command. It leaves out the `global` options, and only names the
+/// `shared` ones.
 fn section(command: &str, help: &Help, global: &[&String], shared: &[&Entry]) -> String {
     let level = if command.matches(' ').count() < 2 {
         "##"

@@ -1,5 +1,5 @@
-//! Generates the references of the book from the code. Each test fails if its page is out of date, and rewrites it with
-//! `UPDATE_GOLDEN=1`.
+//! Generates the references of the book from the code. Each test fails if its page is out of date,
+//! and rewrites it with `UPDATE_GOLDEN=1`.
 
 mod commands;
 mod json;
@@ -18,7 +18,8 @@ use std::{
 const START: &str = "<!-- generated from the code by goqueue-cli/tests/cli/references; UPDATE_GOLDEN=1 rewrites it -->\n";
 const END: &str = "\n<!-- end of the generated part -->\n";
 
-/// Every JSON field of every command, in lines such as ``"`goqueue purge --json`: `queue` | string"``.
+/// Every JSON field of every command, in lines such as ``"`goqueue purge --json`: `queue` |
+/// string"``.
 const JSON_FIELDS: &str = "goqueue-cli/tests/cli/references/json.txt";
 
 fn root() -> &'static Path {

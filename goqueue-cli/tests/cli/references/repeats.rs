@@ -27,7 +27,8 @@ impl<'a> Row<'a> {
         Some(Self { path, name, cells })
     }
 
-    /// Pages have their own columns and names of types, so between pages only the descriptions are compared.
+    /// Pages have their own columns and names of types, so between pages only the descriptions are
+    /// compared.
     fn repeats(&self, other: &Self, is_same_page: bool) -> bool {
         self.name == other.name
             && match is_same_page {
@@ -82,8 +83,8 @@ fn objects<'a>(page: &'a str, text: &'a str) -> Vec<(Object<'a>, Vec<usize>)> {
     all
 }
 
-/// Returns the text without its repeats. The sections `first` keep their rows before any others do, and so does the page `other`,
-/// which is given with its name.
+/// Returns the text without its repeats. The sections `first` keep their rows before any others do,
+/// and so does the page `other`, which is given with its name.
 pub(super) fn shorten(text: &str, first: &[&str], other: Option<(&str, &str)>) -> String {
     let others = other
         .into_iter()

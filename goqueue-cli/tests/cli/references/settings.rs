@@ -1,7 +1,7 @@
 //! `settings.md`, from the structs that read `goqueue.toml`.
 //!
-//! The doc comment of a key ends with `Default: …` or `Required…`. A default in backticks is a value of TOML, which the
-//! tests in `crate::settings` compare with the real one.
+//! The doc comment of a key ends with `Default: …` or `Required…`. A default in backticks is a
+//! value of TOML, which the tests in `crate::settings` compare with the real one.
 
 use super::{check, source::Node, table};
 

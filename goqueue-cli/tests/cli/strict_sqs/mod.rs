@@ -20,7 +20,8 @@ use crate::{
     web::Web,
 };
 
-/// The queue `mail` with some dead letters, a state store, and a command that may not create queues.
+/// The queue `mail` with some dead letters, a state store, and a command that may not create
+/// queues.
 struct Account {
     place: Place,
     proxy: Proxy,
@@ -69,8 +70,8 @@ impl Account {
     }
 }
 
-/// Returns the status and the text of a page. On a stalled machine, the dashboard gives up and reads
-/// again later.
+/// Returns the status and the text of a page. On a stalled machine, the dashboard gives up and
+/// reads again later.
 async fn page(web: &Web, link: &str) -> (u16, String) {
     let began = Instant::now();
     loop {

@@ -322,7 +322,8 @@ pub(crate) async fn a_panicking_callback_does_not_affect_jobs(h: &dyn Harness) {
     worker.stop(b.patience()).await;
 }
 
-/// Enqueues bytes that are not an envelope, a payload that does not match its job type, and valid jobs.
+/// Enqueues bytes that are not an envelope, a payload that does not match its job type, and valid
+/// jobs.
 pub(crate) async fn an_undecodable_job_is_dead_lettered_immediately(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();

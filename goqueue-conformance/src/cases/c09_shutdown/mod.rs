@@ -150,7 +150,8 @@ pub(crate) async fn nothing_is_reserved_after_the_signal(h: &dyn Harness) {
     let spy = Spy::on(Arc::clone(&b.driver));
     b.enqueue(Probe::gated("running")).await;
 
-    // On the real clock, the worker gets no free slot, since a claim for that slot could be in flight for any length of time.
+    // On the real clock, the worker gets no free slot, since a claim for that slot could be in
+    // flight for any length of time.
     let slots = if b.timing.is_virtual { 4 } else { 1 };
     let worker = b.worker_on(spy.clone(), |w| w.concurrency(slots).shutdown_grace(FAR));
     b.records.started("running", 1, b.patience()).await;

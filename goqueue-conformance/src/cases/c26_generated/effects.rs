@@ -1,4 +1,5 @@
-//! Counts the effects of one handler, and tracks which of them may be repeated after a worker is killed or stopped. `mod.rs` defines the terms.
+//! Counts the effects of one handler, and tracks which of them may be repeated after a worker is
+//! killed or stopped. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +24,8 @@ struct Unstored {
 pub(super) struct Effects {
     all: Vec<String>,
     unstored: BTreeMap<String, Unstored>,
-    /// The steps that have run again because their worker ended before it had to store their error or their drop.
+    /// The steps that have run again because their worker ended before it had to store their error
+    /// or their drop.
     repeated_after_loss: BTreeSet<String>,
     /// The worker that has last run each child.
     children: BTreeMap<String, usize>,
@@ -38,7 +40,8 @@ impl Effects {
         self.clock
     }
 
-    /// Notes the effect of a step that the handler reached at `asked_at`. Returns false if the effect is a repetition that the end of a worker does not explain.
+    /// Notes the effect of a step that the handler reached at `asked_at`. Returns false if the
+    /// effect is a repetition that the end of a worker does not explain.
     pub(super) fn note(&mut self, path: &str, worker: usize, asked_at: u64) -> bool {
         let step = Unstored {
             worker,
@@ -47,7 +50,8 @@ impl Effects {
         };
         let before = self.unstored.insert(path.into(), step);
 
-        // This effect may follow from the earlier errors of its run, so those have to be stored by now.
+        // This effect may follow from the earlier errors of its run, so those have to be stored by
+        // now.
         self.unstored.retain(|_, step| {
             step.worker != worker || step.left_at.is_none_or(|time| time > asked_at)
         });
@@ -63,7 +67,8 @@ impl Effects {
         is_first
     }
 
-    /// Returns whether a step of this branch has run again because its error or its drop was lost with a worker.
+    /// Returns whether a step of this branch has run again because its error or its drop was lost
+    /// with a worker.
     pub(super) fn has_lost_end_in(&self, branch: &str) -> bool {
         let mut paths = self.repeated_after_loss.iter();
         paths.any(|path| path.starts_with(branch))
@@ -95,7 +100,8 @@ impl Effects {
         }
     }
 
-    /// Notes that a worker is killed or told to stop. Steps that were dropped at least `STORED_WITHIN` ago must not run again.
+    /// Notes that a worker is killed or told to stop. Steps that were dropped at least
+    /// `STORED_WITHIN` ago must not run again.
     pub(super) fn note_end_of_worker(&mut self, worker: usize) {
         self.unstored.retain(|_, step| {
             step.worker != worker || (step.dropped_at).is_none_or(|at| at.elapsed() < STORED_WITHIN)

@@ -38,7 +38,8 @@ pub(super) enum Leaf {
     Asked,
     /// A wait for a signal that loses against a short wait for the same key, and then begins again.
     Reminded,
-    /// A long wait for a signal that loses against a nap. A step follows, and then a short wait for the same key.
+    /// A long wait for a signal that loses against a nap. A step follows, and then a short wait for
+    /// the same key.
     Shortened,
     /// A long sleep that loses against a nap, and then a short sleep with the same name.
     Moved,
@@ -70,7 +71,8 @@ pub(super) trait Runtime: Sync {
 
     fn scope<'a>(&'a self, path: String, inner: BoxFuture<'a, Outcome>) -> BoxFuture<'a, Outcome>;
 
-    /// Called when a branch has ended, and the other branches of its node are dropped or, in a stream, not polled for a while.
+    /// Called when a branch has ended, and the other branches of its node are dropped or, in a
+    /// stream, not polled for a while.
     fn goes_first(&self, _node: &str, _branch: usize, _is_stream: bool) {}
 
     /// Called when a branch of a `join_all` or a member of a stream has ended.
@@ -117,8 +119,8 @@ impl Node {
                 let body = Box::new(Self::any(rng, depth / 2, may_be_slow));
                 Self::Stream {
                     width: rng.usize(1..=3),
-                    // Nothing polls the members while the body takes its time. A slow step among them has its own test, and a timer
-                    // would race with the start of its step.
+                    // Nothing polls the members while the body takes its time. A slow step among
+                    // them has its own test, and a timer would race with the start of its step.
                     members: Self::some(rng, depth - 1, may_be_slow && !body.has(Leaf::takes_long)),
                     body,
                 }
@@ -142,7 +144,9 @@ impl Node {
         }
     }
 
-    /// Runs this node as branch `at` of `node`, and reports its end. A branch that waits for a tokio timer is not reported, since the history does not always keep the order of such timers.
+    /// Runs this node as branch `at` of `node`, and reports its end. A branch that waits for a
+    /// tokio timer is not reported, since the history does not always keep the order of such
+    /// timers.
     async fn run_branch(&self, on: &dyn Runtime, node: &str, at: usize) -> Outcome {
         let outcome = self.run(on, format!("{node}{at}/")).await;
         if !self.has(|leaf| matches!(leaf, Leaf::Plain | Leaf::GivenUp)) {

@@ -1,12 +1,13 @@
 //! A handler that keeps to the rule for steps does what it would do if it had never been stopped.
 //!
-//! Each generated handler runs on a reference and on goqueue, and gets the same events in the same order. On a virtual clock,
-//! its workers are also killed or stopped while they handle the events.
+//! Each generated handler runs on a reference and on goqueue, and gets the same events in the same
+//! order. On a virtual clock, its workers are also killed or stopped while they handle the events.
 //!
 //! - An *event* ends a wait or a slow step of the handler, for example with a signal or a deadline.
 //! - An *effect* is one execution of the code of a step or a child job.
 //! - A *fact* is a string that records progress, such as `began PATH`.
-//! - A *script* is a handler with its events, and with the facts, effects and outcome of the reference.
+//! - A *script* is a handler with its events, and with the facts, effects and outcome of the
+//!   reference.
 
 mod effects;
 mod handler;
@@ -46,7 +47,8 @@ pub(crate) async fn generated_handlers_agree_with_one_that_is_never_stopped(h: &
     compare(h, false).await;
 }
 
-/// Plays the scripts that are meant for a real clock on a virtual clock, where the stalls of a busy machine are reproducible.
+/// Plays the scripts that are meant for a real clock on a virtual clock, where the stalls of a busy
+/// machine are reproducible.
 pub(crate) async fn generated_handlers_agree_although_calls_stall(h: &dyn Harness) {
     if h.timing().is_virtual {
         compare(h, true).await;
@@ -103,7 +105,8 @@ async fn play(p: &Parts<'_>, stages: &Stages, first_seed: u64) -> Vec<End> {
         faults.iter().min_by_key(|text| text.len()).map_or("", |text| text));
     let ends = Vec::from_iter(ends.into_iter().flatten());
 
-    // The queue only becomes empty if no handler has stopped, since the children of a dead letter keep running.
+    // The queue only becomes empty if no handler has stopped, since the children of a dead letter
+    // keep running.
     if let Ok(inspect) = p.queue.inspect()
         && p.b.can().inspect == InspectCapability::Full
         && !ends.contains(&End::Stopped)
@@ -125,7 +128,8 @@ async fn play(p: &Parts<'_>, stages: &Stages, first_seed: u64) -> Vec<End> {
     ends
 }
 
-/// Runs a worker. On a virtual clock, the worker is killed or stopped at a random call after two of three events, and a new worker takes over.
+/// Runs a worker. On a virtual clock, the worker is killed or stopped at a random call after two of
+/// three events, and a new worker takes over.
 async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64, has_stalls: bool) -> Infallible {
     let (mut worker, mut faults) = start_worker(p, stages, 0);
     if !p.b.timing.is_virtual {

@@ -1,4 +1,5 @@
-//! Runs a generated handler as a job, and gives it the events of its script. `mod.rs` defines the terms.
+//! Runs a generated handler as a job, and gives it the events of its script. `mod.rs` defines the
+//! terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,9 +29,11 @@ use super::{
 };
 use crate::tools::QUEUE;
 
-/// The time between two events on a virtual clock. A job can lose its worker and repeat its timers in between.
+/// The time between two events on a virtual clock. A job can lose its worker and repeat its timers
+/// in between.
 pub(super) const GAP: Duration = Duration::from_secs(120);
-/// The minimum time between two events on a real clock. The time at which a child ends is accurate to half of this interval.
+/// The minimum time between two events on a real clock. The time at which a child ends is accurate
+/// to half of this interval.
 const APART: Duration = Duration::from_millis(100);
 pub(super) const SHORT: Duration = Duration::from_millis(30);
 pub(super) const NEVER: Duration = Duration::from_secs(24 * 3600);
@@ -73,7 +76,8 @@ pub(super) struct Stage {
     pub(super) script: Script,
     /// When the script begins, if the clock is virtual.
     start: Option<Instant>,
-    /// Whether workers snooze the job instead of running it, so that several events arrive between two runs. Such a period is an *absence*.
+    /// Whether workers snooze the job instead of running it, so that several events arrive between
+    /// two runs. Such a period is an *absence*.
     is_away: AtomicBool,
     facts: watch::Sender<BTreeSet<String>>,
     pub(super) effects: Mutex<Effects>,
@@ -249,7 +253,8 @@ impl Stage {
             seen.map_err(|_| format!("never `{fact}`, after {:?}", *self.facts.borrow()))
         };
 
-        // A step that fails beside a wait is not retried before the end of the script, and must not delay the script.
+        // A step that fails beside a wait is not retried before the end of the script, and must not
+        // delay the script.
         let job = queue.enqueue(Generated::Parent(self.seed)).max_attempts(2);
         let job = job.retry(RetryPolicy::constant(NEVER));
         job.await.expect("the job is stored");

@@ -1,4 +1,5 @@
-//! Runs a handler that is never stopped, and records its events and their consequences as a script. `mod.rs` defines the terms.
+//! Runs a handler that is never stopped, and records its events and their consequences as a script.
+//! `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +18,8 @@ use parking_lot::Mutex;
 use super::handler::{Leaf, Node, Outcome, Runtime};
 
 pub(super) const TIMED_OUT: &str = "timeout";
-/// Each run waits again for the timer of every step that was given up. With more such steps, a run would not be done before the next event.
+/// Each run waits again for the timer of every step that was given up. With more such steps, a run
+/// would not be done before the next event.
 const MOST_GIVEN_UP: usize = 15;
 
 #[derive(Clone, Debug)]
@@ -61,9 +63,11 @@ struct State {
     effects: Vec<String>,
     ends: Ends,
     given_up: usize,
-    /// The leaves that have done something in this epoch, which lasts from one event to the next. They may take any time.
+    /// The leaves that have done something in this epoch, which lasts from one event to the next.
+    /// They may take any time.
     active: Vec<(String, Leaf)>,
-    /// Whether a step around other leaves has ended in this epoch. Storing it may take any time as well.
+    /// Whether a step around other leaves has ended in this epoch. Storing it may take any time as
+    /// well.
     has_stored: bool,
     /// Whether the timing of the leaves could change what the handler does.
     has_race: bool,
@@ -133,7 +137,9 @@ impl Runtime for Reference {
         let own = format!("{node}{branch}/");
         let is_rival = |path: &String| path.starts_with(node) && !path.starts_with(&own);
 
-        // Among branches that can end at the same poll, `select!` may choose any. A stream yields them in the order of their first wake-ups. goqueue only keeps that order if the branches also end in it.
+        // Among branches that can end at the same poll, `select!` may choose any. A stream yields
+        // them in the order of their first wake-ups. goqueue only keeps that order if the branches
+        // also end in it.
         let is_open = |event: usize| !is_stream || event < state.latest;
         let has_rival = state
             .results
@@ -147,7 +153,8 @@ impl Runtime for Reference {
         let events = state.events;
         state.ends.insert((node.into(), branch), events);
 
-        // A step around the last leaf has yet to be stored when that leaf ends, and the next event must not race with that write.
+        // A step around the last leaf has yet to be stored when that leaf ends, and the next event
+        // must not race with that write.
         state.facts.insert(format!("branch {node}{branch}"));
     }
 
@@ -241,8 +248,8 @@ impl Wake for Flag {
 }
 
 impl Script {
-    /// Returns `None` if the handler of this seed does not end, gives up too many steps, or has a race that no event decides.
-    /// Only with a virtual clock do deadlines pass at given times.
+    /// Returns `None` if the handler of this seed does not end, gives up too many steps, or has a
+    /// race that no event decides. Only with a virtual clock do deadlines pass at given times.
     pub(super) fn of(seed: u64, has_clock: bool) -> Option<Self> {
         let mut rng = Rng::with_seed(seed);
         let reference = Reference::default();

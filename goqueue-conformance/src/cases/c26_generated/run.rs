@@ -16,7 +16,8 @@ use super::{
     reference::TIMED_OUT,
 };
 
-/// The timeout of a step that is given up, on a virtual and on a real clock. The first is longer than a waiting job stays on its worker before it is suspended.
+/// The timeout of a step that is given up, on a virtual and on a real clock. The first is longer
+/// than a waiting job stays on its worker before it is suspended.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_millis(200));
 
 pub(super) struct Run<'a> {
@@ -30,7 +31,8 @@ pub(super) struct Run<'a> {
 /// Compares the order in which branches end with that of the reference.
 #[derive(Default)]
 pub(super) struct Order {
-    /// For each node, the highest event number at which the reference ended any of the branches that have ended in this run.
+    /// For each node, the highest event number at which the reference ended any of the branches
+    /// that have ended in this run.
     latest: BTreeMap<String, usize>,
     /// A branch that has ended after another branch that needed a later event.
     pub(super) overtaken: Option<String>,
@@ -58,7 +60,8 @@ impl Run<'_> {
                 Leaf::SlowStep { .. } => {
                     let began = Instant::now();
                     self.stage.until(&format!("released {path}")).await;
-                    // A step that is repeated after its event must not overtake what the reference has done before that event.
+                    // A step that is repeated after its event must not overtake what the reference
+                    // has done before that event.
                     if self.stage.has_clock() && began.elapsed() < GAP / 4 {
                         sleep_until(began + GAP / 4).await;
                     }
@@ -82,7 +85,8 @@ impl Run<'_> {
         result
     }
 
-    /// Runs a step until it times out. On a real clock, the timer starts with the code of the step, so that it cannot expire before that code runs on a busy machine.
+    /// Runs a step until it times out. On a real clock, the timer starts with the code of the step,
+    /// so that it cannot expire before that code runs on a busy machine.
     async fn give_up(&self, path: &str) -> Result<String, JobError> {
         let limit = async {
             self.stage.until(&format!("began {path}")).await;
@@ -212,7 +216,8 @@ impl Runtime for Run<'_> {
         let latest = order.latest.entry(node.into()).or_default();
         *latest = events.max(*latest);
 
-        // An error after which nothing was stored has no place in the order. Its step runs again, and may end after later results.
+        // An error after which nothing was stored has no place in the order. Its step runs again,
+        // and may end after later results.
         let path = format!("{node}{branch}/");
         if events < *latest && !self.stage.effects.lock().has_lost_end_in(&path) {
             order.overtaken = Some(format!("branch {node}{branch} was overtaken"));

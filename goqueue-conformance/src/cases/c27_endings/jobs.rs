@@ -19,7 +19,8 @@ pub(super) const OTHER: &str = OTHER_QUEUES[0];
 /// Every payload, step, output and error has this text.
 pub(super) const SECRET: &str = "s3cret";
 
-/// The job that is ended. It has a step, and waits for a child and for the signal to die. Its key is unique in a case.
+/// The job that is ended. It has a step, and waits for a child and for the signal to die. Its key
+/// is unique in a case.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Subject<const IS_NAMED: bool>(pub(super) String);
 
@@ -62,7 +63,8 @@ pub(super) enum Relative {
         is_named: bool,
         has_key: bool,
     },
-    /// Waits for a signal that never comes. Unlike a sleeping job, such a job is delivered to a worker again on every backend.
+    /// Waits for a signal that never comes. Unlike a sleeping job, such a job is delivered to a
+    /// worker again on every backend.
     Child(String),
     /// Outputs its text.
     Echo(String),
@@ -142,7 +144,8 @@ pub(super) fn worker(p: &Parts<'_>, name: &str, slots: usize) -> TestWorker {
     })
 }
 
-/// Waits until the subject with this key is suspended. Returns the ids of the subject and its child.
+/// Waits until the subject with this key is suspended. Returns the ids of the subject and its
+/// child.
 pub(super) async fn until_waiting(p: &Parts<'_>, worker: &TestWorker, key: &str) -> (JobId, JobId) {
     let mut found = None;
     p.b.until("the job waits for its child", async || {

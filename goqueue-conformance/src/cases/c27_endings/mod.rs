@@ -1,7 +1,7 @@
 //! However a waiting job is ended, every feature learns of it.
 //!
-//! The table has a row for each cause. Each row is run on a member of a batch and on a child, in a queue that is idle, has a
-//! backlog or is paused.
+//! The table has a row for each cause. Each row is run on a member of a batch and on a child, in a
+//! queue that is idle, has a backlog or is paused.
 
 mod erasing;
 mod jobs;
@@ -38,7 +38,8 @@ enum Tie {
     Child,
 }
 
-/// The requirements of a cause, and the cause of the next row. A cause that ends all jobs of a name or a queue comes after the others.
+/// The requirements of a cause, and the cause of the next row. A cause that ends all jobs of a name
+/// or a queue comes after the others.
 struct Row {
     ties: &'static [Tie],
     needs_lookups: bool,
@@ -337,7 +338,8 @@ pub(crate) async fn every_cause_reaches_every_listener_in_a_paused_queue(h: &dyn
 pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call(
     h: &dyn Harness,
 ) {
-    /// The time in which workers take over from a lost caller. The second value is for a deleted dead letter, whose remaining records are only found by a periodic review.
+    /// The time in which workers take over from a lost caller. The second value is for a deleted
+    /// dead letter, whose remaining records are only found by a periodic review.
     const TAKE_OVER: [Duration; 2] = [Duration::from_secs(40), Duration::from_secs(700)];
 
     let Some(p) = parts(h).await else { return };

@@ -190,7 +190,8 @@ pub(crate) async fn only_a_job_whose_last_run_has_failed_is_retrying(h: &dyn Har
     s.end().await;
 }
 
-/// Enqueues jobs that would run or die if they were removed in the wrong order, and returns their number without the children.
+/// Enqueues jobs that would run or die if they were removed in the wrong order, and returns their
+/// number without the children.
 async fn fragile_jobs(s: &Scene<'_>, blocked: usize, children: &str) -> u64 {
     let in_group = |job: goqueue_core::queue::Enqueue| job.group("acme").group_concurrency(1);
     s.job_in(
@@ -237,7 +238,8 @@ async fn fragile_jobs(s: &Scene<'_>, blocked: usize, children: &str) -> u64 {
         .await;
     }
 
-    // Besides the jobs that the ordering key blocks: the first job of the key, 21 jobs of the group and 21 parents.
+    // Besides the jobs that the ordering key blocks: the first job of the key, 21 jobs of the group
+    // and 21 parents.
     blocked as u64 + 43
 }
 
@@ -254,8 +256,8 @@ pub(crate) async fn a_cancellation_starts_and_fails_no_job(h: &dyn Harness) {
         .await;
         s.has_not_run("blocked").await;
 
-        // A worker occasionally reserves a waiting job of the group for a moment, and that job then counts as stopping. A later part of the change may
-        // count a stopping job again.
+        // A worker occasionally reserves a waiting job of the group for a moment, and that job then
+        // counts as stopping. A later part of the change may count a stopping job again.
         let counted = changed.done + changed.stopping;
         let is_complete = counted == jobs || (counted > jobs && most < usize::MAX);
         promise!(is_complete && changed.done < jobs, "all {jobs} jobs are cancelled, one of them while it runs"; "{changed:?}");

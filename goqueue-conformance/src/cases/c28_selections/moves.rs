@@ -15,7 +15,8 @@ use crate::{
     tools::{FAR, Probe, QUEUE},
 };
 
-/// Returns a scene in which jobs can move. Checks the refusal of a driver that can list them, but not move them.
+/// Returns a scene in which jobs can move. Checks the refusal of a driver that can list them, but
+/// not move them.
 async fn scene(h: &dyn Harness) -> Option<Scene<'_>> {
     let s = Scene::new(h).await?;
     match s.own().move_to_queue(IDLE).await {
@@ -166,7 +167,8 @@ pub(crate) async fn a_moved_job_keeps_its_batch_and_its_waits(h: &dyn Harness) {
     s.b.until("the child waits", async || ok(child.count().await) == 1)
         .await;
 
-    // This cancellation in the target queue is newer than the jobs, but must not apply to them after the move.
+    // This cancellation in the target queue is newer than the jobs, but must not apply to them
+    // after the move.
     ok(s.queue
         .cancel_named(IDLE, <Probe as goqueue_core::Job>::NAME)
         .await);

@@ -101,7 +101,8 @@ pub(super) struct Scene<'h> {
 }
 
 impl<'h> Scene<'h> {
-    /// Starts a worker with free slots, and a producer that keeps it claiming. Checks the refusals if the backend cannot list jobs.
+    /// Starts a worker with free slots, and a producer that keeps it claiming. Checks the refusals
+    /// if the backend cannot list jobs.
     pub(super) async fn new(h: &'h dyn Harness) -> Option<Self> {
         let b = Bench::new(h).await;
         let queue = b.queue();
@@ -123,7 +124,8 @@ impl<'h> Scene<'h> {
             return None;
         }
 
-        // Running jobs are listed by the end of their lease, so an extension would move a job to a later page.
+        // Running jobs are listed by the end of their lease, so an extension would move a job to a
+        // later page.
         let worker = b.worker(|w| with_waits(w).queue(QUEUE, 1).concurrency(8).lease(LEASE));
         let producer = queue.clone();
         let traffic = tokio::spawn(async move {
@@ -193,7 +195,8 @@ impl<'h> Scene<'h> {
         }
     }
 
-    /// Checks that no job with this tag has run, although the worker has run a job that was enqueued afterwards.
+    /// Checks that no job with this tag has run, although the worker has run a job that was
+    /// enqueued afterwards.
     pub(super) async fn has_not_run(&self, tag: &str) {
         let last = format!("after {tag} {}", JobId::new());
         self.b.enqueue(Probe::succeeding(&*last)).await;
@@ -219,7 +222,8 @@ fn with_waits(worker: WorkerBuilder) -> WorkerBuilder {
     worker.handle(wait)
 }
 
-/// Applies a change in parts, as a series of requests would. A part changes its jobs once it has chosen `most` of them, and the next part continues from its position.
+/// Applies a change in parts, as a series of requests would. A part changes its jobs once it has
+/// chosen `most` of them, and the next part continues from its position.
 pub(super) async fn in_parts(change: impl Fn() -> Change, most: usize) -> Changed {
     let mut all = Changed::default();
     let mut position = change().position();

@@ -32,8 +32,8 @@ async fn list(b: &Bench<'_>, topic: &TopicName) -> Duration {
     asked.elapsed()
 }
 
-/// Compares listings in pairs. If they cost the same, a stall is as likely to hit one as the other, so
-/// at least half of the pairs are alike on any machine. A tenth is required.
+/// Compares listings in pairs. If they cost the same, a stall is as likely to hit one as the other,
+/// so at least half of the pairs are alike on any machine. A tenth is required.
 pub(crate) async fn discovery_does_not_read_messages(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let few = fill(&b, "few", 1).await;

@@ -113,7 +113,8 @@ pub(crate) async fn a_message_that_is_never_settled_becomes_a_dead_letter(h: &dy
     }
 
     if !b.is_virtual() {
-        // The subscription only fetches again when the program asks for a message, or after the long visibility timeout.
+        // The subscription only fetches again when the program asks for a message, or after the
+        // long visibility timeout.
         b.nothing(&mut subscription, b.short(), "no attempt is left")
             .await;
     }

@@ -34,7 +34,8 @@ pub(crate) async fn a_reset_or_a_purge_empties_the_buffers(h: &dyn LogHarness) {
         config.visibility_timeout = DAY;
         let mut subscription = b.subscribe(config).await;
 
-        // While a delivery is in progress, the subscription returns the next message without first confirming it with the backend.
+        // While a delivery is in progress, the subscription returns the next message without first
+        // confirming it with the backend.
         let mut in_progress = b.take(&mut subscription, 3).await;
         for delivery in in_progress.extract_if(.., |delivery| id(delivery) != "in progress") {
             ack(delivery).await;

@@ -1,4 +1,5 @@
-//! Variables for limits, queues and keys, whose names may have capitals, `-` and `.`, which variables cannot have.
+//! Variables for limits, queues and keys, whose names may have capitals, `-` and `.`, which
+//! variables cannot have.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,8 @@ use serde_json::{Map, Value, json};
 use super::{ConfigError, bare, key_of};
 use crate::job::QueueName;
 
-/// The keys of these tables in `[worker]`, each with the default for a queue that is listed without a number.
+/// The keys of these tables in `[worker]`, each with the default for a queue that is listed without
+/// a number.
 const TABLES: [(&str, Option<&str>); 2] = [("queues", Some("1")), ("queue_concurrency", None)];
 
 /// A variable with a list of queues.

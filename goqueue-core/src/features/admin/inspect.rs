@@ -1,4 +1,5 @@
-//! The administrative calls of a queue: those of its driver, and what they change in the state store.
+//! The administrative calls of a queue: those of its driver, and what they change in the state
+//! store.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,13 +23,14 @@ use crate::{
 };
 
 impl Queue {
-    /// Returns the administrative calls. Unlike those of the driver itself, they lift the cancellations of dead letters
-    /// that they requeue. The dead letters of a cancelled batch stay, and so do those whose deadline has passed. Selecting
-    /// only such ones returns [`Error::CancelledBatch`] or [`Error::Expired`].
+    /// Returns the administrative calls. Unlike those of the driver itself, they lift the
+    /// cancellations of dead letters that they requeue. The dead letters of a cancelled batch stay,
+    /// and so do those whose deadline has passed. Selecting only such ones returns
+    /// [`Error::CancelledBatch`] or [`Error::Expired`].
     ///
-    /// `purge` reads the jobs before it deletes them, so that their batches count them, and fails if the state store
-    /// does. The exception is a queue of more than 10,000 jobs while no batch or workflow is kept: `purge` then warns,
-    /// and deletes the rest without storing outcomes.
+    /// `purge` reads the jobs before it deletes them, so that their batches count them, and fails
+    /// if the state store does. The exception is a queue of more than 10,000 jobs while no batch or
+    /// workflow is kept: `purge` then warns, and deletes the rest without storing outcomes.
     ///
     /// # Errors
     /// [`Error::Unsupported`] if the backend has none.
@@ -75,7 +77,8 @@ impl Inspect for Inner {
             can_look_up: handle.can_look_up(),
         };
 
-        // A backend without lookups lists only as many letters as fit into memory, so a large number takes several rounds.
+        // A backend without lookups lists only as many letters as fit into memory, so a large
+        // number takes several rounds.
         let expected = match which {
             Selection::All if !letters.can_look_up => inspect.stats(queue).await?.dead,
             _ => 0,
@@ -154,7 +157,8 @@ impl Inspect for Inner {
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
         let inspect = self.of_driver()?;
         if let Some(store) = self.to_queue().optional_store() {
-            // Otherwise the run would mistake its early start for a wake-up by a signal or a child, and go on waiting for its retry.
+            // Otherwise the run would mistake its early start for a wake-up by a signal or a child,
+            // and go on waiting for its retry.
             let make_due = |history: &mut history::History| {
                 history.not_before = None;
                 history.step_retry = None;

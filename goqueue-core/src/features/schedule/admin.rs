@@ -23,15 +23,18 @@ pub struct ScheduleInfo {
     pub schedule: Schedule,
     /// Whether it is paused.
     pub is_paused: bool,
-    /// When it is due next, including its jitter, in milliseconds since the Unix epoch. `None` if it is paused.
+    /// When it is due next, including its jitter, in milliseconds since the Unix epoch. `None` if
+    /// it is paused.
     pub next: Option<u64>,
     /// The queue and the id of its last job.
     pub last_job: Option<(QueueName, JobId)>,
     /// The time of its last job, in milliseconds since the Unix epoch.
     pub last_run: Option<u64>,
-    /// How many times were left out, because no worker was running, the last job had not ended, or its unique key was taken.
+    /// How many times were left out, because no worker was running, the last job had not ended, or
+    /// its unique key was taken.
     pub skipped: u64,
-    /// Its job if it was [set at run time](Queue::set_schedule). `None` if a worker has declared it.
+    /// Its job if it was [set at run time](Queue::set_schedule). `None` if a worker has declared
+    /// it.
     pub job: Option<ScheduledJob>,
 }
 
@@ -132,7 +135,8 @@ impl Change {
 }
 
 impl Queue {
-    /// Runs the job of a schedule now, in addition to its times. A worker enqueues it within ten seconds; for a declared schedule, that has to be a worker which declares it.
+    /// Runs the job of a schedule now, in addition to its times. A worker enqueues it within ten
+    /// seconds; for a declared schedule, that has to be a worker which declares it.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no such schedule. The same applies to the other changes.
@@ -156,8 +160,8 @@ impl Queue {
         self.change_schedule(name, Change::Resume).await
     }
 
-    /// Deletes a schedule. Jobs that it has enqueued stay, and one that is due at this moment may still be
-    /// enqueued. Workers that declare it store it again within a minute.
+    /// Deletes a schedule. Jobs that it has enqueued stay, and one that is due at this moment may
+    /// still be enqueued. Workers that declare it store it again within a minute.
     ///
     /// # Errors
     /// As for [`run_schedule`](Queue::run_schedule).
@@ -205,7 +209,8 @@ impl Queue {
                     .update_all(&mut vec![()], |()| schedule_key(name), write)
                     .await?;
 
-                // A deletion goes on, so that a schedule that was set at run time with the same name does not take the place of this schedule.
+                // A deletion goes on, so that a schedule that was set at run time with the same
+                // name does not take the place of this schedule.
                 if change != Change::Delete {
                     return Ok(());
                 }

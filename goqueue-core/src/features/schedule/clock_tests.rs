@@ -39,7 +39,8 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).unwrap()
 }
 
-/// Returns the changes of 2026 with a zone for each. Zones that change at the same time between the same offsets count once.
+/// Returns the changes of 2026 with a zone for each. Zones that change at the same time between the
+/// same offsets count once.
 fn changes() -> BTreeMap<(i64, Offset, Offset), TimeZone> {
     let start: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
     let mut changes = BTreeMap::new();

@@ -1,8 +1,9 @@
 //! Keeps each stored schedule equal to one that a living worker declares.
 //!
-//! A worker that starts stores its own rule. A running worker that finds a different rule stores a *dispute*, which any
-//! worker with the stored rule deletes. If a dispute stays, there is no such worker, and the rule is replaced. So
-//! workers write nothing while they agree, and do not replace each other's rules in turns during a deploy.
+//! A worker that starts stores its own rule. A running worker that finds a different rule stores a
+//! *dispute*, which any worker with the stored rule deletes. If a dispute stays, there is no such
+//! worker, and the rule is replaced. So workers write nothing while they agree, and do not replace
+//! each other's rules in turns during a deploy.
 
 use std::time::Duration;
 
@@ -58,14 +59,16 @@ impl Declarations {
         }
     }
 
-    /// Returns the schedules that this worker can fire. Asking for others would keep them from workers that can.
+    /// Returns the schedules that this worker can fire. Asking for others would keep them from
+    /// workers that can.
     pub(crate) fn readable<'a>(&self, schedules: &'a [Declared]) -> Vec<&'a Declared> {
         let all = schedules.iter().zip(&self.each);
         all.filter_map(|(one, known)| (!known.is_unreadable).then_some(one))
             .collect()
     }
 
-    /// Returns the time until the next comparison, or `None` if there has been a comparison since `since` and no dispute is open.
+    /// Returns the time until the next comparison, or `None` if there has been a comparison since
+    /// `since` and no dispute is open.
     pub(crate) fn until_next(&self, since: Instant) -> Option<Duration> {
         let at = self.compared?;
         (at < since || self.each.iter().any(|known| known.dispute.is_some()))
@@ -183,7 +186,8 @@ impl Declaration {
         self.dispute = write
             .record()
             .map(|record| (record.version, Instant::now()));
-        // The dispute is written as a timer, which changes the alarm, so that dormant workers answer as well.
+        // The dispute is written as a timer, which changes the alarm, so that dormant workers
+        // answer as well.
         write.expires_in(KEEP_DISPUTE).wakes_in(KEEP_DISPUTE)
     }
 }

@@ -75,7 +75,8 @@ pub(super) fn warning(expression: &str) -> Option<String> {
     })
 }
 
-/// Looks up a zone. The system's rules may be newer than the bundled ones, but some systems leave out older names.
+/// Looks up a zone. The system's rules may be newer than the bundled ones, but some systems leave
+/// out older names.
 pub(super) fn zone(system: &TimeZoneDatabase, name: &str) -> Option<TimeZone> {
     let name = name.trim();
     system

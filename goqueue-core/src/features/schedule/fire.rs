@@ -1,9 +1,10 @@
 //! Enqueues the jobs of due schedules.
 //!
-//! A worker first enqueues the job and then stores that this is done. If it is lost in between, the next worker finds the
-//! job by its id, which follows from the schedule and the time.
+//! A worker first enqueues the job and then stores that this is done. If it is lost in between, the
+//! next worker finds the job by its id, which follows from the schedule and the time.
 //!
-//! A *slot* is one of the times of a schedule. A worker has the *hold* of a schedule while it alone may fire it (`hold.rs`).
+//! A *slot* is one of the times of a schedule. A worker has the *hold* of a schedule while it alone
+//! may fire it (`hold.rs`).
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -28,11 +29,14 @@ use crate::{
     worker::panic_message,
 };
 
-/// The maximum number of calls at a time that schedules cannot share: lookups of jobs, and pushes of jobs with keys.
+/// The maximum number of calls at a time that schedules cannot share: lookups of jobs, and pushes
+/// of jobs with keys.
 pub(super) const SINGLE_CALLS: usize = 8;
-/// If a schedule is this many milliseconds late, another worker may have held it before. Less than [`HOLD`], since times are rounded.
+/// If a schedule is this many milliseconds late, another worker may have held it before. Less than
+/// [`HOLD`], since times are rounded.
 const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
-/// The time after which a job no longer counts as running if the backend cannot tell, in milliseconds.
+/// The time after which a job no longer counts as running if the backend cannot tell, in
+/// milliseconds.
 const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
 const MISSED: &str = "schedule missed times, because no worker was running";
 
@@ -160,14 +164,17 @@ impl<'a> Firing<'a> {
             tries.push(try_to_fire(name, fire));
         }
 
-        // Fire only as many schedules at once as fit into one push. Otherwise holds would expire while jobs wait for their push.
+        // Fire only as many schedules at once as fit into one push. Otherwise holds would expire
+        // while jobs wait for their push.
         let at_once = self.queue.capabilities().batch.jobs.max(SINGLE_CALLS);
         concurrent::unordered(at_once, tries).await;
     }
 
-    /// Enqueues the jobs that are due, and notes them in `record`. Returns false if the hold is lost.
+    /// Enqueues the jobs that are due, and notes them in `record`. Returns false if the hold is
+    /// lost.
     ///
-    /// Looks for each job first if `is_repeated` says that a worker may have enqueued it. That can take long in a large queue.
+    /// Looks for each job first if `is_repeated` says that a worker may have enqueued it. That can
+    /// take long in a large queue.
     pub(super) async fn enqueue_due(
         &self,
         source: Source<'_>,
@@ -222,7 +229,8 @@ impl<'a> Firing<'a> {
         Ok(true)
     }
 
-    /// Enqueues the job for the time `slot`. Returns its id, or that of the job that has its unique key, or `None` if the hold is lost.
+    /// Enqueues the job for the time `slot`. Returns its id, or that of the job that has its unique
+    /// key, or `None` if the hold is lost.
     async fn enqueue(
         &self,
         schedule: &str,
@@ -269,7 +277,8 @@ struct DueRun {
     is_requested: bool,
 }
 
-/// Returns the runs that are due in their order, and removes them from `record`. Counts the times that were missed.
+/// Returns the runs that are due in their order, and removes them from `record`. Counts the times
+/// that were missed.
 fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u64) -> Vec<DueRun> {
     let outstanding = record.outstanding.take().map(Slot::at);
     let mut due = Due::default();
@@ -295,7 +304,8 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
     }));
 
     if let Some(at) = record.requested.take() {
-        // A run by hand may be requested just at a time of this schedule or of the former one, and then needs another id.
+        // A run by hand may be requested just at a time of this schedule or of the former one, and
+        // then needs another id.
         let is_id_taken = timetable.next(at.saturating_sub(1)) == Some(at)
             || outstanding == Some(Slot::at(at))
             || record.job.as_ref().is_some_and(|job| job.slot == at);
@@ -317,8 +327,9 @@ fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u6
 
 /// Returns for how long from `now` the job for the time `slot` keeps its unique key.
 ///
-/// Each job is enqueued a little late. So with a `unique_for` as long as the interval, the key would often still be taken at the
-/// next time. The hold therefore ends shortly before the first time that `unique_for` allows.
+/// Each job is enqueued a little late. So with a `unique_for` as long as the interval, the key
+/// would often still be taken at the next time. The hold therefore ends shortly before the first
+/// time that `unique_for` allows.
 fn key_hold(unique_for: Duration, slot: u64, timetable: &Timetable, now: u64) -> Duration {
     const MARGIN: u64 = 10_000;
 
@@ -352,8 +363,8 @@ async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<b
     }
 
     match status {
-        // The lookup can time out on backends that scan the whole queue. A second copy of the job only runs if it starts before the first one
-        // has ended.
+        // The lookup can time out on backends that scan the whole queue. A second copy of the job
+        // only runs if it starts before the first one has ended.
         Err(Error::Timeout { .. }) => Ok(false),
         status => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
     }
@@ -385,8 +396,8 @@ async fn is_live(firing: &Firing<'_>, job: &mut LastJob) -> Result<bool> {
     }
 }
 
-/// Returns whether the last job waits in a former form that workers cannot run, as after a rollback.
-/// The schedule would otherwise skip its times until that job dies.
+/// Returns whether the last job waits in a former form that workers cannot run, as after a
+/// rollback. The schedule would otherwise skip its times until that job dies.
 async fn is_outdated(firing: &Firing<'_>, last: &LastJob, form: Form<'_>) -> Result<bool> {
     let queue = firing.queue;
     if last.batch.is_some() || !queue.can_look_up() {

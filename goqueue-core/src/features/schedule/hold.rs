@@ -32,7 +32,8 @@ impl<'a> Writes<'a> {
         Self { store, combiner }
     }
 
-    /// Writes a record whose time to wake counts from `since`. Returns whether its condition was met.
+    /// Writes a record whose time to wake counts from `since`. Returns whether its condition was
+    /// met.
     pub(super) async fn write(&self, write: Write, since: Instant) -> Result<bool> {
         let serve = |requests: Vec<Request>| async move {
             let mut keys = BTreeSet::new();
@@ -49,7 +50,8 @@ impl<'a> Writes<'a> {
                 writes.extend(is_first.then_some(write));
             }
 
-            // All callers get the error, since their holds would end while they try one after the other.
+            // All callers get the error, since their holds would end while they try one after the
+            // other.
             Ok(match self.store.write(writes).await {
                 Ok(done) => {
                     let mut done = done.into_iter();
@@ -65,7 +67,8 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// A schedule or a timer that the store has returned as due, and returns to no other worker for a while.
+/// A schedule or a timer that the store has returned as due, and returns to no other worker for a
+/// while.
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub(crate) key: RecordKey,
@@ -84,8 +87,8 @@ impl Hold {
         Ok(self.since.elapsed() <= HOLD / 2 || self.renew(writes).await?)
     }
 
-    /// Extends the hold. A slower backend gets a longer extension. Returns false if the record has changed, as it does when
-    /// another worker renews it.
+    /// Extends the hold. A slower backend gets a longer extension. Returns false if the record has
+    /// changed, as it does when another worker renews it.
     pub(super) async fn renew(&mut self, writes: &Writes<'_>) -> Result<bool> {
         let used = self.since.elapsed();
         let write = Write::renew(self.key.clone(), &self.stored).listed();

@@ -17,12 +17,12 @@ const MAX_PAGE: usize = 1_000;
 
 impl Queue {
     /// Returns all schedules, sorted by name: those that a worker has declared, and those that were
-    /// [set at run time](Queue::set_schedule). Logs and leaves out those that this program cannot read. If there are many, use
-    /// [`schedules_page`](Queue::schedules_page).
+    /// [set at run time](Queue::set_schedule). Logs and leaves out those that this program cannot
+    /// read. If there are many, use [`schedules_page`](Queue::schedules_page).
     ///
     /// # Errors
-    /// [`Error::Unsupported`](crate::Error::Unsupported) if there is no store for them, or the error of the backend. The same
-    /// applies to the other methods for schedules.
+    /// [`Error::Unsupported`](crate::Error::Unsupported) if there is no store for them, or the
+    /// error of the backend. The same applies to the other methods for schedules.
     pub async fn schedules(&self) -> Result<Vec<ScheduleInfo>> {
         let mut all = Vec::new();
         let mut pages = Pages::of(MAX_PAGE);
@@ -35,8 +35,9 @@ impl Queue {
         Ok(all)
     }
 
-    /// Returns a page of the schedules whose name begins with `prefix`, sorted by name. A page has at most 1,000.
-    /// Without a prefix, the schedule of a job type with [aliases](crate::Job::ALIASES) may be in the place of an alias.
+    /// Returns a page of the schedules whose name begins with `prefix`, sorted by name. A page has
+    /// at most 1,000. Without a prefix, the schedule of a job type with
+    /// [aliases](crate::Job::ALIASES) may be in the place of an alias.
     ///
     /// ```
     /// # use goqueue_core::{Queue, Result, driver::PageRequest};
@@ -64,7 +65,8 @@ impl Queue {
         }
 
         let after = page.after.max(just_before(prefix));
-        // Read one extra record, to know whether there is a next page. A declared schedule hides one that was set with its name.
+        // Read one extra record, to know whether there is a next page. A declared schedule hides
+        // one that was set with its name.
         let first = |kind| first_of(store, kind, prefix, after.clone(), limit + 1);
         let mut found = BTreeMap::new();
         let by_key = |(key, record): (String, Record)| (key.clone(), (key, record));
@@ -113,7 +115,8 @@ impl Queue {
     /// Returns the schedule with this name, if there is one.
     ///
     /// # Errors
-    /// As for [`schedules`](Queue::schedules), and [`Error::Record`](crate::Error::Record) if this program cannot read it.
+    /// As for [`schedules`](Queue::schedules), and [`Error::Record`](crate::Error::Record) if this
+    /// program cannot read it.
     pub async fn schedule(&self, name: &str) -> Result<Option<ScheduleInfo>> {
         let store = self.store(capability::SCHEDULES)?;
         if check_job_name(name).is_err() {
@@ -131,14 +134,16 @@ impl Queue {
     }
 }
 
-/// Returns a cursor for the names from `prefix` on. Names are ASCII, and all their characters sort before `~`.
+/// Returns a cursor for the names from `prefix` on. Names are ASCII, and all their characters sort
+/// before `~`.
 fn just_before(prefix: &str) -> Option<String> {
     let (last, start) = prefix.as_bytes().split_last()?;
     let start = String::from_utf8_lossy(start);
     Some(format!("{start}{}~", char::from(last - 1)))
 }
 
-/// Returns at least the first `count` records of a kind after a cursor, as far as they have the prefix.
+/// Returns at least the first `count` records of a kind after a cursor, as far as they have the
+/// prefix.
 async fn first_of(
     store: Store<'_>,
     kind: RecordKind,

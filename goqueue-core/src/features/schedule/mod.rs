@@ -14,21 +14,22 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Running workers enqueue the jobs, so you need no separate scheduler. [`CatchUp`] decides what happens after downtime,
-//! and [`Overlap`] what happens if the previous job has not ended.
+//! Running workers enqueue the jobs, so you need no separate scheduler. [`CatchUp`] decides what
+//! happens after downtime, and [`Overlap`] what happens if the previous job has not ended.
 //!
 //! Guide: `docs/src/schedules.md`.
 //!
 //! # Failures
 //!
-//! There is no leader. The backend passes a due schedule to one worker, and if that worker is lost, to another one ten
-//! seconds later. In rare cases, the second worker enqueues the job again.
+//! There is no leader. The backend passes a due schedule to one worker, and if that worker is lost,
+//! to another one ten seconds later. In rare cases, the second worker enqueues the job again.
 //!
-//! A declared schedule that a worker cannot read is logged, and left to other workers. After you delete it, workers
-//! store their own again.
+//! A declared schedule that a worker cannot read is logged, and left to other workers. After you
+//! delete it, workers store their own again.
 
-// Up to 250 due schedules share their calls to the backend. A schedule needs calls of its own if its job has a key or a
-// delay, as with [`Overlap::Queue`], if its last job has not succeeded, or after downtime.
+// Up to 250 due schedules share their calls to the backend. A schedule needs calls of its own if
+// its job has a key or a delay, as with [`Overlap::Queue`], if its last job has not succeeded, or
+// after downtime.
 
 mod admin;
 #[cfg(test)]
@@ -80,9 +81,9 @@ pub const MAX_CATCH_UP: u32 = 1_000;
 /// let often = Schedule::every(Duration::from_secs(30)).overlap(Overlap::Allow);
 /// ```
 ///
-/// On the days when clocks change, a fixed time such as `30 2 * * *` runs once: at the first moment after a gap,
-/// and the first time if it exists twice. A pattern with `*` or a step in the hours, minutes or seconds follows the
-/// clock: it skips a gap, and runs in both hours of a repeated one.
+/// On the days when clocks change, a fixed time such as `30 2 * * *` runs once: at the first moment
+/// after a gap, and the first time if it exists twice. A pattern with `*` or a step in the hours,
+/// minutes or seconds follows the clock: it skips a gap, and runs in both hours of a repeated one.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[must_use]
 pub struct Schedule {
@@ -108,7 +109,8 @@ enum Rule {
 
 /// What to do about times that were missed because no worker was running.
 ///
-/// A time counts as missed if it is more than a minute ago, plus the jitter. The worker logs how many it has left out.
+/// A time counts as missed if it is more than a minute ago, plus the jitter. The worker logs how
+/// many it has left out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CatchUp {
@@ -117,9 +119,9 @@ pub enum CatchUp {
     Latest,
     /// Skip them.
     None,
-    /// Run the job for each of them, but at most for this many, the latest ones. Up to [`MAX_CATCH_UP`]. Needs
-    /// [`Overlap::Queue`] or [`Overlap::Allow`]: with [`Overlap::Skip`], times are left out while the last job has not
-    /// ended.
+    /// Run the job for each of them, but at most for this many, the latest ones. Up to
+    /// [`MAX_CATCH_UP`]. Needs [`Overlap::Queue`] or [`Overlap::Allow`]: with [`Overlap::Skip`],
+    /// times are left out while the last job has not ended.
     All(u32),
 }
 
@@ -127,8 +129,8 @@ pub enum CatchUp {
 ///
 /// A batch or workflow from `into_job` counts as running until it has ended.
 ///
-/// `Queue` does not work for a job with a group. If its type has the attribute `group`, the worker refuses to start.
-/// If a hook or `Job::options` sets the group, the schedule fails when it is due.
+/// `Queue` does not work for a job with a group. If its type has the attribute `group`, the worker
+/// refuses to start. If a hook or `Job::options` sets the group, the schedule fails when it is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
@@ -142,18 +144,19 @@ pub enum Overlap {
 }
 
 impl Schedule {
-    /// Creates a schedule from a cron expression: minute, hour, day of month, month, day of week, and optionally
-    /// seconds before and a year after them. It is checked when the worker is built or the schedule is set.
+    /// Creates a schedule from a cron expression: minute, hour, day of month, month, day of week,
+    /// and optionally seconds before and a year after them. It is checked when the worker is built
+    /// or the schedule is set.
     ///
-    /// Six fields begin with the seconds, unless the last one is a year, as in `0 3 * * * 2027`. Monday is `1`, and
-    /// Sunday is `0` or `7`. `0/15` means the same as `*/15`. The worker warns about uneven steps such as `*/45`, or
-    /// `*/90`, which runs hourly.
+    /// Six fields begin with the seconds, unless the last one is a year, as in `0 3 * * * 2027`.
+    /// Monday is `1`, and Sunday is `0` or `7`. `0/15` means the same as `*/15`. The worker warns
+    /// about uneven steps such as `*/45`, or `*/90`, which runs hourly.
     pub fn cron(expression: impl Into<String>) -> Self {
         Self::new(Rule::Cron(expression.into()))
     }
 
-    /// Creates a schedule with a fixed interval, at least a second. The times are multiples of it since the Unix
-    /// epoch, so they do not depend on when a worker was started.
+    /// Creates a schedule with a fixed interval, at least a second. The times are multiples of it
+    /// since the Unix epoch, so they do not depend on when a worker was started.
     pub fn every(interval: Duration) -> Self {
         Self::new(Rule::Every(whole_millis(interval)))
     }
@@ -168,8 +171,9 @@ impl Schedule {
         }
     }
 
-    /// Sets the time zone of a cron expression by its IANA name, such as `Europe/Berlin`. The default is UTC, never
-    /// the zone of the machine. Zones that the system lacks come from a bundled copy.
+    /// Sets the time zone of a cron expression by its IANA name, such as `Europe/Berlin`. The
+    /// default is UTC, never the zone of the machine. Zones that the system lacks come from a
+    /// bundled copy.
     pub fn timezone(mut self, name: impl Into<String>) -> Self {
         self.timezone = Some(name.into());
         self
@@ -187,10 +191,11 @@ impl Schedule {
         self
     }
 
-    /// Delays each time by up to this long, so that many schedules do not start at once. The delay only depends on
-    /// the name and the time.
+    /// Delays each time by up to this long, so that many schedules do not start at once. The delay
+    /// only depends on the name and the time.
     pub fn jitter(mut self, longest: Duration) -> Self {
-        // Round to milliseconds as the record does, so that the stored schedule equals the declared one.
+        // Round to milliseconds as the record does, so that the stored schedule equals the declared
+        // one.
         self.jitter = Duration::from_millis(whole_millis(longest));
         self
     }
@@ -238,8 +243,8 @@ impl Slot {
 
 type Make = dyn Fn(&Queue, Slot) -> Enqueue + Send + Sync;
 
-/// A schedule that a worker fires, and the job that it enqueues. `#[derive(Job)]` creates one for `cron`; use
-/// [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) otherwise.
+/// A schedule that a worker fires, and the job that it enqueues. `#[derive(Job)]` creates one for
+/// `cron`; use [`WorkerBuilder::schedule`](crate::WorkerBuilder::schedule) otherwise.
 #[derive(Clone)]
 pub struct Declared {
     /// The name under which its record is stored.
@@ -253,7 +258,8 @@ pub struct Declared {
     pub(crate) can_read: CanRead,
 }
 
-/// Returns whether a job with this name and payload is of the schedule's type, as this build has it.
+/// Returns whether a job with this name and payload is of the schedule's type, as this build has
+/// it.
 pub(crate) type CanRead = fn(&str, &str) -> bool;
 
 impl Declared {

@@ -16,8 +16,8 @@ use crate::{
 /// How long a worker that fires a schedule has for it, before another one may try.
 pub(crate) const HOLD: Duration = Duration::from_secs(10);
 
-/// How long the outcome of a job is kept after the next time of its schedule, to know whether it was enqueued and
-/// whether it has ended.
+/// How long the outcome of a job is kept after the next time of its schedule, to know whether it
+/// was enqueued and whether it has ended.
 const KEEP: Duration = Duration::from_secs(3600);
 const LONGEST_KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -53,8 +53,8 @@ pub(crate) struct Record {
     /// A time of the former schedule that is still to run.
     #[serde(default)]
     pub(crate) outstanding: Option<u64>,
-    /// Whether it was changed after its last run. A worker may have enqueued a job at that moment, whose write then
-    /// failed.
+    /// Whether it was changed after its last run. A worker may have enqueued a job at that moment,
+    /// whose write then failed.
     #[serde(default)]
     pub(crate) is_changed: bool,
     /// The job of a schedule that was set at run time.
@@ -118,8 +118,8 @@ impl Record {
         self
     }
 
-    /// Returns when the schedule is due, including the jitter. `None` if the schedule is paused or has no
-    /// more times.
+    /// Returns when the schedule is due, including the jitter. `None` if the schedule is paused or
+    /// has no more times.
     pub(crate) fn due(&self, name: &str, timetable: &Timetable) -> Option<u64> {
         if let Some(at) = self.requested.or(self.outstanding) {
             return Some(at);
@@ -129,7 +129,8 @@ impl Record {
         Some(next.saturating_add(self.schedule.delay_of(name, next)))
     }
 
-    /// Returns the write of this record in place of `stored`, which wakes a worker at the next time.
+    /// Returns the write of this record in place of `stored`, which wakes a worker at the next
+    /// time.
     pub(crate) fn write(
         &self,
         name: &str,
@@ -157,14 +158,15 @@ impl Schedule {
 }
 
 impl Slot {
-    /// Returns the id for a second job of a schedule at this time. It is the first id of a name that no schedule can have, since names
-    /// have no control characters. Workers of all releases have to compute the same id.
+    /// Returns the id for a second job of a schedule at this time. It is the first id of a name
+    /// that no schedule can have, since names have no control characters. Workers of all releases
+    /// have to compute the same id.
     pub(crate) fn second_job_id(self, name: &str) -> JobId {
         self.job_id(&format!("{name}\n"))
     }
 
-    /// Returns the id of the job for this time of a schedule. It is always the same, so that a worker that takes over
-    /// finds the job of the worker that was lost.
+    /// Returns the id of the job for this time of a schedule. It is always the same, so that a
+    /// worker that takes over finds the job of the worker that was lost.
     pub(crate) fn job_id(self, name: &str) -> JobId {
         let first = hash(words(name, self.0));
         let second = hash(words(name, self.0).chain([1]));

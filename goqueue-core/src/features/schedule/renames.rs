@@ -1,7 +1,8 @@
 //! Lets a renamed job type keep its schedule.
 //!
 //! The record stays under its first name for good. So old and new workers share it during a deploy
-//! and after a rollback. The record also has the present name of the schedule. Listings show that name, and workers find the record by it once the alias is gone.
+//! and after a rollback. The record also has the present name of the schedule. Listings show that
+//! name, and workers find the record by it once the alias is gone.
 
 use std::mem;
 
@@ -25,8 +26,8 @@ impl Record {
         self.former_name = is_alias.then_some((former, now + OVERLAP));
     }
 
-    /// Returns the name for jobs while old workers may be running. They would put off a job with the
-    /// new name, and the schedule would skip its times meanwhile.
+    /// Returns the name for jobs while old workers may be running. They would put off a job with
+    /// the new name, and the schedule would skip its times meanwhile.
     pub(super) fn former_name(&self, declared: &Declared) -> Option<String> {
         let (name, _) = self.former_name.as_ref()?;
         declared
@@ -63,7 +64,9 @@ pub(super) async fn resolve(store: Store<'_>, schedules: &[Declared]) -> Result<
     Ok(schedules)
 }
 
-/// Returns the first alias, so that an old worker that starts later shares the record. Returns `None` if a schedule was set at run time with that name, since a declared schedule would replace it.
+/// Returns the first alias, so that an old worker that starts later shares the record. Returns
+/// `None` if a schedule was set at run time with that name, since a declared schedule would replace
+/// it.
 async fn name_of_new_record(store: Store<'_>, declared: &Declared) -> Result<Option<&'static str>> {
     let Some(&alias) = declared.aliases.first() else {
         return Ok(None);

@@ -1,7 +1,8 @@
 //! Asks for due schedules, without a leader: the store returns each to one worker at a time.
 //!
-//! Each chunk of schedules has its own timer. So a wake-up only sends the keys of its chunk, and a worker only holds
-//! the schedules that it is about to fire, which leaves the others to other workers.
+//! Each chunk of schedules has its own timer. So a wake-up only sends the keys of its chunk, and a
+//! worker only holds the schedules that it is about to fire, which leaves the others to other
+//! workers.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -23,7 +24,8 @@ use crate::{
     worker::{Mode, Shared, WorkerBuilder, hooks::Background},
 };
 
-/// The longest pause between two polls. It is short enough to answer a dispute (`declarations.rs`) from a worker of an earlier release.
+/// The longest pause between two polls. It is short enough to answer a dispute (`declarations.rs`)
+/// from a worker of an earlier release.
 const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// The number of schedules per call, and of chunks that are served at the same time.
@@ -31,8 +33,9 @@ pub(super) const CHUNK: usize = 250;
 const CHUNKS_AT_ONCE: usize = 3;
 
 impl WorkerBuilder {
-    /// Enqueues a job at the times of a schedule. `make` gets the time. All workers may declare the same schedule: each
-    /// of its times has one job. The name identifies the schedule in the backend, so it must stay the same.
+    /// Enqueues a job at the times of a schedule. `make` gets the time. All workers may declare the
+    /// same schedule: each of its times has one job. The name identifies the schedule in the
+    /// backend, so it must stay the same.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -183,7 +186,8 @@ fn warn_of(shared: &Shared, error: &Error) {
     }
 }
 
-/// Fires the due schedules, and stores those that are new or have changed. Returns how long to wait for the next one.
+/// Fires the due schedules, and stores those that are new or have changed. Returns how long to wait
+/// for the next one.
 async fn pass(
     queue: &Queue,
     chunk: &[Declared],

@@ -166,8 +166,9 @@ fn the_id_of_a_job_follows_from_its_schedule_and_time() {
     assert_eq!(ids.len(), 1_000);
 }
 
-/// Checks the times against the fields of each minute, in ten zones over the weeks in which their clocks change. They
-/// differ only for fixed times in a gap or in the second half of a repeated hour.
+/// Checks the times against the fields of each minute, in ten zones over the weeks in which their
+/// clocks change. They differ only for fixed times in a gap or in the second half of a repeated
+/// hour.
 #[test]
 fn times_match_the_fields_of_every_minute() {
     const ZONES: [&str; 10] = [

@@ -5,8 +5,8 @@ use jiff::{Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
 use super::{CatchUp, Rule, Schedule, Slot, expression};
 
-/// Times that are late by less than this do not count as missed: another worker takes over when the one that fires a
-/// schedule is lost. In milliseconds.
+/// Times that are late by less than this do not count as missed: another worker takes over when the
+/// one that fires a schedule is lost. In milliseconds.
 const ON_TIME: u64 = 60_000;
 
 const DAY: u64 = 24 * 3_600_000;
@@ -18,7 +18,8 @@ pub(crate) enum Timetable {
     Every(u64),
 }
 
-/// The maximum number of missed times to count, so that a schedule of every second does not take long after years.
+/// The maximum number of missed times to count, so that a schedule of every second does not take
+/// long after years.
 const MAX_MISSED: usize = 10_000;
 
 /// The times to run now.
@@ -52,7 +53,8 @@ impl Schedule {
         };
 
         let timetable = Timetable::Cron(Box::new(cron), zone);
-        // Search from the epoch and not from now, so that workers still start after the last time of an expression with a year.
+        // Search from the epoch and not from now, so that workers still start after the last time
+        // of an expression with a year.
         match timetable.next(0) {
             Some(_) => Ok(timetable),
             None => Err((
@@ -107,8 +109,8 @@ impl Timetable {
         }
     }
 
-    /// Returns the times after `last` and up to `now` that are to be run. `jitter` is the maximum by which they are
-    /// delayed, in milliseconds.
+    /// Returns the times after `last` and up to `now` that are to be run. `jitter` is the maximum
+    /// by which they are delayed, in milliseconds.
     pub(crate) fn due(&self, last: u64, now: u64, jitter: u64, catch_up: CatchUp) -> Due {
         let mut slots = Vec::new();
         let mut until = now;
@@ -138,7 +140,9 @@ impl Timetable {
     }
 }
 
-/// Returns whether an expression has fixed times of day. These are searched without the zone, since croner loses a time in a daylight-saving gap that ends on a day which the expression does not match.
+/// Returns whether an expression has fixed times of day. These are searched without the zone, since
+/// croner loses a time in a daylight-saving gap that ends on a day which the expression does not
+/// match.
 fn is_fixed(cron: &Cron) -> bool {
     cron.determine_job_type() == JobType::FixedTime
 }
@@ -152,7 +156,8 @@ fn first_instant(local: DateTime, zone: &TimeZone) -> Option<u64> {
     u64::try_from(at.as_millisecond()).ok()
 }
 
-/// Rounds down to whole seconds. In a repeated hour, croner would return a time on the wrong side of a fraction.
+/// Rounds down to whole seconds. In a repeated hour, croner would return a time on the wrong side
+/// of a fraction.
 fn timestamp(at: u64) -> Option<Timestamp> {
     Timestamp::from_second(i64::try_from(at / 1_000).ok()?).ok()
 }

@@ -47,7 +47,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the role of the layer that was added last. For `default_stack`; not part of the public API.
+    /// Sets the role of the layer that was added last. For `default_stack`; not part of the public
+    /// API.
     #[doc(hidden)]
     pub fn in_role(mut self, role: LayerRole) -> Self {
         if let Some(last) = self.layers.last_mut() {
@@ -69,8 +70,9 @@ impl WorkerBuilder {
         for layer in self.layers.drain(..) {
             match layer.role {
                 LayerRole::Default if fixed.contains(&layer.type_name) => {}
-                // The program's layer is part of a `ServiceBuilder` or a tuple, where it may be switched off. So the default stays
-                // as a fallback, but further inside, where it cannot act first.
+                // The program's layer is part of a `ServiceBuilder` or a tuple, where it may be
+                // switched off. So the default stays as a fallback, but further inside, where it
+                // cannot act first.
                 LayerRole::Default if fixed.iter().any(|name| name.contains(layer.type_name)) => {
                     innermost.push(layer);
                 }

@@ -100,18 +100,20 @@ impl WorkerBuilder {
 
     /// Sets the maximum number of jobs running at once.
     ///
-    /// With 1, the jobs of one producer start in order, as long as no call fails and no worker is lost.
+    /// With 1, the jobs of one producer start in order, as long as no call fails and no worker is
+    /// lost.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
         self
     }
 
-    /// Sets the maximum number of jobs of one queue that this worker runs at once: 1 to 100,000. They also count towards
-    /// [`concurrency`](Self::concurrency). Further jobs stay in the queue for other workers, and nothing is written to the
-    /// backend. A call of a bulk handler counts as one job.
+    /// Sets the maximum number of jobs of one queue that this worker runs at once: 1 to 100,000.
+    /// They also count towards [`concurrency`](Self::concurrency). Further jobs stay in the queue
+    /// for other workers, and nothing is written to the backend. A call of a bulk handler counts as
+    /// one job.
     ///
-    /// This does not add the queue to [those that the worker serves](Self::queue). For a maximum over all workers, use a
-    /// [`Limit`](crate::limit::Limit).
+    /// This does not add the queue to [those that the worker serves](Self::queue). For a maximum
+    /// over all workers, use a [`Limit`](crate::limit::Limit).
     ///
     /// ```
     /// # fn example(queue: &goqueue_core::Queue) {
@@ -124,27 +126,33 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets whether the worker reserves jobs shortly before it has slots for them; true by default. In a backlog of jobs
-    /// that take less than a second on average, this keeps the slots busy while the worker waits for the backend. A new urgent job then waits
-    /// for about four more calls to the backend.
+    /// Sets whether the worker reserves jobs shortly before it has slots for them; true by default.
+    /// In a backlog of jobs that take less than a second on average, this keeps the slots busy
+    /// while the worker waits for the backend. A new urgent job then waits for about four more
+    /// calls to the backend.
     ///
-    /// The jobs ahead are leased. So they show as running, and count towards the concurrency of their group. If no slot becomes
-    /// free in the expected time, or the worker stops, they return to the front of their queue. A crash costs them no attempt,
-    /// but counts towards their `max_lost_workers`.
+    /// The jobs ahead are leased. So they show as running, and count towards the concurrency of
+    /// their group. If no slot becomes free in the expected time, or the worker stops, they return
+    /// to the front of their queue. A crash costs them no attempt, but counts towards their
+    /// `max_lost_workers`.
     ///
-    /// A worker takes at most 1,500 jobs ahead, and about 2 MB of them. It asks for more bytes only to fill its free slots.
+    /// A worker takes at most 1,500 jobs ahead, and about 2 MB of them. It asks for more bytes only
+    /// to fill its free slots.
     ///
-    /// A worker reserves nothing ahead on SQS, with one slot, with a `max_lost_workers` below 3, or while it serves a queue with a limit.
+    /// A worker reserves nothing ahead on SQS, with one slot, with a `max_lost_workers` below 3, or
+    /// while it serves a queue with a limit.
     pub fn reserve_ahead(mut self, is_on: bool) -> Self {
         self.settings.reserve_ahead = is_on;
         self
     }
 
-    /// Sets how many jobs the worker may [reserve ahead](Self::reserve_ahead), and has it reserve for at least the next 100 ms.
-    /// With 0, the default, the worker chooses the number. It also applies if `reserve_ahead` is off.
+    /// Sets how many jobs the worker may [reserve ahead](Self::reserve_ahead), and has it reserve
+    /// for at least the next 100 ms. With 0, the default, the worker chooses the number. It also
+    /// applies if `reserve_ahead` is off.
     ///
-    /// A job that gets no slot within a second is released, so backends that count this as an attempt (SQS FIFO queues) do not
-    /// support it. It has no effect with one slot, or if `max_lost_workers` is 1.
+    /// A job that gets no slot within a second is released, so backends that count this as an
+    /// attempt (SQS FIFO queues) do not support it. It has no effect with one slot, or if
+    /// `max_lost_workers` is 1.
     pub fn prefetch(mut self, jobs: u16) -> Self {
         self.settings.prefetch = jobs;
         self
@@ -153,7 +161,8 @@ impl WorkerBuilder {
     /// Adds a queue to serve, with a weight of 1 to 1000. The first call replaces the queues of the
     /// configuration. Without any queues, a worker serves those of its job types and `default`.
     ///
-    /// Queues with a backlog start jobs in proportion to their weights, also while other queues are empty or paused.
+    /// Queues with a backlog start jobs in proportion to their weights, also while other queues are
+    /// empty or paused.
     pub fn queue(mut self, name: impl Into<String>, weight: u32) -> Self {
         self.named_queues.push((name.into(), weight));
         self
@@ -166,9 +175,9 @@ impl WorkerBuilder {
         self
     }
 
-    /// Serves a [`Priority`](crate::Priority) only while the higher ones of its queue have no ready job, instead of
-    /// 16 : 4 : 1. Costs a further call for each claim. Also applies to other workers of the same [`Queue`] that serve
-    /// these queues.
+    /// Serves a [`Priority`](crate::Priority) only while the higher ones of its queue have no ready
+    /// job, instead of 16 : 4 : 1. Costs a further call for each claim. Also applies to other
+    /// workers of the same [`Queue`] that serve these queues.
     pub fn strict_priorities(mut self) -> Self {
         self.settings.strict_priorities = true;
         self
@@ -206,43 +215,47 @@ impl WorkerBuilder {
     /// | three or more, one of them while it ran alone | It becomes a dead letter with the reason `worker_lost`. |
     /// | three or more, none of them while it ran alone | The worker releases its cleared jobs, and waits up to 20 s for the others. It runs the suspect alone for 30 to 60 s, and starts other jobs for 10 s. That repeats until the job ends. |
     ///
-    /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers than the limit. Once it
-    /// has lost more than the limit, the worker stops and releases the jobs that outlast those 20 s. A worker that is killed
-    /// while its shutdown waits for a job's [blocking work](crate::JobContext::blocking) does not count for that job.
+    /// So a job that takes long to crash, or that has long jobs beside it, loses a few more workers
+    /// than the limit. Once it has lost more than the limit, the worker stops and releases the jobs
+    /// that outlast those 20 s. A worker that is killed while its shutdown waits for a job's
+    /// [blocking work](crate::JobContext::blocking) does not count for that job.
     ///
     /// With a limit of 1, no job runs again after a lost worker, whatever the cause was.
     ///
-    /// A [drain](Worker::drain) takes no other job until the suspect has ended. Neither does a worker on a backend where a
-    /// release spends an attempt, such as a FIFO queue of SQS without `state.url`.
+    /// A [drain](Worker::drain) takes no other job until the suspect has ended. Neither does a
+    /// worker on a backend where a release spends an attempt, such as a FIFO queue of SQS without
+    /// `state.url`.
     ///
-    /// Use one worker per process if jobs may crash it. If several share a Tokio runtime, only one of them runs a suspect
-    /// at a time, but the others go on with their ordinary jobs.
+    /// Use one worker per process if jobs may crash it. If several share a Tokio runtime, only one
+    /// of them runs a suspect at a time, but the others go on with their ordinary jobs.
     ///
-    /// SQS cannot distinguish lost workers from failures, so there they spend attempts. A job that loses its worker in its
-    /// last attempt repeats it as a suspect, unless this limit is 1.
+    /// SQS cannot distinguish lost workers from failures, so there they spend attempts. A job that
+    /// loses its worker in its last attempt repeats it as a suspect, unless this limit is 1.
     pub fn max_lost_workers(mut self, workers: u32) -> Self {
         self.settings.max_lost_workers = workers;
         self
     }
 
-    /// Sets how long a job without a handler in this worker waits for another worker before it is dead-lettered. The time
-    /// starts when the job was enqueued or when this worker first saw its name, whichever is later. So it starts over after
-    /// a restart.
+    /// Sets how long a job without a handler in this worker waits for another worker before it is
+    /// dead-lettered. The time starts when the job was enqueued or when this worker first saw its
+    /// name, whichever is later. So it starts over after a restart.
     ///
-    /// Until then, the worker puts the job back: for a second at first, and for up to a minute later on. It warns once a
-    /// minute for each name. While [another worker](Queue::workers) of the queue has the handler, the job is put back for only a
-    /// second, or longer in a backlog, and this time does not count.
-    /// If that worker is built on the same [`Queue`], it gets the job directly.
+    /// Until then, the worker puts the job back: for a second at first, and for up to a minute
+    /// later on. It warns once a minute for each name. While [another worker](Queue::workers) of
+    /// the queue has the handler, the job is put back for only a second, or longer in a backlog,
+    /// and this time does not count. If that worker is built on the same [`Queue`], it gets the job
+    /// directly.
     ///
-    /// A job whose payload its type cannot deserialize waits for the same time, since a newer worker may be able to. In a
-    /// [drain](Worker::drain), it becomes a dead letter at once.
+    /// A job whose payload its type cannot deserialize waits for the same time, since a newer
+    /// worker may be able to. In a [drain](Worker::drain), it becomes a dead letter at once.
     pub fn unknown_job_timeout(mut self, timeout: Duration) -> Self {
         self.settings.unknown_job_timeout = timeout;
         self
     }
 
-    /// Sets the default retry policy, instead of the table `[retry]`. A policy on the call or on the job type comes first.
-    /// If the policy sets no number of attempts, `retry.max_attempts` still applies.
+    /// Sets the default retry policy, instead of the table `[retry]`. A policy on the call or on
+    /// the job type comes first. If the policy sets no number of attempts, `retry.max_attempts`
+    /// still applies.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         let attempts = policy.attempts().or(self.settings.retry.attempts());
         self.settings.retry = attempts.map_or(policy, |attempts| policy.max_attempts(attempts));
@@ -251,7 +264,8 @@ impl WorkerBuilder {
 
     /// Adds a value that all handlers can access by its type with
     /// [`JobContext::state`](crate::JobContext::state). A second value of the same type replaces
-    /// the first. The type has to match exactly: a handler gets an `Arc<App>` with `cx.state::<Arc<App>>()`.
+    /// the first. The type has to match exactly: a handler gets an `Arc<App>` with
+    /// `cx.state::<Arc<App>>()`.
     pub fn state<T: Send + Sync + 'static>(mut self, value: T) -> Self {
         self.state.insert(value);
         self
@@ -286,10 +300,12 @@ impl WorkerBuilder {
         self
     }
 
-    /// Runs the jobs of a type with a function, which may be in another crate than the type. The worker serves the type's queue, and
-    /// applies its options and its schedule. Derive the type with `register = false`; if it has a [`Handler`], the function takes its place.
+    /// Runs the jobs of a type with a function, which may be in another crate than the type. The
+    /// worker serves the type's queue, and applies its options and its schedule. Derive the type
+    /// with `register = false`; if it has a [`Handler`], the function takes its place.
     ///
-    /// Each run calls a clone of the function, so an `async move` block can use what a `move` closure has captured.
+    /// Each run calls a clone of the function, so an `async move` block can use what a `move`
+    /// closure has captured.
     ///
     /// ```
     /// # use std::sync::Arc;
@@ -315,11 +331,12 @@ impl WorkerBuilder {
         self
     }
 
-    /// Adds a handler for the jobs whose name matches `pattern`: a whole name, or its start and `*`, such as `ocr.*`.
-    /// A job type comes before all patterns, and a longer pattern before a shorter one. The [history](Queue::history)
-    /// counts these jobs under their pattern.
+    /// Adds a handler for the jobs whose name matches `pattern`: a whole name, or its start and
+    /// `*`, such as `ocr.*`. A job type comes before all patterns, and a longer pattern before a
+    /// shorter one. The [history](Queue::history) counts these jobs under their pattern.
     ///
-    /// A pattern has no queue, so name the [queues](Self::queue) to serve. For a job with a type, use [`handle`](Self::handle).
+    /// A pattern has no queue, so name the [queues](Self::queue) to serve. For a job with a type,
+    /// use [`handle`](Self::handle).
     pub fn register_raw(mut self, pattern: impl Into<String>, handler: impl RawHandler) -> Self {
         let text = pattern.into();
         let handler = Arc::new(handler);
@@ -327,8 +344,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Handles only the types passed to [`register`](WorkerBuilder::register) and [`handle`](WorkerBuilder::handle), not the derived
-    /// ones.
+    /// Handles only the types passed to [`register`](WorkerBuilder::register) and
+    /// [`handle`](WorkerBuilder::handle), not the derived ones.
     pub fn only_registered(mut self) -> Self {
         self.discover = false;
         self

@@ -1,4 +1,5 @@
-//! Warns of options that would have no effect. They are not errors, since several workers may share their settings.
+//! Warns of options that would have no effect. They are not errors, since several workers may share
+//! their settings.
 
 use super::WorkerBuilder;
 use crate::{
@@ -78,7 +79,8 @@ impl WorkerBuilder {
             .any(|(name, _)| name.as_str() == queue)
     }
 
-    /// Warns about queues that may be misspelt or forgotten. Jobs can be enqueued to any queue, so this is only a guess.
+    /// Warns about queues that may be misspelt or forgotten. Jobs can be enqueued to any queue, so
+    /// this is only a guess.
     fn warn_of_unserved_types(&self, registry: &Registry, has_named_queues: bool) {
         let served = Vec::from_iter(self.settings.queues.iter().map(|(queue, _)| queue.as_str()));
         let of_types = registry.queues();
@@ -125,7 +127,8 @@ impl WorkerBuilder {
         }
     }
 
-    /// Warns of job types with attributes that the backend does not support. Otherwise the problem would only show when such a job is enqueued.
+    /// Warns of job types with attributes that the backend does not support. Otherwise the problem
+    /// would only show when such a job is enqueued.
     fn warn_of_unsupported_attributes(&self, registry: &Registry) {
         for name in registry.type_names() {
             let options = registry.declared_options(name).unwrap_or_default();
@@ -147,7 +150,8 @@ impl WorkerBuilder {
         }
     }
 
-    /// Warns of environment variables that the program overrides, since the operator who sets them cannot see that.
+    /// Warns of environment variables that the program overrides, since the operator who sets them
+    /// cannot see that.
     fn warn_of_overridden_variables(&self) {
         let config = self.queue.config();
         let given = &config.worker;

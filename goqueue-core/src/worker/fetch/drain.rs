@@ -3,8 +3,8 @@
 use super::{queue_slots::FullQueues, rationing};
 use crate::{error::Result, worker::Shared};
 
-/// After an empty claim, waits until there may be jobs again. Returns false if there are none left or the worker stops.
-/// `was_idle` says that no job was running when the claim began.
+/// After an empty claim, waits until there may be jobs again. Returns false if there are none left
+/// or the worker stops. `was_idle` says that no job was running when the claim began.
 pub(super) async fn may_have_more(
     shared: &Shared,
     full_queues: &FullQueues<'_>,

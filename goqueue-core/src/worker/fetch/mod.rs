@@ -1,7 +1,8 @@
 //! The first stage: reserves a job for each free slot, and for the slots that will soon be free.
 //!
-//! Each round waits for room, plans a claim (`plan.rs`), makes it (`reservation.rs`), and starts the jobs (`start.rs`).
-//! Only errors that no retry can fix stop a worker: its configuration, the schema, a closed driver.
+//! Each round waits for room, plans a claim (`plan.rs`), makes it (`reservation.rs`), and starts
+//! the jobs (`start.rs`). Only errors that no retry can fix stop a worker: its configuration, the
+//! schema, a closed driver.
 
 mod drain;
 mod pace;
@@ -41,7 +42,8 @@ use crate::{
     retry::TransientBackoff,
 };
 
-/// How long prefetched jobs that cannot start wait for the claim in progress, so that they are released in order with its jobs.
+/// How long prefetched jobs that cannot start wait for the claim in progress, so that they are
+/// released in order with its jobs.
 const SLOW_CLAIM: Duration = Duration::from_millis(250);
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
@@ -86,7 +88,8 @@ struct Claimed {
     asked: Instant,
 }
 
-/// Reserves a job for each free slot and starts them. `callers` gets the tasks that release prefetched jobs.
+/// Reserves a job for each free slot and starts them. `callers` gets the tasks that release
+/// prefetched jobs.
 pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -> Result<()> {
     let _strict = shared.settings.strict_priorities.then(|| {
         let dispatcher = shared.driver().dispatcher();
@@ -174,7 +177,8 @@ impl<'a> Fetcher<'a> {
         Some((room, full_queues))
     }
 
-    /// Follows the planner's steps until it has the slots for a claim. Returns `None` if the worker stops.
+    /// Follows the planner's steps until it has the slots for a claim. Returns `None` if the worker
+    /// stops.
     async fn take_slots(&mut self) -> Option<(FreeSlots, Ahead)> {
         let shared = self.shared;
 
@@ -231,8 +235,8 @@ impl<'a> Fetcher<'a> {
         })
     }
 
-    /// Reserves jobs. Meanwhile it starts the prefetched ones, and interrupts the claim if a job needs one of its slots, or if a full
-    /// queue has room again.
+    /// Reserves jobs. Meanwhile it starts the prefetched ones, and interrupts the claim if a job
+    /// needs one of its slots, or if a full queue has room again.
     async fn claim(
         &mut self,
         plan: Plan,
@@ -297,7 +301,8 @@ impl<'a> Fetcher<'a> {
         shared.health.good();
         self.backoff.reset();
 
-        // Only after a failed claim: if claiming works and settling does not, the settler must keep its backoff.
+        // Only after a failed claim: if claiming works and settling does not, the settler must keep
+        // its backoff.
         if self.planner.last() == Last::Failed {
             shared.settle.reached.notify_waiters();
         }
@@ -319,7 +324,8 @@ impl<'a> Fetcher<'a> {
         }
     }
 
-    /// Does what has to come before the next claim. Returns [`Started::Nothing`] only if the queues seem to be empty.
+    /// Does what has to come before the next claim. Returns [`Started::Nothing`] only if the queues
+    /// seem to be empty.
     async fn follow_up(&mut self, started: Started) -> Started {
         let shared = self.shared;
         match started {
@@ -347,7 +353,8 @@ impl<'a> Fetcher<'a> {
     }
 }
 
-/// Ends the claim in progress when a job needs one of its slots, or when a queue that it leaves out has room again.
+/// Ends the claim in progress when a job needs one of its slots, or when a queue that it leaves out
+/// has room again.
 async fn interrupt_on_change<Never>(shared: &Shared, full_queues: &FullQueues<'_>) -> Never {
     tokio::select! {
         biased;

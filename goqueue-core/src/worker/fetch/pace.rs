@@ -1,10 +1,12 @@
-//! Measures how fast a worker ends jobs in its current backlog, and how long its claims take. The planner decides what follows from that.
+//! Measures how fast a worker ends jobs in its current backlog, and how long its claims take. The
+//! planner decides what follows from that.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A new period of measurement begins when this many jobs for each slot have started in the current one.
+/// A new period of measurement begins when this many jobs for each slot have started in the current
+/// one.
 const JOBS_PER_SLOT: usize = 4;
 
 /// Counts the jobs that were waiting for a slot at `began`, and those that were claimed since then.
@@ -62,7 +64,8 @@ impl Pace {
         }
     }
 
-    /// Returns how many jobs end per second, given that `unfinished` ones still run or wait. `None` during the first period.
+    /// Returns how many jobs end per second, given that `unfinished` ones still run or wait. `None`
+    /// during the first period.
     pub(super) fn rate(&self, unfinished: usize, now: Instant) -> Option<f64> {
         let previous = self.previous?;
         let ended = previous.jobs.saturating_sub(unfinished);

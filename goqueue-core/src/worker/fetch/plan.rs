@@ -1,7 +1,9 @@
-//! Decides when the worker claims, how much it asks for, and how long it waits. [`Planner`] makes no calls and reads no clock.
+//! Decides when the worker claims, how much it asks for, and how long it waits. [`Planner`] makes
+//! no calls and reads no clock.
 //!
-//! In a backlog, the worker reserves jobs *ahead* of its free slots, so that no slot waits for the backend: as many as end within a few claims.
-//! That estimate rests only on jobs that have ended since the backlog began, so a worker with long jobs or without a backlog reserves nothing ahead.
+//! In a backlog, the worker reserves jobs *ahead* of its free slots, so that no slot waits for the
+//! backend: as many as end within a few claims. That estimate rests only on jobs that have ended
+//! since the backlog began, so a worker with long jobs or without a backlog reserves nothing ahead.
 
 #[cfg(test)]
 mod tests;
@@ -35,10 +37,13 @@ const PATIENCE: (Duration, Duration) = (Duration::from_millis(10), Duration::fro
 /// count from the start of the call.
 const WAIT: Duration = Duration::from_secs(20);
 const WAIT_OF_LEASE: u32 = 4;
-/// The wait of a claim that also asks for jobs ahead. Without any wait, it would also ask the queues that are known to be empty.
+/// The wait of a claim that also asks for jobs ahead. Without any wait, it would also ask the
+/// queues that are known to be empty.
 const WAIT_AHEAD: Duration = Duration::from_millis(1);
 
-/// Makes all decisions about reserving ahead. In each round, the fetcher asks for the [next step](Self::next_step) and a [plan](Self::plan), and [reports the claim](Self::note_claim).
+/// Makes all decisions about reserving ahead. In each round, the fetcher asks for the
+/// [next step](Self::next_step) and a [plan](Self::plan), and
+/// [reports the claim](Self::note_claim).
 #[derive(Debug)]
 pub(super) struct Planner {
     policy: Policy,
@@ -100,7 +105,8 @@ pub(super) struct Ahead {
     pub(super) jobs: usize,
     /// How long such a job may wait for a slot before it is left to other workers.
     pub(super) patience: Duration,
-    /// The next claim allows this many bytes for each free slot: the size of the last claim's largest job. `None` turns the bound off.
+    /// The next claim allows this many bytes for each free slot: the size of the last claim's
+    /// largest job. `None` turns the bound off.
     largest_job: Option<usize>,
 }
 
@@ -160,8 +166,8 @@ impl Planner {
         let ahead = self.ahead(worker, now).unwrap_or_default();
         debug_assert!(worker.slots > 1 || ahead.jobs == 0, "worker rule 3");
 
-        // How many jobs may still wait when the claim begins. If there are more free slots than waiting jobs, all those jobs start
-        // first, so that the claim can take the remaining slots.
+        // How many jobs may still wait when the claim begins. If there are more free slots than
+        // waiting jobs, all those jobs start first, so that the claim can take the remaining slots.
         let left = if worker.free_slots > worker.waiting_jobs {
             0
         } else {
@@ -178,7 +184,8 @@ impl Planner {
     }
 
     fn ahead(&self, worker: Occupancy, now: Instant) -> Option<Ahead> {
-        // One slot runs its jobs in order. Later jobs would overtake those that it had reserved and could not start.
+        // One slot runs its jobs in order. Later jobs would overtake those that it had reserved and
+        // could not start.
         if worker.slots == 1 {
             return None;
         }
@@ -198,7 +205,8 @@ impl Planner {
                     .min(MOST_JOBS)
                     .min(MOST_BYTES / self.pace.mean_job.max(1));
 
-                // Jobs that have started together also end together, so the next slot may be a whole job away.
+                // Jobs that have started together also end together, so the next slot may be a
+                // whole job away.
                 let job_time = Duration::from_secs_f64(worker.slots as f64 / rate);
                 Some(Ahead {
                     jobs,
@@ -221,7 +229,8 @@ impl Planner {
             _ => now.free_slots + now.ahead.jobs - now.waiting_jobs,
         };
 
-        // The next jobs may be far larger than the last ones, so a number of jobs does not bound the memory.
+        // The next jobs may be far larger than the last ones, so a number of jobs does not bound
+        // the memory.
         let bytes = now.ahead.largest_job.map(|largest| {
             let for_slots = now.free_slots.saturating_mul(largest);
             let ahead = MOST_BYTES.saturating_sub(now.waiting_bytes);
@@ -249,8 +258,9 @@ impl Planner {
         let is_full = claim.jobs >= plan.jobs || plan.bytes.is_some_and(|most| claim.bytes >= most);
         self.last = if is_full { Last::Full } else { Last::Partial };
 
-        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a backlog. So it also counts as a backlog if
-        // a job waits for each slot. Fewer jobs may have just arrived, and another worker could start the next ones sooner.
+        // Ordering keys and limits can keep a claim from getting all that it asks for, even in a
+        // backlog. So it also counts as a backlog if a job waits for each slot. Fewer jobs may have
+        // just arrived, and another worker could start the next ones sooner.
         if is_full || (claim.jobs > 0 && claim.waiting_jobs >= claim.slots) {
             self.pace.note(claim);
         } else {
@@ -277,7 +287,8 @@ pub(in crate::worker) fn longest_wait(lease: Duration) -> Duration {
     WAIT.min(lease / WAIT_OF_LEASE)
 }
 
-/// Returns whether a job that has not started loses nothing if it is released, or if its worker is killed.
+/// Returns whether a job that has not started loses nothing if it is released, or if its worker is
+/// killed.
 pub(crate) fn is_harmless(queue: &Queue, settings: &Settings) -> bool {
     let can = queue.capabilities();
     can.release_without_attempt
@@ -287,7 +298,8 @@ pub(crate) fn is_harmless(queue: &Queue, settings: &Settings) -> bool {
         && queue.optional_store().is_some()
 }
 
-/// Returns whether `worker.prefetch` applies. It does not if one crash would make dead letters of all the jobs that wait for a slot.
+/// Returns whether `worker.prefetch` applies. It does not if one crash would make dead letters of
+/// all the jobs that wait for a slot.
 pub(crate) fn may_prefetch(settings: &Settings) -> bool {
     settings.max_lost_workers > 1
 }

@@ -1,6 +1,7 @@
 //! The jobs that are reserved beyond the free slots.
 //!
-//! They wait here, and are admitted like any other job once they have a slot. So no feature knows of them.
+//! They wait here, and are admitted like any other job once they have a slot. So no feature knows
+//! of them.
 
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
@@ -46,8 +47,8 @@ impl Prefetch {
         });
     }
 
-    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops, or at a job that was stopped or
-    /// has waited too long.
+    /// Starts jobs as slots become free, until at most `left` wait. Ends early if the worker stops,
+    /// or at a job that was stopped or has waited too long.
     pub(super) async fn feed(&mut self, shared: &Shared, left: usize) {
         let may_start = |Waiting { job, .. }: &&Waiting| {
             job.interruption().is_none() && Instant::now() < job.expires_at()

@@ -1,4 +1,5 @@
-//! The concurrency of single queues. A job of such a queue takes one of its slots, and one of the worker's.
+//! The concurrency of single queues. A job of such a queue takes one of its slots, and one of the
+//! worker's.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,8 @@ impl QueueSlots {
         )
     }
 
-    /// Waits for a slot of a queue. Returns `None` at once if the queue has no concurrency of its own.
+    /// Waits for a slot of a queue. Returns `None` at once if the queue has no concurrency of its
+    /// own.
     pub(crate) async fn take_one(&self, queue: &QueueName) -> Option<Slot> {
         Some(self.0.get(queue)?.take_one().await)
     }

@@ -1,7 +1,8 @@
 //! Which [suspect](crate::worker::run::suspects) has the turn in a worker, and whether the worker
 //! is closed to other jobs for it.
 //!
-//! A suspect is a job that may have killed its workers. A worker runs one suspect at a time, which has the *turn*. A *closed* worker starts no other job.
+//! A suspect is a job that may have killed its workers. A worker runs one suspect at a time, which
+//! has the *turn*. A *closed* worker starts no other job.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 

@@ -1,7 +1,8 @@
 //! Keeps the leases of jobs while they are fetched, run and settled.
 //!
-//! Leases are extended on the runtime of the handlers, because the connections of the drivers usually live there. A job that succeeds
-//! too late to be acknowledged is remembered: if this worker gets it again, it acknowledges the job without running it.
+//! Leases are extended on the runtime of the handlers, because the connections of the drivers
+//! usually live there. A job that succeeds too late to be acknowledged is remembered: if this
+//! worker gets it again, it acknowledges the job without running it.
 
 pub(super) mod blockers;
 mod isolation;
@@ -122,12 +123,14 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
     });
     due.order_by_key(|job| job.expires_at());
 
-    // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs their leases.
+    // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs
+    // their leases.
     let refused = Vec::from_iter(due.extract_if(.., |job| job.is_refused.load(Relaxed)));
     tokio::join!(extend_now(shared, &due), extend_now(shared, &refused)) == (true, true)
 }
 
-/// Extends the leases of these jobs, and stops those that have lost theirs. Returns whether all calls succeeded.
+/// Extends the leases of these jobs, and stops those that have lost theirs. Returns whether all
+/// calls succeeded.
 async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
     let lease = shared.settings.lease;
     let calls = jobs.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
@@ -147,7 +150,8 @@ async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> b
             for (job, outcome) in jobs.iter().zip(outcomes) {
                 match outcome {
                     LeaseOutcome::Done => job.extended_to(now + lease),
-                    // The settlement may have come first. Its own answer tells whether the lease was lost.
+                    // The settlement may have come first. Its own answer tells whether the lease
+                    // was lost.
                     LeaseOutcome::Lost if job.is_settling.load(Relaxed) => {
                         job.stop(Interruption::LeaseLost);
                     }

@@ -66,7 +66,8 @@ impl RunningSet {
         job
     }
 
-    /// Waits until all other jobs have ended. The fetcher does not wait for changes while the worker is closed.
+    /// Waits until all other jobs have ended. The fetcher does not wait for changes while the
+    /// worker is closed.
     pub(crate) async fn alone(&self, job: &RunningJob) {
         let is_running = |other: &Arc<RunningJob>| {
             other.key != job.key && !other.has_ended.load(Ordering::Acquire)
@@ -137,7 +138,8 @@ impl RunningSet {
         self.lock().values().all(is_refused) && self.follow_ups.load(Ordering::Acquire) == 0
     }
 
-    /// Keeps the worker from counting as idle until [`end_follow_up`](Self::end_follow_up), during work that may make a settled job due again.
+    /// Keeps the worker from counting as idle until [`end_follow_up`](Self::end_follow_up), during
+    /// work that may make a settled job due again.
     pub(crate) fn begin_follow_up(&self) {
         self.follow_ups.fetch_add(1, Ordering::AcqRel);
     }

@@ -18,10 +18,12 @@ use crate::{
 
 /// Workers report themselves at this interval.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(15);
-/// A worker that has not reported itself for this time counts as lost, in milliseconds: four intervals.
+/// A worker that has not reported itself for this time counts as lost, in milliseconds: four
+/// intervals.
 const LOST_AFTER: u64 = 60_000;
 
-/// A worker, as it last reported itself. Times are in milliseconds since the Unix epoch, by the clock of the backend.
+/// A worker, as it last reported itself. Times are in milliseconds since the Unix epoch, by the
+/// clock of the backend.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WorkerInfo {
@@ -35,12 +37,14 @@ pub struct WorkerInfo {
     pub queues: Vec<QueueName>,
     /// The maximum number of jobs that it runs at the same time.
     pub concurrency: u64,
-    /// The number of jobs that it held. This includes jobs without a slot, such as those that it had reserved ahead.
+    /// The number of jobs that it held. This includes jobs without a slot, such as those that it
+    /// had reserved ahead.
     pub running: u64,
     /// How many of those jobs had a slot. Workers of 0.1.5 do not report it.
     #[serde(default)]
     pub slots_in_use: Option<u64>,
-    /// Its [`saturation`](crate::WorkerStats::saturation): the share of time in which it was fully loaded, from 0 to 1.
+    /// Its [`saturation`](crate::WorkerStats::saturation): the share of time in which it was fully
+    /// loaded, from 0 to 1.
     pub saturation: f64,
     /// The number of runs since it started, successful or failed.
     pub finished: u64,
@@ -53,7 +57,8 @@ pub struct WorkerInfo {
     /// The endpoints to which it forwards jobs.
     #[serde(default)]
     pub endpoints: Vec<EndpointInfo>,
-    /// How many milliseconds late its next report may be. Only present while `worker.idle_poll` slows down an idle worker.
+    /// How many milliseconds late its next report may be. Only present while `worker.idle_poll`
+    /// slows down an idle worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
     // Hidden from the generated reference of the JSON, since `Queue::workers` returns it empty.
@@ -71,7 +76,8 @@ pub(super) struct Internal {
     /// The names of jobs that it keeps releasing, since it knows of no worker with their handler.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) lacks: Vec<String>,
-    /// The names of jobs that it keeps releasing since it cannot read their payloads, with an error.
+    /// The names of jobs that it keeps releasing since it cannot read their payloads, with an
+    /// error.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unreadable: BTreeMap<String, String>,
     /// The names of which it has recently failed to read any payload. Only other workers read them.
@@ -89,7 +95,8 @@ pub(super) struct Internal {
     pub(super) suspects: Vec<JobId>,
 }
 
-/// Reads the options through a JSON value. Otherwise their floats could not be read inside a flattened struct if the program enables `arbitrary_precision` of `serde_json`.
+/// Reads the options through a JSON value. Otherwise their floats could not be read inside a
+/// flattened struct if the program enables `arbitrary_precision` of `serde_json`.
 fn deserialize_types<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<BTreeMap<String, RunOptions>, D::Error> {
@@ -97,7 +104,8 @@ fn deserialize_types<'de, D: Deserializer<'de>>(
 }
 
 impl WorkerInfo {
-    /// Returns how many of its jobs had a slot, and how many had none. For a worker of 0.1.5 this is an estimate.
+    /// Returns how many of its jobs had a slot, and how many had none. For a worker of 0.1.5 this
+    /// is an estimate.
     #[must_use]
     pub fn jobs_with_and_without_slot(&self) -> (u64, u64) {
         let with_slot = self
@@ -123,13 +131,13 @@ impl WorkerInfo {
 }
 
 impl Queue {
-    /// Returns the workers of this backend that run now, by machine. Each one reports itself every 15 seconds, for the
-    /// first time after five. A worker that was killed disappears after a minute, or later if it was dormant
-    /// (`worker.idle_poll`).
+    /// Returns the workers of this backend that run now, by machine. Each one reports itself every
+    /// 15 seconds, for the first time after five. A worker that was killed disappears after a
+    /// minute, or later if it was dormant (`worker.idle_poll`).
     ///
     /// # Errors
-    /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and `state.url` is not set,
-    /// or the error of the backend.
+    /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and
+    /// `state.url` is not set, or the error of the backend.
     pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
         Ok(self.fleet().await?.workers)
     }
@@ -164,7 +172,8 @@ impl OtherWorkers {
     /// How long the reports are used before they are read again.
     const FRESH: Duration = Duration::from_secs(3);
 
-    /// Returns whether a live worker serves the queue and has a handler for the name. False if the store cannot tell.
+    /// Returns whether a live worker serves the queue and has a handler for the name. False if the
+    /// store cannot tell.
     pub(in crate::worker) async fn have_handler(
         &self,
         shared: &Shared,

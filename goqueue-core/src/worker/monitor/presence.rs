@@ -30,8 +30,8 @@ const CHOICES: usize = 64;
 /// The bytes of a report for the names and the options of job types.
 const ROOM_FOR_TYPES: usize = 32 << 10;
 
-/// The record of a worker. Its key is a number that no other running worker has, so there are never more records than
-/// workers at the same time, however many have run and been killed.
+/// The record of a worker. Its key is a number that no other running worker has, so there are never
+/// more records than workers at the same time, however many have run and been killed.
 #[derive(Clone, Debug)]
 struct Place {
     number: String,
@@ -153,8 +153,8 @@ async fn store_report(places: &mut Places, store: Store<'_>, info: &WorkerInfo) 
         return Ok(());
     }
 
-    // The first report, or the place has changed: another worker took it while this one was away, or the reply to the
-    // last write was lost.
+    // The first report, or the place has changed: another worker took it while this one was away,
+    // or the reply to the last write was lost.
     for conflicts in 0.. {
         let reports = store.list_all::<WorkerInfo>(WORKER).await?;
         let (number, condition) = choose(&reports, info, conflicts);
@@ -195,8 +195,9 @@ fn reported_options(shared: &Shared, mut room: usize) -> BTreeMap<String, RunOpt
     types
 }
 
-/// Returns a place to take: the worker's own, that of a lost worker, or a new one. After a conflict, other workers are starting
-/// too, so each chooses among more numbers. They stay small, since Redis lists every number that was ever taken.
+/// Returns a place to take: the worker's own, that of a lost worker, or a new one. After a
+/// conflict, other workers are starting too, so each chooses among more numbers. They stay small,
+/// since Redis lists every number that was ever taken.
 fn choose(
     reports: &[(String, Versioned<WorkerInfo>)],
     own: &WorkerInfo,

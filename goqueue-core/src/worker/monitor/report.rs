@@ -4,8 +4,8 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Report {
-    /// Runs that were settled, successful or failed. A job counts too if the worker had fetched it, and found it cancelled or
-    /// replaced before its handler started.
+    /// Runs that were settled, successful or failed. A job counts too if the worker had fetched it,
+    /// and found it cancelled or replaced before its handler started.
     pub finished: u64,
     /// Failed runs among them, whose jobs are retried or dead-lettered.
     pub failed: u64,

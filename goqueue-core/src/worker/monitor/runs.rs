@@ -1,4 +1,5 @@
-//! Which worker runs a job, and since when. Workers put this into the reports that they write anyway, so a job pays no call for it.
+//! Which worker runs a job, and since when. Workers put this into the reports that they write
+//! anyway, so a job pays no call for it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,13 +81,14 @@ pub struct Fleet {
     pub workers: Vec<WorkerInfo>,
     /// When this was read, in milliseconds since the Unix epoch, by the backend's clock.
     pub read_at: u64,
-    /// The names of jobs that have waited for a minute or more, since no worker has a handler for them.
+    /// The names of jobs that have waited for a minute or more, since no worker has a handler for
+    /// them.
     pub without_handler: BTreeSet<String>,
-    /// The names of jobs that have waited for a minute or more, since no worker has been able to read
-    /// their payloads. Each has one of the errors.
+    /// The names of jobs that have waited for a minute or more, since no worker has been able to
+    /// read their payloads. Each has one of the errors.
     pub unreadable: BTreeMap<String, String>,
-    /// The last reports of workers that have ended without a shutdown. Each stays until a new worker
-    /// takes its place.
+    /// The last reports of workers that have ended without a shutdown. Each stays until a new
+    /// worker takes its place.
     pub lost: Vec<WorkerInfo>,
     runs: BTreeMap<(JobId, u32), JobRun>,
     suspects: BTreeSet<JobId>,

@@ -29,8 +29,9 @@ pub struct WorkerStats {
     pub cancelled: u64,
     /// Runs whose job was dead-lettered.
     pub dead: u64,
-    /// How often a job was put back into its queue without a result, for example because the worker has stopped, has no handler for it
-    /// or is too old for it, its queue was paused, its group has used up its rate, or the worker was running another job alone.
+    /// How often a job was put back into its queue without a result, for example because the worker
+    /// has stopped, has no handler for it or is too old for it, its queue was paused, its group has
+    /// used up its rate, or the worker was running another job alone.
     pub released: u64,
     /// Runs whose result was not recorded because the lease was lost.
     pub lease_lost: u64,

@@ -1,8 +1,9 @@
 //! Decides whether this worker runs a job now.
 //!
-//! A job without a handler is released before any layer sees it, for as long as it has already waited. That needs nothing
-//! stored: the age of the job and the worker's memory of its name are enough. While another worker is known to have the
-//! handler, the delay only depends on the number of such jobs.
+//! A job without a handler is released before any layer sees it, for as long as it has already
+//! waited. That needs nothing stored: the age of the job and the worker's memory of its name are
+//! enough. While another worker is known to have the handler, the delay only depends on the number
+//! of such jobs.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +27,8 @@ use crate::{
     },
 };
 
-/// A waiting time that is estimated from a job's deliveries only counts from this length on, since a few deliveries may have been failed runs.
+/// A waiting time that is estimated from a job's deliveries only counts from this length on, since
+/// a few deliveries may have been failed runs.
 const LEAST_COUNTED_WAIT: Duration = Duration::from_secs(24 * 3600);
 
 /// How often to try to read the state of a job before its slot is left to jobs that need no store.
@@ -61,7 +63,8 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
         .await?;
     }
 
-    // Checked after the hooks, so that the job's batch, its parent and its outcome learn of the dead letter.
+    // Checked after the hooks, so that the job's batch, its parent and its outcome learn of the
+    // dead letter.
     if let Err(error) = &context.plan().decoded {
         let error = format!("failed to decode payload: {error}");
         return Err(Refusal::Decided(Decision::dead(
@@ -212,7 +215,8 @@ fn pause_of(shared: &Shared, running: &RunningJob, waited: Duration) -> Duration
         return pause(waited, shared.settings.skips_time());
     }
 
-    // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its deliveries.
+    // Workers forget and restart. The pauses have to double nevertheless, or the job uses up its
+    // deliveries.
     let waited = waited.max(doubled(running.attempt()).min(running.lease().id.age()));
     let longest = shared.queue.capabilities().delay.max;
     pause(waited, true).min(longest.unwrap_or(Duration::MAX))

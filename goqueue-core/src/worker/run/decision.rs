@@ -56,7 +56,8 @@ impl Decision {
         }
     }
 
-    /// Removes a copy of a job that has since started afresh. The job itself goes on, so the outcome is not an end.
+    /// Removes a copy of a job that has since started afresh. The job itself goes on, so the
+    /// outcome is not an end.
     pub(crate) fn outdated_copy() -> Self {
         Self {
             verdict: Verdict::Ack,
@@ -144,7 +145,8 @@ pub fn shortened(error: String) -> String {
     shortened_to(error, MAX_ERROR)
 }
 
-/// Cuts an error to `most` bytes and an ellipsis. A short last line stays, since a traceback ends with its cause.
+/// Cuts an error to `most` bytes and an ellipsis. A short last line stays, since a traceback ends
+/// with its cause.
 #[must_use]
 pub fn shortened_to(error: String, most: usize) -> String {
     if error.len() <= most {

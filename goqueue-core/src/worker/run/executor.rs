@@ -1,4 +1,5 @@
-//! The way of one job from its slot to the settler: decode it, admit it, call its handler, and pass the result on.
+//! The way of one job from its slot to the settler: decode it, admit it, call its handler, and pass
+//! the result on.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -66,9 +67,11 @@ enum Next {
     Submit(Run),
     /// The job has not run, and the settler releases it.
     Postpone(Run),
-    /// The job has not run, and is released while it still has the only slot. So the worker claims no later job meanwhile.
+    /// The job has not run, and is released while it still has the only slot. So the worker claims
+    /// no later job meanwhile.
     ReleaseInOrder(Arc<RunningJob>),
-    /// The worker settles nothing: it has passed the job to a sibling, or the job has run in place without ending.
+    /// The worker settles nothing: it has passed the job to a sibling, or the job has run in place
+    /// without ending.
     Nothing,
 }
 
@@ -127,7 +130,8 @@ async fn execute(
     Ok(handler::run(shared, context).await)
 }
 
-/// Runs a suspect: a job that may have killed its workers. Its type is asked for its options only now, because that may deserialize the payload, which may be the cause of the crashes.
+/// Runs a suspect: a job that may have killed its workers. Its type is asked for its options only
+/// now, because that may deserialize the payload, which may be the cause of the crashes.
 async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, context: &JobContext) -> Decision {
     let envelope = Arc::clone(context.envelope());
     handler::run(shared, &plan(shared, running, envelope, true)).await
@@ -170,8 +174,8 @@ fn plan(
 
 /// Ends what features hold for a run, and frees its slot.
 ///
-/// Also removes the job if dropping its handler panics, which is not caught like other panics. The job
-/// is then never settled and runs again after its lease has expired.
+/// Also removes the job if dropping its handler panics, which is not caught like other panics. The
+/// job is then never settled and runs again after its lease has expired.
 struct Cleanup<'a> {
     shared: &'a Shared,
     running: Arc<RunningJob>,

@@ -1,7 +1,8 @@
 //! Calls the handler of a job, and turns its answer into a decision.
 //!
-//! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error in this time is not a
-//! failure, since it most likely only reports the stop. The exception is a run that an operator stops, which is meant to fail.
+//! A handler that is stopped has [`CANCEL_GRACE`] before its future is dropped. An ordinary error
+//! in this time is not a failure, since it most likely only reports the stop. The exception is a
+//! run that an operator stops, which is meant to fail.
 
 use std::{
     any::Any,
@@ -64,7 +65,8 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         let name = context.name();
         tracing::warn!(%job, name, "a run has ended before its blocking work; the job waits for that");
 
-        // The job waits even when the worker stops: if the job were released, its next run could begin beside the thread.
+        // The job waits even when the worker stops: if the job were released, its next run could
+        // begin beside the thread.
         let threads = shared.threads.track_future(threads);
         Box::pin(wait_for_threads(shared, running, threads)).await;
     }
@@ -132,7 +134,8 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
         Some(Interruption::Cancelled | Interruption::Uncalled) => answer.is_err(),
         Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(answer),
         Some(Interruption::LeaseLost) => {
-            // A late success is only remembered if no recorder needs it. Otherwise the job has to run again, so that its end is recorded.
+            // A late success is only remembered if no recorder needs it. Otherwise the job has to
+            // run again, so that its end is recorded.
             let mut recorders = shared.hooks.recorders.iter();
             if answer.is_ok() && !recorders.any(|hook| hook.wants(running, &Decision::succeeded()))
             {
@@ -143,8 +146,8 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
     }
 }
 
-/// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler did not
-/// stop in time, or the worker was aborted.
+/// Calls the middleware stack with the timeout, and catches panics. Returns `None` if the handler
+/// did not stop in time, or the worker was aborted.
 async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let running = context.running();
     let limit = context.timeout();

@@ -111,8 +111,8 @@ impl Shared {
 
 /// Runs until aborted.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    // Jobs that finish at once use the same allocation one after the other. Two threads that allocate
-    // and free kilobytes for each job mostly wait for each other.
+    // Jobs that finish at once use the same allocation one after the other. Two threads that
+    // allocate and free kilobytes for each job mostly wait for each other.
     let mut place = Box::pin(None);
     let mut started: usize = 0;
 

@@ -1,7 +1,8 @@
-//! Passes a job to a *sibling*, which is another worker on the same driver, if only the sibling has its handler.
+//! Passes a job to a *sibling*, which is another worker on the same driver, if only the sibling has
+//! its handler.
 //!
-//! Backends claim by queue and not by name, so workers that share a queue get each other's jobs. If such a job were released,
-//! the wrong worker could claim it again and again.
+//! Backends claim by queue and not by name, so workers that share a queue get each other's jobs. If
+//! such a job were released, the wrong worker could claim it again and again.
 
 use std::{
     ptr,
@@ -18,7 +19,8 @@ use crate::{
     worker::{Shared, fetch::rationing, hooks::Refusal},
 };
 
-/// The most jobs of a worker that wait for the slot of a sibling. Further ones are released like any job without a handler.
+/// The most jobs of a worker that wait for the slot of a sibling. Further ones are released like
+/// any job without a handler.
 pub(super) const MOST_WAITING: usize = 256;
 /// How long a job waits for that slot. It is then released, so that other processes can claim it.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -35,7 +37,8 @@ pub(in crate::worker) fn join(worker: &Arc<Shared>) {
     workers.push(Arc::downgrade(worker));
 }
 
-/// Returns the least busy worker on the same driver that serves the job's queue and has its handler.
+/// Returns the least busy worker on the same driver that serves the job's queue and has its
+/// handler.
 pub(super) fn with_handler(shared: &Shared, job: &JobContext) -> Option<Arc<Shared>> {
     let queue = &job.running().lease().queue;
     let workers = Vec::from_iter(WORKERS.lock().iter().filter_map(Weak::upgrade));
@@ -51,7 +54,8 @@ pub(super) fn with_handler(shared: &Shared, job: &JobContext) -> Option<Arc<Shar
     workers.into_iter().filter(fits).min_by_key(load)
 }
 
-/// Starts a job in a sibling as soon as that has a free slot. Returns `Ok` if the job is left to this worker's usual checks.
+/// Starts a job in a sibling as soon as that has a free slot. Returns `Ok` if the job is left to
+/// this worker's usual checks.
 pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(), Refusal> {
     let job = context.running();
     let queue = &job.lease().queue;
@@ -79,7 +83,8 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     let take = async {
         // A dormant sibling does not know of recent pauses, limits and cancellations.
         sibling.catch_up().await;
-        // Nor does a sibling that has only just started. After an error, the job stays with this worker.
+        // Nor does a sibling that has only just started. After an error, the job stays with this
+        // worker.
         if !sibling.has_read_watched() {
             let _ = sibling.read_watched().await;
         }
@@ -104,7 +109,8 @@ pub(super) async fn pass_on(shared: &Shared, context: &JobContext) -> Result<(),
     shared.running.remove(job);
 
     if sibling.settings.lease > shared.settings.lease {
-        // The sibling would renew this shorter lease too late. After a failure, it stops the job when the lease expires.
+        // The sibling would renew this shorter lease too late. After a failure, it stops the job
+        // when the lease expires.
         let _ = running
             .extend(sibling.driver(), sibling.settings.lease)
             .await;
@@ -123,7 +129,8 @@ fn may_move(shared: &Shared, sibling: &Shared, job: &RunningJob) -> bool {
     let queue = &job.lease().queue;
     let lease = shared.settings.lease;
 
-    // An extension by this worker may be on its way, and would shorten the longer lease of the sibling.
+    // An extension by this worker may be on its way, and would shorten the longer lease of the
+    // sibling.
     let may_be_shortened =
         lease < sibling.settings.lease && job.expires_at() <= Instant::now() + lease * 3 / 4;
 

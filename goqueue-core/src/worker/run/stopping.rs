@@ -14,18 +14,21 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// The worker is shutting down, and drops the handler when the grace period is over. If the handler returns an ordinary
-    /// error, the job goes back to its queue and spends no attempt.
+    /// The worker is shutting down, and drops the handler when the grace period is over. If the
+    /// handler returns an ordinary error, the job goes back to its queue and spends no attempt.
     Shutdown,
     /// The job was cancelled, and will not run again.
     Cancelled,
     /// The run has reached its timeout. It counts as a failure, whatever the handler returns. A
-    /// [thread](JobContext::blocking) also gets this reason if its handler has ended without waiting for it.
+    /// [thread](JobContext::blocking) also gets this reason if its handler has ended without
+    /// waiting for it.
     TimedOut,
-    /// The worker could not renew the lease of the job, or its place in a limit. Another worker may be running it already.
-    /// Also if the worker releases it to [run another job alone](crate::WorkerBuilder::max_lost_workers).
+    /// The worker could not renew the lease of the job, or its place in a limit. Another worker may
+    /// be running it already. Also if the worker releases it to
+    /// [run another job alone](crate::WorkerBuilder::max_lost_workers).
     LeaseLost,
-    /// An operator has [stopped this run](crate::JobRef::stop_run). Unless the handler still succeeds, the run counts as a failure.
+    /// An operator has [stopped this run](crate::JobRef::stop_run). Unless the handler still
+    /// succeeds, the run counts as a failure.
     Stopped,
 }
 
@@ -41,8 +44,9 @@ impl Attachment for StopNotice {}
 impl JobContext {
     /// Waits until this run should stop, and returns the reason.
     ///
-    /// Unlike [`cancelled`](Self::cancelled), it resolves as soon as a shutdown begins, so the handler has the whole grace
-    /// period to save its work. After any other reason, the handler is dropped within [`CANCEL_GRACE`].
+    /// Unlike [`cancelled`](Self::cancelled), it resolves as soon as a shutdown begins, so the
+    /// handler has the whole grace period to save its work. After any other reason, the handler is
+    /// dropped within [`CANCEL_GRACE`].
     ///
     /// Return an error if the work is unfinished, since `Ok(())` ends the job.
     ///
@@ -80,8 +84,8 @@ impl JobContext {
         }
     }
 
-    /// Returns why this run should stop, or `None` if it may go on. This is [`stopping`](Self::stopping) for loops and for
-    /// blocking code.
+    /// Returns why this run should stop, or `None` if it may go on. This is
+    /// [`stopping`](Self::stopping) for loops and for blocking code.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
         let notice = self.stop_notice();
@@ -102,8 +106,8 @@ impl JobContext {
         }
     }
 
-    /// Ends a handler that has reached its timeout. A handler that has called `stopping` or `stop_reason` first gets time to react. Public for
-    /// `TimeoutLayer`; not part of the API.
+    /// Ends a handler that has reached its timeout. A handler that has called `stopping` or
+    /// `stop_reason` first gets time to react. Public for `TimeoutLayer`; not part of the API.
     #[doc(hidden)]
     pub async fn time_out(&self, handler: impl Future) {
         let has_asked = self.running().attachments.get::<StopNotice>().is_some();
@@ -118,7 +122,8 @@ impl JobContext {
     }
 }
 
-/// Returns whether the handler was told of a shutdown, so that its error most likely only reports that it has stopped.
+/// Returns whether the handler was told of a shutdown, so that its error most likely only reports
+/// that it has stopped.
 pub(super) fn has_yielded_to_shutdown(job: &RunningJob) -> bool {
     job.attachments.get::<StopNotice>().is_some_and(|notice| {
         notice.knows_of_shutdown.load(Ordering::Acquire) && !notice.timed_out.is_cancelled()

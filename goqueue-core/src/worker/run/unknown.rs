@@ -1,4 +1,5 @@
-//! Remembers the job names that this worker cannot run, to pace the release of their jobs and the warnings about them.
+//! Remembers the job names that this worker cannot run, to pace the release of their jobs and the
+//! warnings about them.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -14,17 +15,19 @@ use crate::{job::JobId, sorted::set_of};
 /// is often available within a second.
 pub(super) const SHORTEST: Duration = Duration::from_secs(1);
 pub(super) const LONGEST: Duration = Duration::from_secs(60);
-/// The time between the returns of two jobs that another worker has the handler for. It keeps a backlog of such jobs from being
-/// claimed and released all the time.
+/// The time between the returns of two jobs that another worker has the handler for. It keeps a
+/// backlog of such jobs from being claimed and released all the time.
 const PACE: Duration = Duration::from_millis(20);
 /// How often a job name without a handler is logged.
 const REMIND: Duration = Duration::from_secs(60);
-/// Names that were not seen for this long are forgotten, unless a job was released for longer. Usually their jobs are
-/// redelivered once a minute, to any worker.
+/// Names that were not seen for this long are forgotten, unless a job was released for longer.
+/// Usually their jobs are redelivered once a minute, to any worker.
 const FORGET: Duration = Duration::from_secs(3600);
-/// Replaces `FORGET` for a job that this worker has seen before. Among hundreds of workers, a single job takes hours to come back.
+/// Replaces `FORGET` for a job that this worker has seen before. Among hundreds of workers, a
+/// single job takes hours to come back.
 const FORGET_JOB: Duration = Duration::from_secs(12 * 3600);
-/// The number of jobs to remember for each name. With more of them, a worker sees the name often enough.
+/// The number of jobs to remember for each name. With more of them, a worker sees the name often
+/// enough.
 const JOBS: usize = 8;
 /// The maximum number of names to remember. Jobs with other names are treated as seen for the first
 /// time.
@@ -32,8 +35,8 @@ const MOST: usize = 1_000;
 /// The most names in the report of a worker.
 pub(super) const REPORTED: usize = 10;
 
-/// What this worker lacks: handlers by job name, and features that newer programs require. With the time when each
-/// was first needed.
+/// What this worker lacks: handlers by job name, and features that newer programs require. With the
+/// time when each was first needed.
 #[derive(Debug, Default)]
 pub(crate) struct Unknown(Mutex<HashMap<Box<str>, Name>>);
 
@@ -42,7 +45,8 @@ struct Name {
     since: Instant,
     seen: Instant,
     logged: Instant,
-    /// When another worker was last known to have the handler, or else when the name was first seen.
+    /// When another worker was last known to have the handler, or else when the name was first
+    /// seen.
     handled: Instant,
     /// When one of its jobs was last released although no worker had had the handler for a minute.
     stranded: Option<Instant>,
@@ -62,8 +66,8 @@ pub(crate) struct Seen {
 }
 
 impl Unknown {
-    /// Notes that another worker has the handler for this name. Returns for how long to release one more of its jobs, so that
-    /// they come back at a steady pace.
+    /// Notes that another worker has the handler for this name. Returns for how long to release one
+    /// more of its jobs, so that they come back at a steady pace.
     pub(crate) fn pace(&self, name: &str, longest: Duration) -> Duration {
         let now = Instant::now();
         let mut names = self.0.lock();

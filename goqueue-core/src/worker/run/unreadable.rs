@@ -55,8 +55,8 @@ struct Mismatch(String);
 impl Attachment for Mismatch {}
 
 impl JobContext {
-    /// Returns the answer for a payload that has failed to deserialize with this error: a snooze for
-    /// the first call in a run, and the error for the second.
+    /// Returns the answer for a payload that has failed to deserialize with this error: a snooze
+    /// for the first call in a run, and the error for the second.
     pub(crate) fn answer_to_unreadable(&self, error: JobError) -> JobError {
         if !self.plan().may_leave_unreadable || was_met(self) {
             return error;
@@ -68,7 +68,8 @@ impl JobContext {
     }
 }
 
-/// Returns whether this worker leaves unreadable jobs to others. A drain and a test expect no other workers.
+/// Returns whether this worker leaves unreadable jobs to others. A drain and a test expect no other
+/// workers.
 pub(super) fn may_leave(shared: &Shared) -> bool {
     let settings = &shared.settings;
     !shared.is_draining() && !settings.skips_time() && !settings.unknown_job_timeout.is_zero()
@@ -84,7 +85,8 @@ pub(super) async fn pause(shared: &Shared, context: &JobContext) -> Option<Durat
     let unreadable = &shared.run.unreadable;
     let wait = Wait::of(shared, &unreadable.names, context);
 
-    // Unlike for a missing handler, the time also runs while another worker seems able to read the job.
+    // Unlike for a missing handler, the time also runs while another worker seems able to read the
+    // job.
     if wait.is_over || wait.seen.waited >= shared.settings.unknown_job_timeout {
         return None;
     }

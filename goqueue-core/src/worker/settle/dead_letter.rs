@@ -49,7 +49,8 @@ pub(crate) async fn dead_letter(
         job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
     );
 
-    // A job that ran in place has no lease to settle, so its dead letter goes through the driver's sink.
+    // A job that ran in place has no lease to settle, so its dead letter goes through the driver's
+    // sink.
     let transfer = shared.driver().transfer().filter(|_| running.is_in_place());
     let own = transfer.map(|transfer| transfer.sink());
     let Some(sink) = shared.settle.sink.as_deref().or(own.as_deref()) else {

@@ -1,8 +1,8 @@
 //! The third stage: sends the results of runs to the backend.
 //!
-//! Results are sent in groups without a timer: the next call begins when the last one is done, so a single job is settled at
-//! once. A call that fails is repeated while the leases are valid. A group that the backend refuses is split until the invalid
-//! settlement is alone.
+//! Results are sent in groups without a timer: the next call begins when the last one is done, so a
+//! single job is settled at once. A call that fails is repeated while the leases are valid. A group
+//! that the backend refuses is split until the invalid settlement is alone.
 
 mod dead_letter;
 mod release;
@@ -47,7 +47,8 @@ use crate::{
     telemetry::{JobMetrics, JobOutcome},
 };
 
-/// The maximum number of verdicts to take from the channel at once. A call has at most twice as many.
+/// The maximum number of verdicts to take from the channel at once. A call has at most twice as
+/// many.
 const MAX_GROUP: usize = 512;
 
 /// The number of failed calls after which a ping checks whether the backend is reachable at all.

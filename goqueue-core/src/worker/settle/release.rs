@@ -1,7 +1,7 @@
 //! Returns jobs that have not started to their queues, in their order.
 //!
-//! The settler would split such jobs between its calls, and on some backends each call puts its jobs before those of the last one.
-//! So they are released here, the last ones first.
+//! The settler would split such jobs between its calls, and on some backends each call puts its
+//! jobs before those of the last one. So they are released here, the last ones first.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,8 @@ use tokio::time::Instant;
 use super::{MAX_GROUP, Run, try_settle};
 use crate::{context::RunningJob, driver::Reserved, worker::Shared};
 
-/// Releases jobs that must not start now. To keep the order of a queue, callers have to release its later jobs first.
+/// Releases jobs that must not start now. To keep the order of a queue, callers have to release its
+/// later jobs first.
 pub(in crate::worker) async fn release_all(shared: &Shared, jobs: Vec<Arc<RunningJob>>) {
     let released = |job| Run::released(job, Duration::ZERO);
     release(shared, jobs.into_iter().map(released).collect()).await;
@@ -28,7 +29,8 @@ impl Shared {
     }
 }
 
-/// Sends the releases in groups. After a failed call, the settler repeats that group in no particular order.
+/// Sends the releases in groups. After a failed call, the settler repeats that group in no
+/// particular order.
 async fn release(shared: &Shared, mut runs: Vec<Run>) {
     while !runs.is_empty() {
         let mut group = runs.split_off(runs.len().saturating_sub(MAX_GROUP));

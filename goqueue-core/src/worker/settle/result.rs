@@ -19,8 +19,8 @@ pub(crate) struct Run {
     pub(crate) decision: Decision,
     /// `None` if the job was only released, or no feature needs it.
     pub(crate) timing: Option<Timing>,
-    /// The metrics to report once the job is settled. `None` if there are no callbacks. Boxed, since a run is
-    /// moved many times.
+    /// The metrics to report once the job is settled. `None` if there are no callbacks. Boxed,
+    /// since a run is moved many times.
     pub(super) metrics: Option<Box<JobMetrics>>,
     /// How many calls with this settlement failed. Each may have taken effect nevertheless.
     pub(super) failures: u32,

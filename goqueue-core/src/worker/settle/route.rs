@@ -1,4 +1,5 @@
-//! The way of a result to the settler: through the sink of dead letters, and through the recorders that want it.
+//! The way of a result to the settler: through the sink of dead letters, and through the recorders
+//! that want it.
 
 use std::{slice, sync::Arc, time::Duration};
 
@@ -22,11 +23,13 @@ use crate::{
     worker::{Decision, Shared, fetch::plan::MOST_BYTES},
 };
 
-/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Their sum is shorter than the worker's wait for its last settlements.
+/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Their
+/// sum is shorter than the worker's wait for its last settlements.
 const LAST_TRIES: Duration = Duration::from_secs(3);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// Passes the result of a run to the first recorder that wants it, or else to the settler. A dead letter goes to its sink first.
+/// Passes the result of a run to the first recorder that wants it, or else to the settler. A dead
+/// letter goes to its sink first.
 pub(in crate::worker) async fn submit(shared: &Shared, mut run: Run) {
     if run.decision.outcome == JobOutcome::LeaseLost {
         return finish(shared, slice::from_mut(&mut run));
@@ -108,7 +111,8 @@ impl<'a> Onward<'a> {
 }
 
 impl Shared {
-    /// Returns whether a recorder whose call has failed must give up, since the worker is stopping. It then releases its jobs.
+    /// Returns whether a recorder whose call has failed must give up, since the worker is stopping.
+    /// It then releases its jobs.
     pub(crate) fn must_give_up(&self) -> bool {
         self.running
             .stopped_for()
@@ -121,7 +125,8 @@ impl Shared {
     }
 }
 
-/// Adds the results of jobs that end at the same time as those in `group`, so that they share a call.
+/// Adds the results of jobs that end at the same time as those in `group`, so that they share a
+/// call.
 pub(crate) async fn add_simultaneous(
     runs: &mut mpsc::Receiver<Run>,
     group: &mut Vec<Run>,
@@ -137,8 +142,8 @@ pub(crate) async fn add_simultaneous(
 #[derive(Debug)]
 pub(super) struct Channel {
     sender: Mutex<Option<mpsc::Sender<Run>>>,
-    /// The part of the capacity that is for the results of jobs that were reserved ahead. A result keeps the body of its job, so
-    /// only small jobs may fill this part.
+    /// The part of the capacity that is for the results of jobs that were reserved ahead. A result
+    /// keeps the body of its job, so only small jobs may fill this part.
     ahead: usize,
 }
 
@@ -152,7 +157,8 @@ impl Channel {
     /// Sends a result. Waits while the receiver is far behind, which keeps the slot of the job
     /// taken.
     pub(super) async fn send(&self, run: Run) {
-        // A large result must not use the capacity in `ahead`. So it waits until most of that capacity is free, and then takes one place.
+        // A large result must not use the capacity in `ahead`. So it waits until most of that
+        // capacity is free, and then takes one place.
         let fitting = MOST_BYTES / run.running.body().len().max(1);
         let needed = 1 + self.ahead.saturating_sub(fitting);
 

@@ -1,4 +1,5 @@
-//! What batches, workflows and results cost on a backend that is 10 ms away: calls, round trips in series, failed writes, bytes.
+//! What batches, workflows and results cost on a backend that is 10 ms away: calls, round trips in
+//! series, failed writes, bytes.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -259,7 +260,8 @@ async fn concurrent_replacements_take_a_few_calls_each() {
     };
     let mut waiting = 0;
     let ids = join_all((0..200).map(replace)).await;
-    // Two pushes, the intention and its deletion, the read, the write and the announcement of the outcome, and the read of the steps.
+    // Two pushes, the intention and its deletion, the read, the write and the announcement of the
+    // outcome, and the read of the steps.
     at_most("calls", fleet.meter.take().calls, 8 * 200 + 1);
     for id in ids {
         match fleet.near.job("default", id).status().await.unwrap() {

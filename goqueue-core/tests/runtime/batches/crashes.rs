@@ -1,4 +1,5 @@
-//! The real worker, with a fault at each of its calls in turn. Every call takes a millisecond of the paused clock.
+//! The real worker, with a fault at each of its calls in turn. Every call takes a millisecond of
+//! the paused clock.
 
 use goqueue_core::JobError;
 use tokio::time::sleep;

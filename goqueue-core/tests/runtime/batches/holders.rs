@@ -1,4 +1,5 @@
-//! Jobs of batches whose unique key is held by a job that has ended, or that belongs to another batch.
+//! Jobs of batches whose unique key is held by a job that has ended, or that belongs to another
+//! batch.
 
 use goqueue_core::{BatchState::*, JobError};
 

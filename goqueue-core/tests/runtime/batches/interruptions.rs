@@ -199,7 +199,8 @@ async fn a_job_of_a_large_workflow_that_comes_again_at_once_does_not_run_again()
     let mut copy = queue.enqueue(tag("")).into_new_job().unwrap();
     let stored = queue.job("other", id).info().await.unwrap().unwrap();
     (copy.id, copy.body) = (id, stored.body);
-    // This worker has read the head a moment ago, and does not see the end that another one records.
+    // This worker has read the head a moment ago, and does not see the end that another one
+    // records.
     tokio::spawn(app.worker(queue).build().unwrap().run());
     sleep(SECOND / 10).await;
     let other = app.worker(queue).queue("other", 1);

@@ -1,4 +1,5 @@
-//! Batches, workflows and steps on the test queue. The conformance suite has the cases that depend on a backend.
+//! Batches, workflows and steps on the test queue. The conformance suite has the cases that depend
+//! on a backend.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod costs;

@@ -1,5 +1,5 @@
-//! A model of how a batch of two members ends. All interleavings of three deliveries are tried, with any number of crashes
-//! and lost leases at any point.
+//! A model of how a batch of two members ends. All interleavings of three deliveries are tried,
+//! with any number of crashes and lost leases at any point.
 
 use std::collections::BTreeSet;
 
@@ -87,7 +87,8 @@ fn step(mut state: State, who: usize, protocol: Protocol) -> Option<State> {
     Some(state)
 }
 
-/// A crash needs no step of its own: it is a lease that expires, and a delivery that never continues.
+/// A crash needs no step of its own: it is a lease that expires, and a delivery that never
+/// continues.
 fn reachable(protocol: Protocol) -> BTreeSet<State> {
     let (mut seen, mut open) = (BTreeSet::new(), vec![State::default()]);
     while let Some(state) = open.pop() {

@@ -261,7 +261,8 @@ async fn plain_jobs_need_no_state() {
         .await
         .unwrap();
     app.test.drain_with(app.worker(&queue)).await.unwrap();
-    // The worker reads the pauses, and the timers of batches, schedules, waits and ends. Its report to the history takes the other calls.
+    // The worker reads the pauses, and the timers of batches, schedules, waits and ends. Its report
+    // to the history takes the other calls.
     assert_eq!(
         [Op::State, Op::StateWrite].map(|op| calls.calls(op)),
         [7, 1]

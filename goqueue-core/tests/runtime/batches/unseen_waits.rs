@@ -166,7 +166,8 @@ async fn without_lookups_a_packed_batch_is_watched_for_two_weeks() {
     assert!(matches!(first, Err(Error::UnknownBatch { .. })));
 }
 
-/// Lets a worker fire the timers that are due, whose reads take so long that it cannot search a large batch at once.
+/// Lets a worker fire the timers that are due, whose reads take so long that it cannot search a
+/// large batch at once.
 async fn search_slowly(app: &App) {
     let (queue, faults) = app.faulty();
     faults.slow(Op::State, SECOND);

@@ -1,4 +1,5 @@
-//! Encryption and compression on a paused clock. `goqueue-compat` searches the dumps of the real backends.
+//! Encryption and compression on a paused clock. `goqueue-compat` searches the dumps of the real
+//! backends.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod incomplete;

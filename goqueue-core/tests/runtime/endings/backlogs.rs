@@ -6,7 +6,8 @@ use super::*;
 
 const JOBS: usize = 2_000;
 
-/// Removes a backlog of tracked jobs, and returns how long that took. Each call of the state store takes 10 ms.
+/// Removes a backlog of tracked jobs, and returns how long that took. Each call of the state store
+/// takes 10 ms.
 async fn time_to_remove(purges: bool, has_worker: bool) -> Duration {
     let rig = Rig::slow(10);
     let jobs = (0..JOBS).map(|_| task("a"));

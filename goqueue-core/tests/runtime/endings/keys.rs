@@ -4,8 +4,9 @@ use goqueue_core::{Enqueued, JobOptions, WorkerBuilder};
 
 use super::*;
 
-/// A task that each user gets once an hour. The corrected one has another name, since the time of an envelope stands still with
-/// the paused clock, and a job of the same millisecond would be cancelled too.
+/// A task that each user gets once an hour. The corrected one has another name, since the time of
+/// an envelope stands still with the paused clock, and a job of the same millisecond would be
+/// cancelled too.
 #[derive(Serialize, Deserialize)]
 struct Mail<const IS_WRONG: bool>(u32, Task);
 

@@ -80,7 +80,8 @@ fn only_one_module_removes_jobs() {
         &mut found,
     );
     assert!(found.iter().any(|file| file == "ending/purge.rs"));
-    // Workers settle the jobs that they have run, and a mover removes those that it has stored elsewhere.
+    // Workers settle the jobs that they have run, and a mover removes those that it has stored
+    // elsewhere.
     let allowed = [
         "ending/",
         "worker/",

@@ -135,8 +135,8 @@ impl Fleet {
         }
     }
 
-    /// Starts a process that gets SIGTERM after `life`, and SIGKILL 30 seconds later. Returns whether
-    /// it has exited before that.
+    /// Starts a process that gets SIGTERM after `life`, and SIGKILL 30 seconds later. Returns
+    /// whether it has exited before that.
     pub(super) fn deploy(&self, life: Duration) -> JoinHandle<bool> {
         let (worker, process) = self.process()();
         tokio::spawn(async move {

@@ -18,7 +18,8 @@ use crate::{
 
 const NEVER: u64 = 1_000_000;
 
-/// Kills the first worker after some seconds, and lets another one end the job. Returns the notes of that one, sorted.
+/// Kills the first worker after some seconds, and lets another one end the job. Returns the notes
+/// of that one, sorted.
 async fn killed_after(seconds: u64, stage: &mut Stage) -> Vec<String> {
     let whole = stage.queue.clone();
     let driver = FaultyDriver::new(Arc::clone(whole.driver()));
@@ -253,7 +254,8 @@ async fn the_retry_of_a_dead_letter_runs_the_step_whose_drop_has_led_to_a_panic(
 
 #[tokio::test(start_paused = true)]
 async fn a_run_stops_if_it_has_used_up_the_timeout_of_a_step_by_waiting_for_a_drop() {
-    // The next run waits 20 s to give up `bank a` again, and that counts towards the limit of `card`.
+    // The next run waits 20 s to give up `bank a` again, and that counts towards the limit of
+    // `card`.
     let cases = [(15, vec![]), (20, vec![]), (25, vec!["card"])];
     for ((limit, begun), last) in cases
         .into_iter()

@@ -64,7 +64,8 @@ async fn a_call_adds_at_most_eight_round_trips_in_series() {
     }
 }
 
-/// Returns the calls of a new worker beside this many waiting jobs: in its first 30 seconds, and in the 500 after those.
+/// Returns the calls of a new worker beside this many waiting jobs: in its first 30 seconds, and in
+/// the 500 after those.
 async fn calls_beside_waiting(jobs: usize) -> [usize; 2] {
     let mut stage =
         Stage::new(async |run: Run| run.cx.wait_for::<()>(&run.role, DAY).await.map(drop));
@@ -98,7 +99,8 @@ async fn the_daily_pass_reads_the_records_of_waiting_jobs_in_pages() {
     assert!((few + 10..few + 100).contains(&many), "{few} {many}");
 }
 
-/// Returns the calls of a job with this many rounds or children, for each of those: all of them, and the reads.
+/// Returns the calls of a job with this many rounds or children, for each of those: all of them,
+/// and the reads.
 async fn calls_of(shape: &str, size: u32) -> [f64; 2] {
     let mut stage = Stage::new(move |run: Run| async move {
         let call = |at: u32| run.cx.call::<()>(at.to_string(), role("child"));

@@ -1,4 +1,5 @@
-//! A failure of a step stays a failure until a retry, and an operator learns what has followed from it.
+//! A failure of a step stays a failure until a retry, and an operator learns what has followed from
+//! it.
 
 use futures_util::future::join_all;
 use goqueue_core::{
@@ -15,7 +16,8 @@ use crate::{
     wrap::{FaultControl, Faults, FaultyDriver, Op},
 };
 
-/// Charges for a seat in the way that the role names, which only fails at its first try, and releases the seat if it does.
+/// Charges for a seat in the way that the role names, which only fails at its first try, and
+/// releases the seat if it does.
 async fn saga(run: Run) -> JobResult {
     let charge = || run.fails("charge", 1);
     let once = || async {

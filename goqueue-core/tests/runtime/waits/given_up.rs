@@ -283,7 +283,8 @@ async fn a_step_that_is_dropped_for_a_shutdown_is_not_given_up() {
     assert_eq!((stage.live(), stage.errors()), (0, vec![]));
 }
 
-/// Runs a step for each of a signal, a timer and a later race with a short timer, in the order in which they end.
+/// Runs a step for each of a signal, a timer and a later race with a short timer, in the order in
+/// which they end.
 async fn in_order_of_ends(run: Run) -> JobResult {
     const NAMES: [&str; 3] = ["signal", "timer", "race"];
     let cx = &run.cx;

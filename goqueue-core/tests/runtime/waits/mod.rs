@@ -1,4 +1,5 @@
-//! Sleeps, signals, messages and children on the clock of a test queue. What depends on a driver is in the conformance suite.
+//! Sleeps, signals, messages and children on the clock of a test queue. What depends on a driver is
+//! in the conformance suite.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod additions;

@@ -12,7 +12,8 @@ use crate::rig::pass;
 const MILLI: Duration = Duration::from_millis(1);
 const KEYS: [&str; 3] = ["first", "second", "third"];
 
-/// Runs a handler that notes the order in which its futures end, once before and once after a sleep.
+/// Runs a handler that notes the order in which its futures end, once before and once after a
+/// sleep.
 async fn orders(is_set: bool, is_timer_first: bool, millis: [u32; 3]) -> String {
     let stage = Stage::new(move |run: Run| async move {
         let ended = Mutex::new(Vec::new());

@@ -1,4 +1,5 @@
-//! Futures in a set that await other things beside their steps. A later run must not take longer for them than it has to.
+//! Futures in a set that await other things beside their steps. A later run must not take longer
+//! for them than it has to.
 
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep, timeout};

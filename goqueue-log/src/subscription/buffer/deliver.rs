@@ -1,9 +1,10 @@
 //! Gives messages to the program, the partitions in turn, and follows the deliveries that it has.
 //!
 //! A fetched message spends its attempt when it is *confirmed*. That happens before the delivery if
-//! the program has no other delivery, or if the message may have crashed a consumer. Otherwise it happens
-//! just after, so that a program with many deliveries does not wait for a round trip for each. A
-//! crash between the delivery and the confirmation costs no attempt, but a second such crash makes the message a *suspect*, which is confirmed first.
+//! the program has no other delivery, or if the message may have crashed a consumer. Otherwise it
+//! happens just after, so that a program with many deliveries does not wait for a round trip for
+//! each. A crash between the delivery and the confirmation costs no attempt, but a second such
+//! crash makes the message a *suspect*, which is confirmed first.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -77,7 +78,8 @@ impl Consumer {
         }
     }
 
-    /// Returns the program's deliveries from these partitions: the key of each, and whether its settlement is being stored.
+    /// Returns the program's deliveries from these partitions: the key of each, and whether its
+    /// settlement is being stored.
     pub(super) fn deliveries_of(&self, keys: &HashSet<&PartitionKey>) -> Vec<(PartitionKey, bool)> {
         let held = self
             .held
@@ -122,7 +124,8 @@ impl Buffer {
         self.pass_over_last_attempts(now);
         let mut key = self.to_deliver.front()?.clone();
 
-        // Another subscriber may have fetched some of the expired messages, and the rest of the partition's buffer would overtake them.
+        // Another subscriber may have fetched some of the expired messages, and the rest of the
+        // partition's buffer would overtake them.
         while self.checked.order != Order::Stream
             && self.partitions.get(&key)?.ready().front()?.good_until <= now
         {
@@ -256,8 +259,8 @@ impl Buffer {
         Some(good_until)
     }
 
-    /// Releases the buffered messages of a partition, and stops its delivery until a postponement or a
-    /// release is stored.
+    /// Releases the buffered messages of a partition, and stops its delivery until a postponement
+    /// or a release is stored.
     pub(crate) fn hold(&mut self, key: &PartitionKey) {
         self.change(key, |partition| partition.returning += 1);
         self.give_back(key);

@@ -32,7 +32,8 @@ impl Buffer {
     }
 
     pub(super) fn may_fetch(&self) -> bool {
-        // Messages that wait behind running handlers can fill the buffer. Other keys then get one message at a time.
+        // Messages that wait behind running handlers can fill the buffer. Other keys then get one
+        // message at a time.
         let is_starved = self.to_deliver.is_empty() && self.fetches == 0;
         !self.to_fetch.is_empty() && (!self.is_full() || is_starved)
     }
@@ -172,12 +173,14 @@ impl Buffer {
         self.to_fetch.rotate_left(queued);
     }
 
-    /// Ends a fetch that has failed. It may have taken messages, which later ones must not overtake.
+    /// Ends a fetch that has failed. It may have taken messages, which later ones must not
+    /// overtake.
     pub(crate) fn fetch_failed(&mut self, request: &PrefetchRequest, is_refused: bool) {
         for wanted in &request.partitions {
             self.end_fetch(&wanted.partition, request.receipt, |partition| {
                 if partition.is_refused {
-                    // The partition was fetched alone and failed again. Count it as served, so that its turn can end.
+                    // The partition was fetched alone and failed again. Count it as served, so that
+                    // its turn can end.
                     partition.served_at.get_or_insert_with(Instant::now);
                 }
 

@@ -1,11 +1,15 @@
 //! Keeps a message that has timed out from dying in the crash that another message causes.
 //!
-//! Such a message is at risk in its *last attempt*. The first few of these attempts run *alone*, so a crash has one culprit. Once the program has survived them, the timeouts probably had another cause, such as an outage. Later last attempts then run beside other
-//! deliveries, but *on trial*: they are confirmed so late that a crash does not count. Each attempt that ends without a crash allows one more trial at a time. The surviving messages are acked before a crash, so with each restart fewer messages come before the culprit,
-//! until it is among the first and goes alone.
+//! Such a message is at risk in its *last attempt*. The first few of these attempts run *alone*, so
+//! a crash has one culprit. Once the program has survived them, the timeouts probably had another
+//! cause, such as an outage. Later last attempts then run beside other deliveries, but *on trial*:
+//! they are confirmed so late that a crash does not count. Each attempt that ends without a crash
+//! allows one more trial at a time. The surviving messages are acked before a crash, so with each
+//! restart fewer messages come before the culprit, until it is among the first and goes alone.
 //!
-//! Every wait here has a limit, since a handler may hang. Other messages only wait briefly for a last attempt. The last
-//! attempts of a consumer wait longer for each other, because the culprit is almost always one of them.
+//! Every wait here has a limit, since a handler may hang. Other messages only wait briefly for a
+//! last attempt. The last attempts of a consumer wait longer for each other, because the culprit is
+//! almost always one of them.
 
 use std::time::Duration;
 
@@ -14,8 +18,8 @@ use tokio::time::Instant;
 use super::{Buffer, deliver::Held, partition::Ready};
 use crate::config::Order;
 
-/// The longest time for which other messages wait for a delivery. Without a limit, a program that collects deliveries before
-/// it acks would hang.
+/// The longest time for which other messages wait for a delivery. Without a limit, a program that
+/// collects deliveries before it acks would hang.
 const BRIEFLY: Duration = Duration::from_secs(10);
 /// The longest time for which last attempts wait for a handler of a consumer.
 const FOR_A_HANDLER: Duration = Duration::from_secs(15 * 60);
@@ -66,7 +70,8 @@ impl Buffer {
             .filter(|held| held.good_until > now);
 
         let has_to_wait = match self.checked.order {
-            // Only the oldest delivery counts. Otherwise a program that collects deliveries would wait again for each of them.
+            // Only the oldest delivery counts. Otherwise a program that collects deliveries would
+            // wait again for each of them.
             Order::Stream => held.next().is_some_and(is_in_the_way),
             Order::AfterSettling | Order::AfterEnding => held.any(is_in_the_way),
         };

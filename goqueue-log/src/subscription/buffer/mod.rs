@@ -206,7 +206,8 @@ impl Buffer {
         }
     }
 
-    /// Stops fetching from partitions whose turn is over. Their buffered messages are still delivered.
+    /// Stops fetching from partitions whose turn is over. Their buffered messages are still
+    /// delivered.
     pub(super) fn finish(&mut self, keys: &[PartitionKey]) {
         for key in keys {
             self.change(key, |partition| {
@@ -247,7 +248,8 @@ impl Buffer {
         let mut hanging = 0;
         for (key, partition) in &self.partitions {
             match partition.phase {
-                // After a reset, only the lease keeps another consumer from running this key beside the handler.
+                // After a reset, only the lease keeps another consumer from running this key beside
+                // the handler.
                 _ if partition.held > 0 && self.checked.order != Order::Stream => continue,
                 Phase::Finishing | Phase::Leaving(_) if partition.is_idle() => {}
                 Phase::Leaving(since) if since.elapsed() >= STOP_WAIT => hanging += 1,

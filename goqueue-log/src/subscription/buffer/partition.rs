@@ -24,17 +24,21 @@ pub(crate) struct Ready {
     pub(crate) good_until: Instant,
     /// How many of its earlier fetches have timed out.
     pub(crate) timeouts: u32,
-    /// Whether its last fetch has timed out while the program had the message, and not in the buffer.
+    /// Whether its last fetch has timed out while the program had the message, and not in the
+    /// buffer.
     pub(crate) was_interrupted: bool,
 }
 
 impl Ready {
-    /// Returns whether the message may have crashed its consumer. A single timeout is too common to suggest that.
+    /// Returns whether the message may have crashed its consumer. A single timeout is too common to
+    /// suggest that.
     pub(super) fn is_suspect(&self) -> bool {
         self.timeouts > 1
     }
 
-    /// Returns an upper bound for the number of consumers that were lost while they handled the message. Each lost consumer adds a timeout and an attempt, but so does a timeout in the buffer plus an ordinary failure.
+    /// Returns an upper bound for the number of consumers that were lost while they handled the
+    /// message. Each lost consumer adds a timeout and an attempt, but so does a timeout in the
+    /// buffer plus an ordinary failure.
     pub(crate) fn losses(&self) -> u32 {
         self.timeouts.min(self.delivered.attempt.saturating_sub(1))
     }
@@ -112,11 +116,13 @@ pub(super) struct Partition {
     pub(super) more: More,
     /// The receipt of the fetch in flight.
     pub(super) fetching: Option<Receipt>,
-    /// Whether messages were withdrawn during that fetch, so that the fetched messages would overtake them.
+    /// Whether messages were withdrawn during that fetch, so that the fetched messages would
+    /// overtake them.
     pub(super) is_fetch_stale: bool,
     /// Whether messages may be in flight that this subscription does not know.
     pub(super) is_takeover: bool,
-    /// Whether the backend has refused the partition's last fetch. It is then fetched alone, so that other partitions do not fail with it.
+    /// Whether the backend has refused the partition's last fetch. It is then fetched alone, so
+    /// that other partitions do not fail with it.
     pub(super) is_refused: bool,
     /// Set if a timed-out message came alone. The backend may count attempts when it fetches, so
     /// nothing is fetched until the program asks for another message, or this one times out.

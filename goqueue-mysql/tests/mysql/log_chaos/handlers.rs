@@ -41,7 +41,8 @@ pub(super) async fn consume(log: &Log, mut config: SubscriptionConfig, ledger: &
     log.close().await.unwrap();
 }
 
-/// Checks that each effect is that of the key's next message, or repeats the last one. Returns their number.
+/// Checks that each effect is that of the key's next message, or repeats the last one. Returns
+/// their number.
 pub(super) fn check(ledger: &Path, messages: u32) -> usize {
     let effects = deliveries(ledger);
     let mut next = Vec::from_iter(0..PARTITIONS);

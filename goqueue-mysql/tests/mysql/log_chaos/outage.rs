@@ -1,4 +1,5 @@
-//! Three consumer processes with default settings credit payments as the guide does, while a service that they call is down.
+//! Three consumer processes with default settings credit payments as the guide does, while a
+//! service that they call is down.
 
 use std::{
     path::Path,

@@ -92,7 +92,8 @@ impl Database {
             column(row, "db") == self.name
                 && (column(row, "Info") + &column(row, "State")).contains(text)
         };
-        // On MySQL 9, `information_schema.processlist` fails while a statement with binary data waits.
+        // On MySQL 9, `information_schema.processlist` fails while a statement with binary data
+        // waits.
         let list = "SHOW FULL PROCESSLIST";
         until(text, async || self.rows(list).await.iter().any(matches)).await;
     }

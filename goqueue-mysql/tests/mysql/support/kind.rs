@@ -57,7 +57,8 @@ impl Kind {
     pub fn args(self) -> &'static [&'static str] {
         match self {
             Self::MariaDb => &[
-                // Newer versions would create a key at each start. An argument with a certificate turns TLS on.
+                // Newer versions would create a key at each start. An argument with a certificate
+                // turns TLS on.
                 "--skip-ssl",
                 "--innodb-log-file-size=8M",
                 "--innodb-log-buffer-size=2M",

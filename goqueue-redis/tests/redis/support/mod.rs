@@ -129,10 +129,11 @@ pub fn bodies(jobs: &[Reserved]) -> Vec<String> {
         .collect()
 }
 
-/// Returns a configuration with which nothing polls, and only a lost call times out. `more` continues the table `[redis]`.
+/// Returns a configuration with which nothing polls, and only a lost call times out. `more`
+/// continues the table `[redis]`.
 pub fn config(url: &str, more: &str) -> Config {
-    // A call that one thread sends while another one closes the connection stays in the channel of the `redis` crate,
-    // and only fails by its timeout.
+    // A call that one thread sends while another one closes the connection stays in the channel of
+    // the `redis` crate, and only fails by its timeout.
     let has_threads = Handle::try_current()
         .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     let wait = if has_threads { "30s" } else { "5m" };

@@ -46,8 +46,8 @@ pub async fn persist<T, F: Future<Output = Result<T>>>(mut call: impl FnMut() ->
     }
 }
 
-/// Starts a reservation on a queue without ready jobs, and returns when only a notification can wake it.
-/// Needs a runtime with one thread.
+/// Starts a reservation on a queue without ready jobs, and returns when only a notification can
+/// wake it. Needs a runtime with one thread.
 pub async fn waits(server: &Server, driver: &RedisDriver, name: &str) -> JoinHandle<Vec<Reserved>> {
     // A driver polls often until it has subscribed.
     until(async || {

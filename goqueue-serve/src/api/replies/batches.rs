@@ -36,10 +36,11 @@ pub(crate) struct Batch {
     cancelled: u64,
     /// Workflow jobs skipped because a dependency did not succeed.
     skipped: u64,
-    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs and callbacks such as
-    /// `on_success` count.
+    /// How many jobs did not run because an unrelated job had their unique key. Only workflow jobs
+    /// and callbacks such as `on_success` count.
     duplicates: u64,
-    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not include these jobs.
+    /// Counts the jobs that a workflow's handlers have added while running. The other counts do not
+    /// include these jobs.
     fan_out: FanOut,
     /// When it was created.
     created_at: u64,
@@ -47,7 +48,8 @@ pub(crate) struct Batch {
     ended_at: Option<u64>,
 }
 
-/// Counts the jobs that a workflow's handlers have added while running. The workflow's own counts do not include these jobs.
+/// Counts the jobs that a workflow's handlers have added while running. The workflow's own counts
+/// do not include these jobs.
 #[derive(ToSchema)]
 pub(crate) struct FanOut {
     /// The sum of the other four counts.

@@ -58,7 +58,8 @@ pub(crate) struct FinishedJob {
 pub(crate) struct Attempt {
     /// The number of the attempt. It does not increase after a snooze or a wait.
     attempt: u32,
-    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or `lease_lost`.
+    /// `succeeded`, `discarded`, `cancelled`, `dead`, `retried`, `snoozed`, `released` or
+    /// `lease_lost`.
     outcome: String,
     /// The worker, as `HOST:PID`.
     worker: String,

@@ -67,7 +67,8 @@ pub(crate) struct LiveJob {
     /// Only in a list: `ready`, `scheduled`, `retrying` or `running`.
     #[schema(required = false)]
     state: String,
-    /// Only in a list: the worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
+    /// Only in a list: the worker and start time of a running job. Absent until the worker's next
+    /// report, for up to 15 seconds.
     #[schema(required = false)]
     run: JobRun,
     #[serde(flatten)]
@@ -97,7 +98,8 @@ pub(crate) struct Selected {
     done: u64,
     /// Running jobs that were told to stop.
     stopping: u64,
-    /// The batches and workflows that were cancelled as a whole, or would be, because `tag` is the only condition.
+    /// The batches and workflows that were cancelled as a whole, or would be, because `tag` is the
+    /// only condition.
     workflows: u64,
     /// Whether this was a dry run.
     dry_run: bool,
@@ -121,16 +123,17 @@ pub(crate) struct Job {
     id: String,
     /// Its queue.
     queue: String,
-    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the error. On SQS `not finished`
-    /// until there is an outcome.
+    /// `waiting`, `running`, `done`, `cancelled`, `discarded: ` and the reason, or `dead: ` and the
+    /// error. On SQS `not finished` until there is an outcome.
     status: String,
     /// The stored job. Null if it has ended, and on SQS.
     job: Option<LiveJob>,
-    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue nor a dead letter. On SQS, it is
-    /// also null for an unfinished job.
+    /// `ready`, `scheduled`, `retrying`, `running` or `dead`. Null if the job is neither in a queue
+    /// nor a dead letter. On SQS, it is also null for an unfinished job.
     #[schema(required = false)]
     state: Option<String>,
-    /// The worker and start time of a running job. Absent until the worker's next report, for up to 15 seconds.
+    /// The worker and start time of a running job. Absent until the worker's next report, for up to
+    /// 15 seconds.
     #[schema(required = false)]
     run: JobRun,
     /// The name of the job's type. A tracked job keeps it after ending.
@@ -139,7 +142,8 @@ pub(crate) struct Job {
     progress: Option<Progress>,
     /// The output of a tracked job that has succeeded.
     output: Value,
-    /// Why there is no `output`, although the job has one: the encryption key is missing, or the data is damaged.
+    /// Why there is no `output`, although the job has one: the encryption key is missing, or the
+    /// data is damaged.
     unreadable_output: Option<String>,
     /// Up to ten earlier attempts, the oldest first.
     errors: Vec<FailedAttempt>,
@@ -147,7 +151,8 @@ pub(crate) struct Job {
     steps: Vec<Step>,
     /// The key of a live job's group.
     group: Option<String>,
-    /// Why a waiting job is not running. Each has a `reason`, such as `paused`, and the fields of that reason.
+    /// Why a waiting job is not running. Each has a `reason`, such as `paused`, and the fields of
+    /// that reason.
     #[schema(required = false)]
     reasons: Vec<Value>,
 }

@@ -1,7 +1,8 @@
-//! Describes the replies. They are the objects of `goqueue_web::report`, which does not depend on utoipa.
+//! Describes the replies. They are the objects of `goqueue_web::report`, which does not depend on
+//! utoipa.
 //!
-//! The tests compare each reply that they get with its description, field by field. The doc comments are the rows of
-//! `docs/src/routes.md`.
+//! The tests compare each reply that they get with its description, field by field. The doc
+//! comments are the rows of `docs/src/routes.md`.
 #![expect(dead_code, reason = "only their schemas are used")]
 
 mod batches;
@@ -63,7 +64,8 @@ pub(super) struct Queue {
 pub(super) struct Scale {
     /// The queue.
     pub(super) queue: String,
-    /// Ready jobs that a free worker could start now: no pause, limit, group or ordering key holds them back.
+    /// Ready jobs that a free worker could start now: no pause, limit, group or ordering key holds
+    /// them back.
     pub(super) startable: u64,
     /// The jobs under a lease.
     pub(super) running: u64,
@@ -85,7 +87,8 @@ pub(super) struct Pause {
 pub(super) struct Message {
     /// The key of the message.
     key: String,
-    /// Whether the message was dropped, because an earlier message to this key had the same `Idempotency-Key`.
+    /// Whether the message was dropped, because an earlier message to this key had the same
+    /// `Idempotency-Key`.
     duplicate: bool,
 }
 

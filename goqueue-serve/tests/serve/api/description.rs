@@ -1,4 +1,5 @@
-//! Compares replies with the OpenAPI description. Unlike a validator, it also finds fields that are not described.
+//! Compares replies with the OpenAPI description. Unlike a validator, it also finds fields that are
+//! not described.
 
 use serde_json::{Map, Value};
 

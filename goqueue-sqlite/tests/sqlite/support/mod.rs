@@ -31,8 +31,8 @@ pub async fn until(holds: impl AsyncFn() -> bool) {
     }
 }
 
-/// Returns the value of a call, which may report a locked file only after it has waited five seconds.
-/// A stalled machine can cause that, and the call then waits again.
+/// Returns the value of a call, which may report a locked file only after it has waited five
+/// seconds. A stalled machine can cause that, and the call then waits again.
 pub async fn waiting_for_locks<T, F: IntoFuture<Output = Result<T>>>(call: impl Fn() -> F) -> T {
     let first = Instant::now();
     loop {

@@ -74,8 +74,8 @@ pub async fn until(holds: impl Fn() -> bool) {
     }
 }
 
-/// Runs a test again in a process that has no credentials of the machine, and does not ask for instance
-/// metadata. Returns `false` in that process.
+/// Runs a test again in a process that has no credentials of the machine, and does not ask for
+/// instance metadata. Returns `false` in that process.
 pub fn ran_isolated(test: &str) -> bool {
     const MARK: &str = "GOQUEUE_TEST_SQS_ISOLATED";
     if std::env::var_os(MARK).is_some() {

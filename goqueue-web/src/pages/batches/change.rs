@@ -65,7 +65,8 @@ async fn continue_workflow(
                 .requeue_dead(&queue, Selection::Ids(chunk.to_vec()))
                 .await
             {
-                // Expired dead letters stay where they are. Other queues may still have jobs that can run.
+                // Expired dead letters stay where they are. Other queues may still have jobs that
+                // can run.
                 Err(goqueue_core::Error::Expired(_)) => 0,
                 requeued => requeued?,
             };
@@ -83,7 +84,8 @@ async fn continue_workflow(
     Ok(back(cx, &done.to_string()))
 }
 
-/// A batch does not store the ids of its members, so this begins a pass over the dead letters of all queues.
+/// A batch does not store the ids of its members, so this begins a pass over the dead letters of
+/// all queues.
 async fn retry_members(
     cx: &RequestContext<'_>,
     batches: &[BatchId],
@@ -103,7 +105,8 @@ async fn retry_members(
     selection::run(cx, &Params::parse(&form.as_bytes()[1..]), "retry-all", by).await
 }
 
-/// Returns whether a stored job belongs to one of the batches that the field `member_of` of a form lists.
+/// Returns whether a stored job belongs to one of the batches that the field `member_of` of a form
+/// lists.
 pub(crate) fn is_member(body: &[u8], batches: &str) -> bool {
     #[derive(Deserialize)]
     struct Job {

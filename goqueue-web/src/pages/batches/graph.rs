@@ -20,7 +20,8 @@ struct Layers {
     /// The dependencies of each job, and whether they have to succeed.
     needs: Vec<Vec<(usize, bool)>>,
     layer: Vec<usize>,
-    /// For each job, the last layer that its outgoing edges pass through, or else the job's own layer.
+    /// For each job, the last layer that its outgoing edges pass through, or else the job's own
+    /// layer.
     reach: Vec<usize>,
 }
 
@@ -51,8 +52,8 @@ impl Layers {
         }
     }
 
-    /// Returns the breadth of the drawing, and for each layer the centres of its jobs and of the edges that pass it.
-    /// Both are sorted by where they come from, which avoids most crossings.
+    /// Returns the breadth of the drawing, and for each layer the centres of its jobs and of the
+    /// edges that pass it. Both are sorted by where they come from, which avoids most crossings.
     fn place(&self, job_breadth: usize) -> (usize, Vec<BTreeMap<usize, usize>>) {
         let layers = 0..=self.layer.iter().copied().max().unwrap_or(0);
         let jobs = |at| {
@@ -97,7 +98,8 @@ impl Layers {
     }
 }
 
-/// Draws from left to right, and for narrow screens from top to bottom. Returns `None` if the workflow is too large.
+/// Draws from left to right, and for narrow screens from top to bottom. Returns `None` if the
+/// workflow is too large.
 pub(super) fn draw(
     jobs: &[NodeStatus],
     whys: &[Why],

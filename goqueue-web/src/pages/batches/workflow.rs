@@ -32,7 +32,8 @@ fn job_link(job: &NodeStatus) -> Option<String> {
     }
 }
 
-/// Shows why the first dead and enqueued jobs are not done. The rest of the workflow waits for these jobs.
+/// Shows why the first dead and enqueued jobs are not done. The rest of the workflow waits for
+/// these jobs.
 pub(super) fn causes(jobs: &[NodeStatus], whys: &[Why]) -> Markup {
     let in_state = |state| {
         jobs.iter()

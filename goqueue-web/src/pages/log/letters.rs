@@ -32,7 +32,8 @@ pub(super) struct Letter {
     error: String,
 }
 
-/// Returns the number of a topic's messages, and a page of its dead letters after the `skip` newest.
+/// Returns the number of a topic's messages, and a page of its dead letters after the `skip`
+/// newest.
 pub(super) async fn read(log: &Log, topic: &TopicName, skip: usize) -> Result<(u64, Vec<Letter>)> {
     let letter = |message: &Message| {
         let facts = message.dead_letter()?;
@@ -156,7 +157,8 @@ pub(crate) async fn change(
     let changed = if action == "requeue-messages" {
         log.admin().requeue(&topic, &Letters::All).await?
     } else {
-        // The partition and the offset identify the dead letter, since its id may occur in several partitions.
+        // The partition and the offset identify the dead letter, since its id may occur in several
+        // partitions.
         let partition = PartitionKey::new(form.get("partition").unwrap_or_default())?;
         let offset = form.get("offset").and_then(|offset| offset.parse().ok());
         let offset = offset.ok_or_else(|| invalid("offset", form.get("offset"), "a number"))?;

@@ -8,7 +8,8 @@ use crate::{
 
 const RETRY: &str = "goqueue dead retry --all-queues --newer-than 1h";
 
-/// Adds each dead letter to the reported problem that explains it. All other dead letters become one new problem.
+/// Adds each dead letter to the reported problem that explains it. All other dead letters become
+/// one new problem.
 pub(super) fn find(causes: &Causes, found: &mut Problems) {
     let mut explained = vec![0; found.problems.len()];
     let mut others = Vec::new();

@@ -1,4 +1,5 @@
-//! The data that the checks for problems work with. Data that only a suspicious queue needs is read once, on demand.
+//! The data that the checks for problems work with. Data that only a suspicious queue needs is read
+//! once, on demand.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -258,12 +259,14 @@ fn rows_of<'a>(history: &'a History, queue: &str) -> Vec<&'a JobRuns> {
     history.jobs.iter().filter(is_own).collect()
 }
 
-/// Returns whether a row has the runs of a job name. A handler for a pattern has one row for all matching names.
+/// Returns whether a row has the runs of a job name. A handler for a pattern has one row for all
+/// matching names.
 pub(super) fn is_row_of(row: &JobRuns, name: &str) -> bool {
     row.name.as_deref().is_some_and(|own| covers(own, name))
 }
 
-/// Returns whether ready jobs have waited for [`PATIENCE`]. SQS reports no age, so there any ready job counts.
+/// Returns whether ready jobs have waited for [`PATIENCE`]. SQS reports no age, so there any ready
+/// job counts.
 pub(super) fn has_waited(line: &QueueLine) -> bool {
     line.ready > 0 && line.oldest_ready_ms.is_none_or(|waited| waited >= PATIENCE)
 }

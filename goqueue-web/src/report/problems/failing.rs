@@ -121,8 +121,8 @@ impl Name<'_> {
         jobs.iter().copied().filter(is_own).collect()
     }
 
-    /// Returns whether the runs of this name mostly fail, or none has succeeded for too long. `is_waiting` says
-    /// that its whole queue has overdue jobs and no progress.
+    /// Returns whether the runs of this name mostly fail, or none has succeeded for too long.
+    /// `is_waiting` says that its whole queue has overdue jobs and no progress.
     fn is_suspicious(&self, failed: &[&SeenJob], is_waiting: bool, now: u64) -> bool {
         let latest = self.latest();
         let attempts = failed.iter().map(|job| u64::from(job.attempts)).max();
@@ -226,7 +226,8 @@ impl Name<'_> {
             return false;
         };
 
-        // A few deaths and a single burst are reported as dead letters, unless a sink takes the dead letters.
+        // A few deaths and a single burst are reported as dead letters, unless a sink takes the
+        // dead letters.
         let are_many = self.line.dead == 0 || self.streak.dead() >= FAILURES;
         let goes_on = self.streak.has_repeated() && is_recent(last, evidence.now());
         last.runs.dead > 0 && are_many && goes_on
@@ -252,7 +253,8 @@ impl Name<'_> {
         );
         problem.names.push(self.name.into());
 
-        // Each name has its own circuit, and endpoints differ, so equal refusals share a cause only if the name is equal too.
+        // Each name has its own circuit, and endpoints differ, so equal refusals share a cause only
+        // if the name is equal too.
         Outage {
             problem: problem.in_queue(queue),
             reason: reason.map(|reason| format!("{} {reason}", self.name)),
@@ -375,7 +377,8 @@ fn title(queue: &str, name: &str) -> String {
 fn join(first: &mut Problem, other: Problem) {
     first.join(other);
 
-    // The button runs the jobs of one name, so link to the page of the failures, which has a button for each name.
+    // The button runs the jobs of one name, so link to the page of the failures, which has a button
+    // for each name.
     if matches!(first.cure, Cure::RunNow(_)) {
         first.fix = "fix the cause, then run `goqueue run-now --all-queues --retries`".into();
         first.cure = Cure::Failures;

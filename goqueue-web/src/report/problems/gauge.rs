@@ -55,7 +55,8 @@ impl ProblemCounts {
         *queues.entry(queue.into()).or_default() += 1;
     }
 
-    /// Returns the kinds and queues that have a series: each pair with a problem, and each kind with an empty queue.
+    /// Returns the kinds and queues that have a series: each pair with a problem, and each kind
+    /// with an empty queue.
     pub fn labels(&self) -> Vec<(String, String)> {
         let always = KINDS.into_iter().chain([UNCHECKED]);
         let mut labels = Vec::from_iter(always.map(|kind| (kind.to_owned(), String::new())));
@@ -66,7 +67,8 @@ impl ProblemCounts {
         labels
     }
 
-    /// Returns the value of a series. After a failed check, NaN replaces zero, since a problem may have been missed.
+    /// Returns the value of a series. After a failed check, NaN replaces zero, since a problem may
+    /// have been missed.
     pub fn value(&self, kind: &str, queue: &str) -> f64 {
         match self.by_kind.get(kind).and_then(|queues| queues.get(queue)) {
             Some(problems) => *problems as f64,
@@ -84,7 +86,8 @@ pub struct ProblemGauge {
 }
 
 impl ProblemGauge {
-    /// Counts the problems. `names` defaults to all queues, and `log` to the log of the backend. Gives up after `limit`.
+    /// Counts the problems. `names` defaults to all queues, and `log` to the log of the backend.
+    /// Gives up after `limit`.
     pub async fn read(
         &self,
         queue: &Queue,
@@ -125,7 +128,8 @@ impl ProblemGauge {
         let counts = ProblemCounts::of(&overview.found);
         *last = Some((Instant::now() + FRESH, counts.clone()));
 
-        // An incomplete result is not shared, since another process may have a permission that this process lacks.
+        // An incomplete result is not shared, since another process may have a permission that this
+        // process lacks.
         if is_shared
             && overview.found.unchecked.is_empty()
             && let Err(error) = store(queue, "problems", &counts, FRESH).await
@@ -137,7 +141,8 @@ impl ProblemGauge {
     }
 }
 
-/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that kind.
+/// Returns a key with the record kind of worker reports, since `goqueue move` does not copy that
+/// kind.
 fn key(id: &str) -> RecordKey {
     RecordKey::new("worker", id)
 }

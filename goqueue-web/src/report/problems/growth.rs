@@ -29,7 +29,8 @@ pub(super) struct Growth {
 
 impl Growth {
     /// Compares the lowest counts of three windows, since a backlog that is filled in bursts goes
-    /// up and down. `counts` is keyed by the start of each minute. Less growth than `least` is noise.
+    /// up and down. `counts` is keyed by the start of each minute. Less growth than `least` is
+    /// noise.
     pub(super) fn of(
         counts: &BTreeMap<u64, u64>,
         current: u64,
@@ -67,7 +68,8 @@ impl Growth {
     }
 }
 
-/// Reports growing backlogs. Skips a queue that has another problem, since that problem causes the growth.
+/// Reports growing backlogs. Skips a queue that has another problem, since that problem causes the
+/// growth.
 pub(super) fn find(evidence: &Evidence<'_>, found: &mut Problems) {
     for line in evidence.active() {
         let stops_jobs = |one: &Problem| one.kind != "schedules" && one.concerns(&line.queue);

@@ -154,7 +154,8 @@ pub(super) async fn overdue(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
     unusual(evidence, runs.collect()).await
 }
 
-/// Returns the runs that last far longer than earlier runs of their name. Without earlier runs, the job's timeout is the limit.
+/// Returns the runs that last far longer than earlier runs of their name. Without earlier runs, the
+/// job's timeout is the limit.
 pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Result<Vec<SeenJob>> {
     let mut unusual = Vec::new();
     for job in runs.into_iter().filter(|job| is_long(job)) {
@@ -176,7 +177,8 @@ pub(super) async fn unusual(evidence: &Evidence<'_>, runs: Vec<&SeenJob>) -> Res
     Ok(unusual)
 }
 
-/// Returns the overdue runs that block a group: long runs take all places of the group, and further jobs wait.
+/// Returns the overdue runs that block a group: long runs take all places of the group, and further
+/// jobs wait.
 pub(super) async fn blocking_groups(
     evidence: &Evidence<'_>,
     line: &QueueLine,
@@ -207,7 +209,8 @@ pub(super) async fn blocking_groups(
     overdue(evidence, runs).await
 }
 
-/// Adds overdue runs that keep no job waiting, if no run of the same name has succeeded since they started.
+/// Adds overdue runs that keep no job waiting, if no run of the same name has succeeded since they
+/// started.
 pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut Problems) {
     for line in evidence.active() {
         let checked = check_names(evidence, line, hangs, found).await;

@@ -1,5 +1,5 @@
-//! Finds the problems that need an operator. The first page of the dashboard, `goqueue queues`, `goqueue doctor` and the gauge
-//! `goqueue_problems` all show the result of `find`.
+//! Finds the problems that need an operator. The first page of the dashboard, `goqueue queues`,
+//! `goqueue doctor` and the gauge `goqueue_problems` all show the result of `find`.
 //!
 //! There is one symptom: work is due, and does not succeed. `failing` looks for it in each job
 //! name, `waiting` in each queue, `schedules` in each schedule and `log` in each consumer group.
@@ -74,7 +74,8 @@ pub struct Problems {
     pub unchecked: Vec<String>,
     /// What cannot be checked although no call has failed, for example on this backend.
     pub blind_spots: Vec<String>,
-    /// The retries that an outage has left behind. They need no operator, but one can speed them up.
+    /// The retries that an outage has left behind. They need no operator, but one can speed them
+    /// up.
     #[serde(skip)]
     pub(crate) leftovers: Vec<Problem>,
 }
@@ -82,7 +83,8 @@ pub struct Problems {
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// `failing`, `stalled`, `no_worker`, `growing`, `dead_letters`, `schedules`, `dead_messages`, `no_subscriber` or `backend_full`.
+    /// `failing`, `stalled`, `no_worker`, `growing`, `dead_letters`, `schedules`, `dead_messages`,
+    /// `no_subscriber` or `backend_full`.
     pub kind: &'static str,
     /// The queue, if the problem concerns a single one.
     pub queue: Option<String>,
@@ -96,7 +98,8 @@ pub struct Problem {
     pub also: Vec<String>,
     /// How to fix it.
     pub fix: String,
-    /// The runs that do not end, the longest first. Empty unless `kind` is `stalled` or `schedules`.
+    /// The runs that do not end, the longest first. Empty unless `kind` is `stalled` or
+    /// `schedules`.
     pub runs: Vec<LongRun>,
     #[serde(skip)]
     pub(crate) cure: Cure,

@@ -1,4 +1,5 @@
-//! Finds the problems for a command, which first has to read the data that the dashboard keeps in its caches.
+//! Finds the problems for a command, which first has to read the data that the dashboard keeps in
+//! its caches.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,8 @@ pub struct Overview {
 pub struct QueueRow {
     #[serde(flatten)]
     pub line: QueueLine,
-    /// How many of the scheduled jobs wait for a retry. Only the 2,000 that are due first are checked, and on SQS none.
+    /// How many of the scheduled jobs wait for a retry. Only the 2,000 that are due first are
+    /// checked, and on SQS none.
     pub retrying: u64,
     /// Whether some scheduled jobs were not checked, so that `retrying` may be too low.
     pub has_more_retrying: bool,

@@ -10,7 +10,8 @@ use goqueue_core::history::{JobRuns, Point, Runs};
 use super::{MINUTE, PATIENCE, REPORT_DELAY};
 use crate::report::json::millis;
 
-/// Returns whether `name` matches a handler's `pattern`, which is a job name or a prefix followed by `*`.
+/// Returns whether `name` matches a handler's `pattern`, which is a job name or a prefix followed
+/// by `*`.
 pub(super) fn covers(pattern: &str, name: &str) -> bool {
     match pattern.strip_suffix('*') {
         Some(start) => name.starts_with(start),
@@ -100,7 +101,8 @@ impl Streak {
     }
 }
 
-/// Returns how long the successful runs of a row take. The row's durations include failed runs, which may have hung. So the more runs have failed, the lower the percentile that is used.
+/// Returns how long the successful runs of a row take. The row's durations include failed runs,
+/// which may have hung. So the more runs have failed, the lower the percentile that is used.
 pub(super) fn usual_time(row: &JobRuns) -> Option<Duration> {
     let times = row.runs.duration?;
     match row.runs.failed() {

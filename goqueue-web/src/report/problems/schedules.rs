@@ -127,7 +127,8 @@ async fn check(
     Ok(())
 }
 
-/// Says why the last job of a schedule has not ended. Returns `None` if the job waits on purpose, or has not waited long.
+/// Says why the last job of a schedule has not ended. Returns `None` if the job waits on purpose,
+/// or has not waited long.
 async fn why_unfinished(
     evidence: &Evidence<'_>,
     held: &HeldUp,

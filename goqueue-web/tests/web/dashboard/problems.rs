@@ -37,7 +37,8 @@ impl Browser {
         Overview::read(&self.queue, counts(&self.queue, &names).await.unwrap()).await
     }
 
-    /// Presses the first button with this action on a page, and returns the last page of the action.
+    /// Presses the first button with this action on a page, and returns the last page of the
+    /// action.
     pub(super) async fn click(&self, link: &str, action: &str) -> String {
         let page = self.see(link).await;
         let (before, _) = page

@@ -1,4 +1,5 @@
-//! Each change of a job type, with an old job in each place, beside an old worker, and in a rollback.
+//! Each change of a job type, with an old job in each place, beside an old worker, and in a
+//! rollback.
 //!
 //! In each cell the job runs once with the right values. Or the operator is told why it does not,
 //! and it runs once after the step that the guide names.

@@ -1,4 +1,5 @@
-//! Each two options of a job together, through a retry, a snooze, a dead letter and the retry of that.
+//! Each two options of a job together, through a retry, a snooze, a dead letter and the retry of
+//! that.
 
 use goqueue::{
     Error, JobId, JobStatus, Priority, QueueName, RetryPolicy, Schedule,

@@ -1,4 +1,5 @@
-//! The table "Which option applies" in `docs/src/operation-details.md`, for each set of places that give an option.
+//! The table "Which option applies" in `docs/src/operation-details.md`, for each set of places that
+//! give an option.
 
 use goqueue::{
     Config, DeadLetterMode, Envelope, JobOptions, JobOutcome, Priority, RetryPolicy,

@@ -141,7 +141,8 @@ pub async fn start_replicated(name: &str, seed: u64) -> Result<Box<dyn Backend>,
     })
 }
 
-/// Replaces the short timeouts in the configuration of a backend with another one, or with the defaults.
+/// Replaces the short timeouts in the configuration of a backend with another one, or with the
+/// defaults.
 pub(crate) fn with_timeouts(config: &str, timeout: Option<Duration>) -> String {
     let line = |line: &str| match line.split_once("_timeout = ") {
         Some((name, _)) => timeout.map(|timeout| format!("{name}_timeout = \"{timeout:?}\"\n")),

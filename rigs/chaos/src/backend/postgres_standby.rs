@@ -13,8 +13,8 @@ use super::{Backend, postgres::Postgres, until};
 /// How long the primary is silent before its standby is promoted.
 const DETECTION: Duration = Duration::from_secs(5);
 
-/// A PostgreSQL primary and its standby behind one address. Replication is synchronous, so the checker can
-/// blame any loss on the driver.
+/// A PostgreSQL primary and its standby behind one address. Replication is synchronous, so the
+/// checker can blame any loss on the driver.
 #[derive(Debug)]
 pub(super) struct PostgresStandby {
     primary: Postgres,

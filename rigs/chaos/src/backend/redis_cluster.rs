@@ -13,7 +13,8 @@ const SLOTS: [(u16, u16); 3] = [(0, 5_460), (5_461, 10_922), (10_923, 16_383)];
 /// After this time, the nodes consider a silent one failed.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A Redis Cluster of three masters with a replica each. The processes connect to it without proxies.
+/// A Redis Cluster of three masters with a replica each. The processes connect to it without
+/// proxies.
 #[derive(Debug)]
 pub(super) struct RedisCluster {
     nodes: Vec<PrivateServer>,

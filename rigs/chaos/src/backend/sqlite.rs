@@ -5,8 +5,8 @@ use goqueue_conformance::server::PrivateServer;
 
 use super::Backend;
 
-/// A file that all processes open. There is no server, so only the faults of processes have an effect. An
-/// idle process stands in for the server.
+/// A file that all processes open. There is no server, so only the faults of processes have an
+/// effect. An idle process stands in for the server.
 #[derive(Debug)]
 pub(super) struct Sqlite(PrivateServer);
 

@@ -16,7 +16,8 @@ use url::Url;
 use crate::scenario::Result;
 use shift::Shift;
 
-/// The first line of a fixture begins with this, followed by a time. Older fixtures lack it, and are not shifted.
+/// The first line of a fixture begins with this, followed by a time. Older fixtures lack it, and
+/// are not shifted.
 const WRITTEN_AT: &str = "written at ";
 
 /// A durable backend.
@@ -139,7 +140,8 @@ impl Store {
         Ok(store)
     }
 
-    /// Returns a copy, as it is after these days without a worker. Only Redis needs no tool for that.
+    /// Returns a copy, as it is after these days without a worker. Only Redis needs no tool for
+    /// that.
     pub async fn after_days(self, days: i64) -> Result<Self> {
         let shift = Shift::back(days, shift::now()?);
         Self::load(self.backend, &self.dump().await?, shift).await
@@ -150,7 +152,8 @@ impl Store {
         match backend {
             Backend::Redis => redis::restore(&store, dump, shift)?,
             Backend::Sqs | Backend::SqsFifo => sqs::restore(&store, &shift.text(dump)).await?,
-            // The mode that a full dump sets. In strict mode, MariaDB refuses the values of generated columns.
+            // The mode that a full dump sets. In strict mode, MariaDB refuses the values of
+            // generated columns.
             Backend::Mysql => {
                 let mode = "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO';";
                 sql::run(&store.url, mode.to_owned() + &shift.sql(dump)).await?;
@@ -173,7 +176,8 @@ impl Store {
         )?)
     }
 
-    /// Returns all that a reader of the backend and its state store sees. For SQLite, these are its files. Empties SQS.
+    /// Returns all that a reader of the backend and its state store sees. For SQLite, these are its
+    /// files. Empties SQS.
     pub async fn content(&self) -> Result<String> {
         let mut content = String::new();
         for store in [Some(self), self.state.as_deref()].into_iter().flatten() {

@@ -1,5 +1,5 @@
-//! Redis keys, as the commands that create them, since older servers cannot read the output of `DUMP`.
-//! Each line is a JSON array with one character per byte. Keys lack their prefix.
+//! Redis keys, as the commands that create them, since older servers cannot read the output of
+//! `DUMP`. Each line is a JSON array with one character per byte. Keys lack their prefix.
 
 use redis::{Client, cmd};
 

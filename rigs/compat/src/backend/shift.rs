@@ -8,11 +8,13 @@ use crate::scenario::Result;
 
 /// In milliseconds, like all times here.
 const DAY: i64 = 86_400_000;
-/// A number is a time if it is this close to when the fixture was written, or to one of the [`YEARS`] after that.
+/// A number is a time if it is this close to when the fixture was written, or to one of the
+/// [`YEARS`] after that.
 const NEAR: i64 = 400 * DAY;
 /// The records of batches expire after 10 years, and the scenario has delays of 30.
 const YEARS: [i64; 3] = [0, 10, 30];
-/// The forms of times: the units per millisecond, and what drivers add for priorities and blocked jobs.
+/// The forms of times: the units per millisecond, and what drivers add for priorities and blocked
+/// jobs.
 const FORMS: [(i64, i64); 10] = [
     (1, 0),
     (1_000, 0),
@@ -99,7 +101,8 @@ impl Shift {
         Some(format!("{moved:0width$}", width = digits.len()))
     }
 
-    /// Moves the end of a finished job on Redis: 12 hexadecimal digits, and in the index 12 more with its number.
+    /// Moves the end of a finished job on Redis: 12 hexadecimal digits, and in the index 12 more
+    /// with its number.
     fn position(self, word: &str) -> Option<String> {
         let (time, rest) = word.split_at_checked(12)?;
         let time = i64::from_str_radix(time, 16).ok()?;

@@ -1,4 +1,5 @@
-//! Forwarded jobs whose endpoint has answered 202. The writer sends the callback of one, and the reader that of the other.
+//! Forwarded jobs whose endpoint has answered 202. The writer sends the callback of one, and the
+//! reader that of the other.
 
 use axum::{
     Router,

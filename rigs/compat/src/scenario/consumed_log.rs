@@ -1,5 +1,5 @@
-//! A topic whose consumer has stopped. It has acked one key and dead-lettered a message. A failed and a snoozed message each
-//! block a later one.
+//! A topic whose consumer has stopped. It has acked one key and dead-lettered a message. A failed
+//! and a snoozed message each block a later one.
 
 use std::{future::ready, time::Duration};
 
@@ -14,7 +14,8 @@ use super::{Result, restarts::Effects, until};
 const TOPIC: &str = "consumed";
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// Runs a consumer until it has handled `last`, each as `PAYLOAD#ATTEMPT`. Returns all that it has handled, in the order of each key.
+/// Runs a consumer until it has handled `last`, each as `PAYLOAD#ATTEMPT`. Returns all that it has
+/// handled, in the order of each key.
 async fn consume(log: &Log, last: &[&str], result: fn(&str) -> JobResult) -> Result<Vec<String>> {
     let effects = Effects::default();
     let handled = effects.clone();

@@ -1,4 +1,5 @@
-//! Half-done batches, workflows, steps, limits, groups and priorities, and the history of the first half.
+//! Half-done batches, workflows, steps, limits, groups and priorities, and the history of the first
+//! half.
 //!
 //! The writer runs the jobs of the queue `early`, and leaves those of `late` to the reader.
 

@@ -1,5 +1,6 @@
-//! A job with a journal and messages, a long forwarded job, jobs that are unique until started, and a cancellation whose
-//! caller was lost. As in [`suspended`](super::suspended), all of it is stored both as it is and encrypted.
+//! A job with a journal and messages, a long forwarded job, jobs that are unique until started, and
+//! a cancellation whose caller was lost. As in [`suspended`](super::suspended), all of it is stored
+//! both as it is and encrypted.
 
 use std::{future::ready, time::Duration};
 
@@ -97,7 +98,8 @@ pub(super) fn can_look_up(side: &Side) -> bool {
     side.queue.capabilities().inspect == InspectCapability::Full
 }
 
-/// Catches the error of a step, races two signals, and receives three messages. Its output has all results.
+/// Catches the error of a step, races two signals, and receives three messages. Its output has all
+/// results.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "compat.journal")]
 struct Journal(String);
@@ -250,7 +252,8 @@ async fn read_keys(side: &Side) -> Result {
     Ok(())
 }
 
-/// Leaves a tracked job that is removed, and whose outcome only the intention of its cancellation knows.
+/// Leaves a tracked job that is removed, and whose outcome only the intention of its cancellation
+/// knows.
 async fn write_intention(side: &Side) -> Result {
     if !can_look_up(side) {
         return Ok(());

@@ -1,4 +1,5 @@
-//! A topic that keeps acked messages. Its group has finished one key, and has not yet been told of two new messages.
+//! A topic that keeps acked messages. Its group has finished one key, and has not yet been told of
+//! two new messages.
 
 use futures_util::StreamExt;
 use goqueue::{

@@ -1,5 +1,5 @@
-//! A worker that shares a queue with one of another version, and has a queue of its own. Both write their runs to one
-//! ledger.
+//! A worker that shares a queue with one of another version, and has a queue of its own. Both write
+//! their runs to one ledger.
 
 use std::{
     fs::{self, OpenOptions},
@@ -28,7 +28,8 @@ pub(crate) const MEETING: &str = "meeting";
 pub(crate) const STEPS: &str = "steps";
 /// A job of this kind starts afresh as one of [`STEPS`].
 const RESTART: &str = "restart";
-/// The kinds of a job that waits, and of the jobs on the other worker that end its waits. Each worker runs one of each.
+/// The kinds of a job that waits, and of the jobs on the other worker that end its waits. Each
+/// worker runs one of each.
 pub(crate) const WAITS: [&str; 3] = [PARENT, CHILD, SENDER];
 const PARENT: &str = "parent";
 const CHILD: &str = "child";
@@ -38,7 +39,8 @@ const SENDER: &str = "sender";
 pub(crate) const STOPS: [&str; 2] = [HANGING, STOPPER];
 const HANGING: &str = "hanging";
 const STOPPER: &str = "stopper";
-/// A job of this kind is unique until started, and enqueues the next one with its key while it runs.
+/// A job of this kind is unique until started, and enqueues the next one with its key while it
+/// runs.
 pub(crate) const SUCCESSOR: &str = "ordered by a unique key";
 /// The number of jobs in a batch or workflow.
 pub(crate) const LENGTH: usize = 6;
@@ -165,7 +167,8 @@ impl Mixed {
         Ok(())
     }
 
-    /// Lets one step fail and gives up another on the first worker. Both would succeed if the second worker ran them again.
+    /// Lets one step fail and gives up another on the first worker. Both would succeed if the
+    /// second worker ran them again.
     async fn fail_and_give_up(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
         let is_first = self.number == usize::from(ledger.is_old_worker);
         let fail = || match is_first {
@@ -266,7 +269,8 @@ pub(crate) fn worker(queue: &Queue, ledger: Ledger) -> goqueue::Result<Worker> {
 
 /// Enqueues a job for the other worker, and runs its steps. That worker must not have started yet.
 ///
-/// Where the backend supports it, the job first starts afresh, and is then moved to the queue of that worker.
+/// Where the backend supports it, the job first starts afresh, and is then moved to the queue of
+/// that worker.
 pub(crate) async fn run_steps(queue: &Queue, ledger: &Ledger) -> Result {
     let (can, number) = (queue.capabilities(), ledger.is_old_worker.into());
     let kind = if can.release_without_attempt {

@@ -23,8 +23,8 @@ pub(crate) struct Arrival {
     pub(crate) is_old_subscriber: bool,
 }
 
-/// Returns the keys and ids that one version publishes in a round. A key has each version, both and none as its publishers
-/// in turn. Each round also has new keys.
+/// Returns the keys and ids that one version publishes in a round. A key has each version, both and
+/// none as its publishers in turn. Each round also has new keys.
 pub(crate) fn messages(round: usize, is_old: bool) -> Vec<(String, String)> {
     let has_turn = |key: &usize| [usize::from(is_old), 2].contains(&((key + round) % 4));
     let used = (0..KEYS).filter(has_turn).map(|key| format!("key-{key}"));

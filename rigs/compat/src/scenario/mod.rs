@@ -1,5 +1,5 @@
-//! A program that stores data, and later checks it. It is also compiled with every release, so it uses
-//! only their API.
+//! A program that stores data, and later checks it. It is also compiled with every release, so it
+//! uses only their API.
 
 #[cfg(feature = "waits")]
 mod callbacks;

@@ -36,7 +36,8 @@ pub(super) async fn read(side: &Side) -> Result {
     Ok(())
 }
 
-/// Has its payload as the effect of a step, and its queue as its output. The `waiter` waits for a signal in between.
+/// Has its payload as the effect of a step, and its queue as its output. The `waiter` waits for a
+/// signal in between.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "compat.copy")]
 struct CopyRow(String);

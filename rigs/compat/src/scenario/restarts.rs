@@ -1,5 +1,5 @@
-//! A job that has started afresh, steps that have failed or were given up, and a step between two of its attempts. It also
-//! stores moved and extra jobs, and the state of a consumer of the log.
+//! A job that has started afresh, steps that have failed or were given up, and a step between two
+//! of its attempts. It also stores moved and extra jobs, and the state of a consumer of the log.
 //!
 //! As in [`suspended`](super::suspended), the jobs are stored both as they are and encrypted.
 
@@ -91,7 +91,8 @@ impl Effects {
     }
 }
 
-/// Enqueues a job, and runs it until it has had these effects and is in a wait whose name begins with `wait`.
+/// Enqueues a job, and runs it until it has had these effects and is in a wait whose name begins
+/// with `wait`.
 pub(super) async fn start(
     side: &Side,
     name: &str,
@@ -113,7 +114,8 @@ pub(super) async fn start(
     Ok(id)
 }
 
-/// Runs the job that [`start`] has left. Checks its further effects, and its last payload and output.
+/// Runs the job that [`start`] has left. Checks its further effects, and its last payload and
+/// output.
 async fn finish(side: &Side, name: &str, expected: &[&str], result: (&str, &str)) -> Result {
     let (name, effects) = (side.name(name), Effects::default());
     let worker = side.worker(&name).state(effects.clone());
@@ -124,7 +126,8 @@ async fn finish(side: &Side, name: &str, expected: &[&str], result: (&str, &str)
     Ok(())
 }
 
-/// Receives one message in each of three rounds, and starts afresh between them. Its payload has the earlier messages.
+/// Receives one message in each of three rounds, and starts afresh between them. Its payload has
+/// the earlier messages.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "compat.rounds")]
 struct Rounds(String);
@@ -167,7 +170,8 @@ async fn read_rounds(side: &Side) -> Result {
     finish(side, "rounds", &["bill 2", "remind 2"], ("ab", "abc")).await
 }
 
-/// Tries five banks, and waits for a signal. Only the last bank works for the writer, and all would work for the reader.
+/// Tries five banks, and waits for a signal. Only the last bank works for the writer, and all would
+/// work for the reader.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "compat.payment")]
 struct Payment(String);

@@ -1,6 +1,8 @@
-//! Jobs in the middle of each kind of wait, receipts, schedules that were set at run time, and finished jobs with tags.
+//! Jobs in the middle of each kind of wait, receipts, schedules that were set at run time, and
+//! finished jobs with tags.
 //!
-//! All of it is stored twice: as it is, and encrypted. The name of each form is also its queue and its tag.
+//! All of it is stored twice: as it is, and encrypted. The name of each form is also its queue and
+//! its tag.
 
 use std::{
     collections::BTreeMap,

@@ -53,7 +53,8 @@ impl Runs {
             .fold(worker, |worker, name| worker.queue(*name, 1))
     }
 
-    /// Runs a worker with one slot until `count` jobs have run and a condition is met. Returns their names.
+    /// Runs a worker with one slot until `count` jobs have run and a condition is met. Returns
+    /// their names.
     pub(super) async fn until<F: Future<Output = Result<bool>> + Send>(
         self,
         queue: &Queue,
@@ -122,7 +123,8 @@ impl Handler for Task {
     }
 }
 
-/// Fires the timers that are due, and drains queues until at least `count` jobs have run. Returns their names.
+/// Fires the timers that are due, and drains queues until at least `count` jobs have run. Returns
+/// their names.
 ///
 /// # Errors
 /// If a call fails, or jobs are missing.

@@ -14,8 +14,9 @@ use super::{
     task::{drain, find, task},
 };
 
-/// Stores `trial`, whose second job has a delay of 30 days, and two workflows whose creator dies before it has enqueued
-/// a job: `stored` right after it is stored, and `released` after its first job was marked for sending.
+/// Stores `trial`, whose second job has a delay of 30 days, and two workflows whose creator dies
+/// before it has enqueued a job: `stored` right after it is stored, and `released` after its first
+/// job was marked for sending.
 ///
 /// # Errors
 /// If a call fails.

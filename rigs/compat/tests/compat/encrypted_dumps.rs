@@ -1,4 +1,5 @@
-//! With a key, no dump of any backend has a value of a job. The same run without one shows that the search would find them.
+//! With a key, no dump of any backend has a value of a job. The same run without one shows that the
+//! search would find them.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! This version works with the data and the settings of every release, and with jobs of other languages.
+//! This version works with the data and the settings of every release, and with jobs of other
+//! languages.
 
 mod backups;
 mod constructors;

@@ -1,6 +1,7 @@
 //! Every released HTTP route keeps its right, its parameters and its fields.
 //!
-//! This compares OpenAPI descriptions. The tests of goqueue-serve compare the present one with the replies.
+//! This compares OpenAPI descriptions. The tests of goqueue-serve compare the present one with the
+//! replies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -11,7 +11,8 @@ use goqueue_compat::{
 
 const NONE: [&str; 0] = [];
 
-/// Lets a worker drain a queue on each of these days. Returns its runs, and the state of the workflow with that name.
+/// Lets a worker drain a queue on each of these days. Returns its runs, and the state of the
+/// workflow with that name.
 async fn on_days(
     release: &str,
     name: &str,

@@ -1,4 +1,5 @@
-//! Each incident has its cause on the first page, and its cure within three clicks. The screen has 390 pixels.
+//! Each incident has its cause on the first page, and its cure within three clicks. The screen has
+//! 390 pixels.
 
 #![expect(
     clippy::unwrap_used,

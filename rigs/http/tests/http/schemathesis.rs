@@ -1,4 +1,5 @@
-//! Sends the requests that schemathesis generates from the description to a private server on SQLite.
+//! Sends the requests that schemathesis generates from the description to a private server on
+//! SQLite.
 
 use std::{env, fs, path::Path};
 

@@ -149,7 +149,8 @@ fn check_end(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         (Some(Ending::Failed(kind, _)), _) => *kind == JobErrorKind::Discard,
         (ending, _) => *ending == Some(Ending::Succeeded),
     };
-    // Its worker may have been killed before the report, and the dead letter may have passed its retention unseen.
+    // Its worker may have been killed before the report, and the dead letter may have passed its
+    // retention unseen.
     if life.runs().any(is_last) || life.is_dead() {
         return;
     }
@@ -206,7 +207,8 @@ fn check_answer(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         }
         _ => &life.told,
     };
-    // A batch with a key stays incomplete after an error, and `on_end` reports that at its deadline.
+    // A batch with a key stays incomplete after an error, and `on_end` reports that at its
+    // deadline.
     let is_kept = life.place == Place::OnEnd
         && life
             .batch

@@ -7,15 +7,18 @@ use crate::history::{Call, Event};
 
 /// The most calls for each job, delivery and call of an operator.
 const CALLS_PER_JOB: f64 = 50.0;
-/// The most further calls for each of these and each worker, since a new job wakes all idle workers.
+/// The most further calls for each of these and each worker, since a new job wakes all idle
+/// workers.
 const CALLS_PER_WAKE: f64 = 4.0;
 /// The most calls of each worker, mover and caller that waits for a job, in each second.
 const CALLS_PER_SECOND: f64 = 20.0;
 /// The most writes that meet a conflict, for each job and each worker.
 const CONFLICTS_PER_JOB: f64 = 3.0;
-/// The most warnings outside faults: for each job, worker, and jump of the clock, which lets leases expire.
+/// The most warnings outside faults: for each job, worker, and jump of the clock, which lets leases
+/// expire.
 const WARNINGS_PER_JOB: usize = 3;
-/// The most calls of a bulk handler that may fail in a row, without a new delivery or the end of one.
+/// The most calls of a bulk handler that may fail in a row, without a new delivery or the end of
+/// one.
 const FAILED_BULK_CALLS: usize = 64;
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {

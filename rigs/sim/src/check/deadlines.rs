@@ -76,7 +76,8 @@ impl Model<'_> {
         all.find(|(_, text)| text.contains(name)).map(|(at, _)| *at)
     }
 
-    /// Returns whether a batch was seen to expire, or had the right to by this time because of its own deadline.
+    /// Returns whether a batch was seen to expire, or had the right to by this time because of its
+    /// own deadline.
     pub(super) fn may_have_expired(&self, batch: Key, time: Time) -> bool {
         let has_state = |state| {
             let mut seen = self.batches[&batch].seen.iter().flat_map(|(_, seen)| seen);
@@ -104,7 +105,8 @@ impl Model<'_> {
         self.is_calm((since, time)) && self.members(batch).any(waits)
     }
 
-    /// Returns whether a batch has a deadline of its own, and may have gone as long without an end or a planned wait.
+    /// Returns whether a batch has a deadline of its own, and may have gone as long without an end
+    /// or a planned wait.
     fn may_be_idle(&self, key: Key, time: Time) -> bool {
         let deadline = self.batches[&key].spec.deadline;
         deadline.is_some_and(|deadline| self.is_idle(key, time, (deadline.0 / 16).min(SHORT_WAIT)))
@@ -167,7 +169,8 @@ impl Model<'_> {
             .collect()
     }
 
-    /// Returns a period of this length in which a batch has certainly had pending jobs, no end and no planned wait.
+    /// Returns a period of this length in which a batch has certainly had pending jobs, no end and
+    /// no planned wait.
     fn certain_idleness(&self, batch: Key, time: Duration) -> Option<Period> {
         let is_plain = |life: &Life<'_>| {
             let spec = life.spec;
@@ -213,7 +216,8 @@ impl Model<'_> {
         )
     }
 
-    /// Returns why the jobs of a batch may have waited for the whole default deadline, without stopping it.
+    /// Returns why the jobs of a batch may have waited for the whole default deadline, without
+    /// stopping it.
     pub(super) fn unplanned_wait(&self, batch: Key) -> Option<Exception> {
         let offered = self.batches[&batch].offered;
         self.members(batch)
@@ -227,7 +231,8 @@ impl Model<'_> {
         (member.spec.kind == Kind::Unknown).then_some(ExpiresWithoutHandler)
     }
 
-    /// Returns whether a member was due for the whole deadline, in a queue whose rate was used up all that time.
+    /// Returns whether a member was due for the whole deadline, in a queue whose rate was used up
+    /// all that time.
     fn is_behind_rate(&self, batch: Key, time: Time, deadline: Duration) -> bool {
         let Some(rate) = self.setup.limit().and_then(|limit| limit.rate) else {
             return false;
@@ -247,7 +252,8 @@ impl Model<'_> {
             && gap((since, time), self.rate_in_use(rate), Duration::ZERO).is_none()
     }
 
-    /// Returns whether a job may have been released by the deadline of its batch, or by that of a fan-out in it.
+    /// Returns whether a job may have been released by the deadline of its batch, or by that of a
+    /// fan-out in it.
     pub(super) fn may_follow_deadline(&self, life: &Life<'_>, batch: Key, time: Time) -> bool {
         let is_on_end = life.place == Place::OnEnd;
         // A fan-out that expires is a failed job of its workflow.
@@ -256,7 +262,8 @@ impl Model<'_> {
         let is_awaited = |member: &Life<'_>| {
             is_on_end || (follows_failure && matches!(member.place, Place::Added(_)))
         };
-        // A batch whose creator is lost stays incomplete until its deadline. A workflow starts soon, or is withdrawn.
+        // A batch whose creator is lost stays incomplete until its deadline. A workflow starts
+        // soon, or is withdrawn.
         let is_withdrawn = self.batches[&batch].spec.is_workflow
             && self.is_direct(batch)
             && time > self.batches[&batch].offered + DEADLINE / 2

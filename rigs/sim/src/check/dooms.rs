@@ -20,7 +20,8 @@ pub(super) struct Doom {
 }
 
 impl Model<'_> {
-    /// Returns whether an operator may have used the id of a packed batch that was never stored. A repetition has another id.
+    /// Returns whether an operator may have used the id of a packed batch that was never stored. A
+    /// repetition has another id.
     fn may_name_lost_call(&self, batch: Key, op: &Op) -> bool {
         let lines = self.history.lines.iter();
         let offers = (lines.clone()).filter(|line| line.event == Event::BatchOffered { batch });

@@ -12,7 +12,8 @@ impl Model<'_> {
     /// Returns why it is wrong that a job was dropped as a duplicate.
     pub(super) fn is_false_duplicate(&self, life: &Life<'_>) -> Option<String> {
         let (time, holder) = life.duplicate()?;
-        // The creator was stopped before it could push the job again, and was not told of a success.
+        // The creator was stopped before it could push the job again, and was not told of a
+        // success.
         if life.place == Place::Member && self.accepted(life.batch?).is_none() {
             return None;
         }
@@ -44,7 +45,8 @@ impl Model<'_> {
         } else {
             time.saturating_sub(self.notice())
         };
-        // Only a new member takes the key at once; otherwise it is free when the cancellation is done.
+        // Only a new member takes the key at once; otherwise it is free when the cancellation is
+        // done.
         let since = if life.batch.is_some() {
             life.offered.0
         } else {

@@ -1,4 +1,5 @@
-//! However a job ends, it leaves its queue and its steps go. Callers that wait for it learn of the end soon.
+//! However a job ends, it leaves its queue and its steps go. Callers that wait for it learn of the
+//! end soon.
 
 use std::time::Duration;
 
@@ -67,7 +68,8 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 }
 
 impl Model<'_> {
-    /// Returns the call that has certainly ended a job, and by when. No worker has seen the job end in another way.
+    /// Returns the call that has certainly ended a job, and by when. No worker has seen the job end
+    /// in another way.
     pub(super) fn cancelled_by<'s>(&'s self, life: &'s Life<'_>) -> Option<(&'s Op, Time)> {
         let may_be_other_end = |pass: &Pass| match pass.outcome() {
             Some(JobOutcome::LeaseLost) | None => true,
@@ -145,7 +147,8 @@ impl Model<'_> {
         Some((op, op.to))
     }
 
-    /// Returns whether the outcome of a job is certainly kept until the end of a call, once the job has ended.
+    /// Returns whether the outcome of a job is certainly kept until the end of a call, once the job
+    /// has ended.
     pub(super) fn has_outcome(&self, life: &Life<'_>, op: &Op) -> bool {
         let is_kept = life
             .spec
@@ -154,7 +157,8 @@ impl Model<'_> {
         is_kept && self.lives_of(life.key).count() == 1
     }
 
-    /// Returns when a job has ended, if that was so long before the end of a call that the caller should have been told.
+    /// Returns when a job has ended, if that was so long before the end of a call that the caller
+    /// should have been told.
     fn untold_end(&self, life: &Life<'_>, op: &Op) -> Option<Time> {
         let ends = [
             life.reported_end().map(|(at, _)| at),

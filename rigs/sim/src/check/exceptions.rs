@@ -38,7 +38,8 @@ exceptions! {
     RepairWaitsInQueue: TimingOnly,
     /// A delivery that reaches no handler takes a slot for a few calls.
     DroppedJobTakesSlot: TimingOnly,
-    /// A job that may have crashed workers waits for the turns of other such jobs. No other job does.
+    /// A job that may have crashed workers waits for the turns of other such jobs. No other job
+    /// does.
     SuspectAwaitsTurn: TimingOnly,
     /// Workers take the starts of a rate one by one, with a few calls for each.
     StartsTakeCalls: TimingOnly,
@@ -62,7 +63,8 @@ exceptions! {
     StopUnnoticed: Stated("A worker that is cut off learns of pauses, held limits or groups, and cancellations only when it reaches the backend again."),
     /// A job comes back early, and a fault has hit the worker that delayed it.
     DelayUnconfirmed: Stated("If a retry or a snooze cannot be stored, the job comes back when its lease ends, without the delay."),
-    /// The stored end of a job is not the one that workers have reported, since a fault has hit one of them.
+    /// The stored end of a job is not the one that workers have reported, since a fault has hit one
+    /// of them.
     EndUnreported: Stated("A worker that is lost or cut off may have stored a job's outcome without reporting it in logs or metrics."),
     /// A finished job is missing or old, and a fault has hit the process that ended it.
     FinishedEntryLost: Stated("A job that ends while the store of finished jobs is unreachable may be missing there."),
@@ -144,7 +146,8 @@ exceptions! {
     DuplicateOnSqs: Stated("a duplicate from another process is reported as stored"),
     /// A step or wait is repeated by a job that has been due for two weeks.
     OverdueOnSqs: Stated("within the queue's retention, at most 14 days"),
-    /// A member that is cancelled by name ends when a worker gets it: on SQS, or if it was stored during the call.
+    /// A member that is cancelled by name ends when a worker gets it: on SQS, or if it was stored
+    /// during the call.
     NamedAwaitsWorker: Stated("A cancelled job that cannot be removed from its queue ends when a worker gets it."),
     /// A child starts before a worker has dropped its cancelled parent.
     ParentStaysOnSqs: Stated("If the job was cancelled by its name or with its batch, its children keep running until a worker gets it."),

@@ -1,6 +1,8 @@
-//! What the history says about a job: when it was stored, what may have removed it, and when it was gone.
+//! What the history says about a job: when it was stored, what may have removed it, and when it was
+//! gone.
 //!
-//! Faults leave much open. So each question is either "is it possible?" or "is it certain?", and says which.
+//! Faults leave much open. So each question is either "is it possible?" or "is it certain?", and
+//! says which.
 
 use std::time::Duration;
 
@@ -57,7 +59,8 @@ impl Life<'_> {
             })
     }
 
-    /// Returns the time by which it was certainly in its queue, or in the outbox, if it ever got there.
+    /// Returns the time by which it was certainly in its queue, or in the outbox, if it ever got
+    /// there.
     pub(super) fn stored_by(&self) -> Option<Time> {
         let start = self.passes.first().map(|pass| pass.start);
         let is_own_call = self.place == Place::Alone || self.is_requeued;
@@ -147,8 +150,8 @@ impl Model<'_> {
         self.history.can.inspect == InspectCapability::Full || self.has_moved((Time::ZERO, at))
     }
 
-    /// Returns whether a job may have run again after its batch had counted it as dead. It has if it was requeued, and
-    /// may have if a fault came before its worker could settle it.
+    /// Returns whether a job may have run again after its batch had counted it as dead. It has if
+    /// it was requeued, and may have if a fault came before its worker could settle it.
     pub(super) fn may_be_revived(&self, life: &Life<'_>) -> bool {
         let mut pairs = life.runs().zip(life.runs().skip(1)).enumerate();
         life.is_requeued
@@ -179,7 +182,8 @@ impl Model<'_> {
             .min()
     }
 
-    /// Returns the calls that may have cancelled a whole batch, or removed the job that it was packed into.
+    /// Returns the calls that may have cancelled a whole batch, or removed the job that it was
+    /// packed into.
     pub(super) fn batch_removals(&self, batch: Key) -> impl Iterator<Item = &Op> {
         let is_packed =
             self.batches[&batch].spec.into_job || batch.label == crate::program::SCHEDULED;
@@ -252,8 +256,8 @@ impl Model<'_> {
         }
     }
 
-    /// Returns the time by which a job is certainly due again. If a settlement fails while the worker stops, it reports a
-    /// release, although only the reply may have been lost.
+    /// Returns the time by which a job is certainly due again. If a settlement fails while the
+    /// worker stops, it reports a release, although only the reply may have been lost.
     pub(super) fn certainly_due_after(&self, life: &Life<'_>, pass: &Pass) -> Time {
         let has_failed = matches!(pass.ending, Some(Ending::Failed(..)));
         let is_unsure = |outcome: &JobOutcome| {
@@ -294,7 +298,8 @@ impl Model<'_> {
         by_calls.chain(ends.into_iter().flatten()).min()
     }
 
-    /// Returns the calls that remove a job if it is still there, each with the time that this may take afterwards.
+    /// Returns the calls that remove a job if it is still there, each with the time that this may
+    /// take afterwards.
     pub(super) fn certain_removals<'s>(
         &'s self,
         life: &'s Life<'_>,
@@ -347,11 +352,13 @@ impl Model<'_> {
                 _ => return false,
             },
         };
-        // A signal or a child may have made it due, and a worker starts it some calls after the reservation.
+        // A signal or a child may have made it due, and a worker starts it some calls after the
+        // reservation.
         let soon = op.from..op.to + self.setup.round_trip.0 * 10 + TICK;
         let is_woken =
             life.may_be_woken() && life.passes.iter().any(|pass| soon.contains(&pass.start));
-        // The history adds nanoseconds to keep the lines of one instant in order. They do not make a job due any later.
+        // The history adds nanoseconds to keep the lines of one instant in order. They do not make
+        // a job due any later.
         due.as_micros() > op.to.as_micros()
             && !is_woken
             && !self.may_run_now(life)
@@ -382,7 +389,8 @@ impl Model<'_> {
             .map_or(last, |gone| gone.max(last_run).min(last.max(last_run)))
     }
 
-    /// Returns the end of the first run that succeeded. For a job that has added others, they have too.
+    /// Returns the end of the first run that succeeded. For a job that has added others, they have
+    /// too.
     pub(super) fn may_have_succeeded(&self, key: Key) -> Option<Time> {
         let own = self
             .lives_of(key)
@@ -403,7 +411,8 @@ impl Model<'_> {
         })
     }
 
-    /// Returns whether a job and those that it has added have certainly succeeded, and have counted in their batch.
+    /// Returns whether a job and those that it has added have certainly succeeded, and have counted
+    /// in their batch.
     pub(super) fn has_succeeded(&self, key: Key) -> bool {
         let lives: Vec<_> = self.lives_of(key).collect();
         let Some(last) = lives.last() else {

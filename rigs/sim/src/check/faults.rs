@@ -75,7 +75,8 @@ impl Faults {
 }
 
 impl Model<'_> {
-    /// Returns whether a fault has affected a process in a period, or so shortly before that a lease was at risk.
+    /// Returns whether a fault has affected a process in a period, or so shortly before that a
+    /// lease was at risk.
     pub(super) fn is_disturbed(&self, pid: Pid, period: Period) -> bool {
         let margin = self.by_clock(LEASE) + Duration::from_secs(10);
         self.is_hit(period, margin, |hit| hit == pid || hit == OBSERVER)
@@ -105,8 +106,8 @@ impl Model<'_> {
         self.faults.contacts.get(&job).into_iter().flatten()
     }
 
-    /// Returns whether a fault in a period, or shortly before, has hit a process while that sent, held or removed a job.
-    /// On real time that is unknown, and any fault counts.
+    /// Returns whether a fault in a period, or shortly before, has hit a process while that sent,
+    /// held or removed a job. On real time that is unknown, and any fault counts.
     pub(super) fn is_touched(&self, life: &Life<'_>, period: Period) -> bool {
         if self.is_calm(period) {
             return false;
@@ -121,7 +122,8 @@ impl Model<'_> {
             })
     }
 
-    /// Returns whether the success of a run was certainly stored before another delivery, which then has to find it.
+    /// Returns whether the success of a run was certainly stored before another delivery, which
+    /// then has to find it.
     pub(super) fn has_stored_success(&self, life: &Life<'_>, run: &Pass, next: &Pass) -> bool {
         let reserved = self.contacts(life.key).filter(|(pid, (at, _), how)| {
             (*pid, *how) == (next.pid, Handling::Reserves) && *at <= next.start

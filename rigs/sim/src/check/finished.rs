@@ -168,7 +168,8 @@ fn compare(model: &Model<'_>, lines: &[Line], now: Duration, entries: &[Entry], 
             );
         }
     }
-    // So is a job that any other call has removed, unless a fault has hit one of the processes that may have done it.
+    // So is a job that any other call has removed, unless a fault has hit one of the processes that
+    // may have done it.
     for life in model.lives.iter().filter(|life| !kept.contains(&life.key)) {
         if let Some((op, end)) = model.cancelled_by(life)
             && (end..op.from + KEEP - AWAY).contains(&now)

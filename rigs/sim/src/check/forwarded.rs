@@ -1,4 +1,5 @@
-//! A forwarded job is sent once, lives on its heartbeats, and ends with the result that its endpoint was told is stored.
+//! A forwarded job is sent once, lives on its heartbeats, and ends with the result that its
+//! endpoint was told is stored.
 
 use goqueue::JobId;
 

@@ -1,4 +1,5 @@
-//! No job of a held group starts, and the counts and reasons that operators see agree with what happened.
+//! No job of a held group starts, and the counts and reasons that operators see agree with what
+//! happened.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use crate::history::{Call, Key, Reply, Time};
 
 /// The end of a hold is rounded up by less than this.
 const ROUNDING: Duration = Duration::from_millis(200);
-/// Jobs that have moved to another backend miss a resume, and come back by themselves within this time.
+/// Jobs that have moved to another backend miss a resume, and come back by themselves within this
+/// time.
 const PARKING: Duration = Duration::from_secs(60);
 
 /// What keeps jobs from starting: the pause of a queue, or the hold of one of its groups.
@@ -55,7 +57,8 @@ impl Model<'_> {
         })
     }
 
-    /// Returns the periods in which a stop is certainly in force. A pause replaces an earlier one, and a hold does not.
+    /// Returns the periods in which a stop is certainly in force. A pause replaces an earlier one,
+    /// and a hold does not.
     fn certain_stops(&self) -> impl Iterator<Item = (Stop, Period)> {
         let succeeded = self.stops().filter(|(op, ..)| op.has_succeeded());
         succeeded.filter_map(|(op, stop, time)| {
@@ -86,7 +89,8 @@ impl Model<'_> {
         }))
     }
 
-    /// Returns whether a stop was in force during a whole call or at no time of it, or `None` if neither is certain.
+    /// Returns whether a stop was in force during a whole call or at no time of it, or `None` if
+    /// neither is certain.
     fn was_stopped(&self, stop: Stop, op: &Op) -> Option<bool> {
         let covers = |(of, (from, to)): (Stop, Period)| {
             of == stop && from < op.from && op.to + ROUNDING < to
@@ -208,7 +212,8 @@ fn wrong_counts(
     if counts.running < running.count() as u64 {
         return Some("more jobs were running");
     }
-    // A job that is due when it is stored joins its group at once, so a hold is known to apply to it.
+    // A job that is due when it is stored joins its group at once, so a hold is known to apply to
+    // it.
     let is_held = |life: &Life<'_>| {
         let is_new = life.delay().is_zero() && life.passes.iter().all(|pass| pass.start > op.to);
         let stop = Stop(queue, life.spec.group);

@@ -1,5 +1,5 @@
-//! `stored_now` and `step_with` have one result until their job restarts, and only a retry repeats a stored failure. A job that
-//! has restarted keeps its new payload.
+//! `stored_now` and `step_with` have one result until their job restarts, and only a retry repeats
+//! a stored failure. A job that has restarted keeps its new payload.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -89,7 +89,8 @@ impl State {
             && !model.is_disturbed(run.pid, (run.start, run.over()));
         let step = life.spec.journal?.step.unwrap_or_default();
         let attempts = step.retries as usize + 1;
-        // Each retry of the dead letter gives one more attempt to the step whose error the handler has returned.
+        // Each retry of the dead letter gives one more attempt to the step whose error the handler
+        // has returned.
         let retries_since = |since| match step.returns_error {
             true => retries(model, life.key, (since, time)).count(),
             false => 0,
@@ -121,7 +122,8 @@ impl State {
             Seen::Returned(result) => {
                 let before = self.result.replace(result);
                 let since = self.stored;
-                // A value is stored before the handler gets it, and an error before the next step or the end of the run.
+                // A value is stored before the handler gets it, and an error before the next step
+                // or the end of the run.
                 if result.is_ok() || is_whole {
                     self.stored.get_or_insert(time);
                 }

@@ -1,4 +1,5 @@
-//! Compares a history with the promises of the guides. It knows nothing of how the library keeps them.
+//! Compares a history with the promises of the guides. It knows nothing of how the library keeps
+//! them.
 
 mod accounted;
 mod budgets;

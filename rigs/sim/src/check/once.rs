@@ -10,7 +10,8 @@ use crate::history::{Event, Time};
 /// How long a receipt is certainly kept beyond the planned wait of its job.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// Returns whether a job had been due for a year before it started the run that it is in at this time.
+/// Returns whether a job had been due for a year before it started the run that it is in at this
+/// time.
 fn may_have_expired(model: &Model<'_>, id: JobId, time: Time) -> bool {
     model.life_at(id, time).is_some_and(|life| {
         let mut earlier = life.runs().rev().filter(|run| run.start < time).skip(1);

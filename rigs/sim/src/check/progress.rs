@@ -47,7 +47,8 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
 }
 
 impl Reasons<'_> {
-    /// Returns the first part of a period that is too long and has no reason. Counts the exception that was needed.
+    /// Returns the first part of a period that is too long and has no reason. Counts the exception
+    /// that was needed.
     fn gap(
         &self,
         period: Period,
@@ -114,7 +115,8 @@ impl Reasons<'_> {
                 );
                 return found.add("starts late", text);
             }
-            // A delay starts when it is stored. A call that hangs may do that just before its worker is killed.
+            // A delay starts when it is stored. A call that hangs may do that just before its
+            // worker is killed.
             let killed = self
                 .model
                 .kills
@@ -134,7 +136,8 @@ impl Reasons<'_> {
         }
     }
 
-    /// Checks that a job of a batch or workflow is enqueued soon after the last event that it can have waited for.
+    /// Checks that a job of a batch or workflow is enqueued soon after the last event that it can
+    /// have waited for.
     fn check_release(&self, life: &Life<'_>, found: &mut Found) {
         let (model, Some(batch), Some((tried, _))) = (self.model, life.batch, life.pushes.first())
         else {
@@ -154,7 +157,8 @@ impl Reasons<'_> {
         if matches!(life.place, Place::Added(_)) {
             return;
         }
-        // A purge ends the jobs of one batch after another, and releases their dependents as it goes.
+        // A purge ends the jobs of one batch after another, and releases their dependents as it
+        // goes.
         let is_purging =
             |op: &Op| matches!(op.call, Call::Purge(_)) && (op.from..=op.to).contains(pushed);
         if model
@@ -197,7 +201,8 @@ impl Reasons<'_> {
             }
             reasons
         };
-        // Where a job that is cancelled by name cannot be removed, it ends when a worker comes to it.
+        // Where a job that is cancelled by name cannot be removed, it ends when a worker comes to
+        // it.
         let of_named = model.members(batch).flat_map(|one| {
             let named = model
                 .removals(one)

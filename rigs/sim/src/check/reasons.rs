@@ -14,7 +14,8 @@ use crate::{
     program::{QUEUES, RateSpec},
 };
 
-/// How long a job may be told to wait for the rate of its group, unless the rate's window is longer.
+/// How long a job may be told to wait for the rate of its group, unless the rate's window is
+/// longer.
 const LONGEST_TURN: Duration = Duration::from_secs(600);
 
 /// How long a worker puts off a suspect while another one has the turn.
@@ -95,7 +96,8 @@ impl Model<'_> {
         report.map_or(self.end, |line| line.at)
     }
 
-    /// Returns whether a job that is delivered again after a fault, to finish its batch, may have to wait at a time.
+    /// Returns whether a job that is delivered again after a fault, to finish its batch, may have
+    /// to wait at a time.
     pub(super) fn may_hold_back_repair(&self, time: Time) -> bool {
         let reasons = (0..QUEUES.len()).flat_map(|queue| self.reasons_of_queue(queue));
         let mut reasons = reasons
@@ -109,7 +111,8 @@ impl Model<'_> {
         time.saturating_sub(self.setup.round_trip.0 * 8)
     }
 
-    /// Returns how long a worker may need to put back the jobs that exceed the rate of their group. It reports none of them.
+    /// Returns how long a worker may need to put back the jobs that exceed the rate of their group.
+    /// It reports none of them.
     pub(super) fn time_to_give_turns(&self) -> Duration {
         let Some(rate) = self.setup.group_rate else {
             return Duration::ZERO;
@@ -118,7 +121,8 @@ impl Model<'_> {
         self.setup.round_trip.0 * 3 * (grouped.count() as u32).saturating_sub(rate.count)
     }
 
-    /// Returns how long claims may need to block the delayed jobs of full groups. One claim may only look at one job.
+    /// Returns how long claims may need to block the delayed jobs of full groups. One claim may
+    /// only look at one job.
     pub(super) fn time_to_block(&self) -> Duration {
         let is_blocked = |life: &&Life<'_>| life.spec.group.is_some() && !life.delay().is_zero();
         let jobs = self.lives.iter().filter(is_blocked).count() as u32;
@@ -209,7 +213,8 @@ impl Model<'_> {
             DroppedJobUsesRate,
             used_up(starts.clone(), rate, 1),
         ));
-        // A killed worker may have taken one start more than it used, and any number if its calls have failed.
+        // A killed worker may have taken one start more than it used, and any number if its calls
+        // have failed.
         let hits = self.hits.iter().filter(|(pid, _)| self.is_of_fleet(*pid));
         let is_kill = |pid, from: Time| {
             self.kills
@@ -249,7 +254,8 @@ impl Model<'_> {
         )
     }
 
-    /// Returns the periods in which the keys or the group of a job may hold it back, or the fault of a caller.
+    /// Returns the periods in which the keys or the group of a job may hold it back, or the fault
+    /// of a caller.
     pub(super) fn reasons_of_job(&self, life: &Life<'_>) -> Vec<Reason> {
         let (spec, mut reasons) = (life.spec, Vec::new());
         // Other jobs and records, which any caller may have dealt with, can hold back such a job.

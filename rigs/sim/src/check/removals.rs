@@ -1,4 +1,5 @@
-//! A purge or the cancellation of a selection starts none of its jobs, in whatever order it removes them.
+//! A purge or the cancellation of a selection starts none of its jobs, in whatever order it removes
+//! them.
 
 use goqueue::JobOutcome;
 
@@ -54,7 +55,8 @@ impl Model<'_> {
         self.is_only_removal(life, op) && waits()
     }
 
-    /// Returns whether a call removes a job that was in its queue, and nothing else can end or wake that job.
+    /// Returns whether a call removes a job that was in its queue, and nothing else can end or wake
+    /// that job.
     fn is_only_removal(&self, life: &Life<'_>, op: &Op) -> bool {
         let is_plain = life.batch.is_none()
             && (life.spec.unique, life.spec.expires) == (None, None)

@@ -65,7 +65,8 @@ impl Model<'_> {
             .map(|(at, _)| *at)
             .min()
             .filter(|at| *at < life.until)?;
-        // A call that a fault has hit may have freed the key, so that the next one finds no job to replace.
+        // A call that a fault has hit may have freed the key, so that the next one finds no job to
+        // replace.
         let may_free_key = |other: &Life<'_>| {
             let told = other.told.as_ref().map_or(Time::MAX, |(at, _)| *at);
             let period = (other.offered.0.max(life.offered.0), told.min(at));
@@ -128,7 +129,8 @@ impl Model<'_> {
         }
     }
 
-    /// Returns whether a requeued job may have been replaced while it was running. Then it has come back without its key.
+    /// Returns whether a requeued job may have been replaced while it was running. Then it has come
+    /// back without its key.
     pub(super) fn may_lack_key(&self, life: &Life<'_>) -> bool {
         let was_replaced = |earlier: &Life<'_>| {
             let end = earlier.reported_end().map_or(earlier.until, |(at, _)| at);

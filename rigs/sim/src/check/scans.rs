@@ -1,6 +1,8 @@
-//! No scan in place of a lookup: what is listed for one job, batch or workflow does not depend on unrelated jobs.
+//! No scan in place of a lookup: what is listed for one job, batch or workflow does not depend on
+//! unrelated jobs.
 //!
-//! A page that has more than a few jobs beside those of one family is a scan. Only work on a whole queue may read one.
+//! A page that has more than a few jobs beside those of one family is a scan. Only work on a whole
+//! queue may read one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,9 +22,11 @@ use crate::{
     },
 };
 
-/// The most unrelated jobs or calls in a page. A lookup by the beginning of a key reads a few too many.
+/// The most unrelated jobs or calls in a page. A lookup by the beginning of a key reads a few too
+/// many.
 const UNRELATED: usize = 4;
-/// How soon after its start a worker has done its first review of open calls, and when the next ones may begin.
+/// How soon after its start a worker has done its first review of open calls, and when the next
+/// ones may begin.
 const FIRST_REVIEW: Duration = Duration::from_secs(6);
 const LATER_REVIEWS: Duration = Duration::from_secs(300);
 
@@ -100,7 +104,8 @@ impl Model<'_> {
         }
         let follows = |op: &Op| op.from <= at + TICK && at <= self.after_work(op.to, REMOVAL * 2);
         let is_review = match of {
-            // The review of cancellations, which reads a page of bounded size unless it has the turn for all workers.
+            // The review of cancellations, which reads a page of bounded size unless it has the
+            // turn for all workers.
             Listed::JobsQuickly => true,
             Listed::Jobs => self
                 .batches
@@ -122,7 +127,8 @@ impl Model<'_> {
     }
 }
 
-/// Returns whether a batch may still have pending jobs after half of its deadline. It then looks for planned waits.
+/// Returns whether a batch may still have pending jobs after half of its deadline. It then looks
+/// for planned waits.
 fn may_look_for_waits(batch: &Batch<'_>, time: Time) -> bool {
     let deadline = batch.spec.deadline.map_or(DEADLINE, |deadline| deadline.0);
     let seen = batch.seen.iter().rfind(|(at, _)| *at <= time);

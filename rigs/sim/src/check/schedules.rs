@@ -1,4 +1,5 @@
-//! A schedule that was set at run time has one job for each of its times, with the payload that was set last.
+//! A schedule that was set at run time has one job for each of its times, with the payload that was
+//! set last.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -62,7 +63,8 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     format!("{problem} at {}", at(tick.pushed)),
                 );
             }
-            // After a fault, SQS cannot tell whether a job was enqueued, and a call that hung may arrive after the takeover.
+            // After a fault, SQS cannot tell whether a job was enqueued, and a call that hung may
+            // arrive after the takeover.
             let may_repeat = |first: Time| {
                 let hung = |(_, (from, to)): &(_, (Time, Time))| {
                     *to > *from + IN_FLIGHT && *from <= tick.pushed && *to + IN_FLIGHT >= first

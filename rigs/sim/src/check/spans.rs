@@ -7,7 +7,8 @@ use crate::history::Time;
 /// A period, with its start and its end.
 pub(super) type Period = (Time, Time);
 
-/// Returns the first part of a period that is longer than `patience` and that none of the others covers.
+/// Returns the first part of a period that is longer than `patience` and that none of the others
+/// covers.
 pub(super) fn gap(
     (from, to): Period,
     mut covered: Vec<Period>,

@@ -54,7 +54,8 @@ fn is_dropped_as_failure(life: &Life<'_>, run: &Pass) -> bool {
         && !has_other_cause
 }
 
-/// A run begins when its job is reserved, which may be a while before its handler is called. But that is after the previous run.
+/// A run begins when its job is reserved, which may be a while before its handler is called. But
+/// that is after the previous run.
 fn may_be_stopped(model: &Model<'_>, life: &Life<'_>, run: &Pass) -> bool {
     let earlier = life.runs().filter(|other| {
         other.start < run.start

@@ -18,7 +18,8 @@ use crate::{
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     for life in &model.lives {
-        // Two workers may take the result of a forwarded job at once. `forwarded.rs` checks that its request is not repeated.
+        // Two workers may take the result of a forwarded job at once. `forwarded.rs` checks that
+        // its request is not repeated.
         if !life.spec.is_forwarded() {
             check_repeats(model, life, found);
         }
@@ -174,7 +175,8 @@ fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             found.add("starts before dependency", text);
         }
     }
-    // An expired batch does not wait, and jobs that were skipped run after a dead letter is requeued.
+    // An expired batch does not wait, and jobs that were skipped run after a dead letter is
+    // requeued.
     if model.may_have_expired(batch, run.start)
         || model.members(batch).any(|member| member.is_requeued)
     {
@@ -223,7 +225,8 @@ fn check_refused_cancels(model: &Model<'_>, found: &mut Found) {
         let Call::CancelBatch(batch) = op.call else {
             continue;
         };
-        // With a key or a schedule, the id that the operator knows may belong to a call that was not needed.
+        // With a key or a schedule, the id that the operator knows may belong to a call that was
+        // not needed.
         let is_only_id = !model.batches[&batch].spec.has_key && batch.label != SCHEDULED;
         if model.members(batch).any(|one| one.is_requeued) {
             continue;

@@ -92,7 +92,8 @@ impl Model<'_> {
                 .all(|member| !self.may_be_removed(member))
     }
 
-    /// Returns whether a call that creates a batch was dropped so recently that no worker need have taken over.
+    /// Returns whether a call that creates a batch was dropped so recently that no worker need have
+    /// taken over.
     fn has_just_lost_creator(&self, key: Key, time: Time) -> bool {
         let (mut open, since) = (BTreeMap::new(), time.saturating_sub(LATEST_START));
         for line in &self.history.lines {
@@ -235,7 +236,8 @@ fn wrong_output(
     else {
         return Some("no run has succeeded with it");
     };
-    // Once its process is dead, a run has either counted, and there is no further one, or it never will.
+    // Once its process is dead, a run has either counted, and there is no further one, or it never
+    // will.
     let killed = model.kills.get(&run.pid)?;
     let is_repeat =
         |later: &&&Pass| later.start > *killed && !model.is_disturbed(later.pid, later.period());
@@ -245,7 +247,8 @@ fn wrong_output(
 }
 
 impl Model<'_> {
-    /// Returns whether a worker should have finished the cancellation of a batch by now, even if its caller was lost.
+    /// Returns whether a worker should have finished the cancellation of a batch by now, even if
+    /// its caller was lost.
     fn was_cancelled_long_before(&self, key: Key, time: Time) -> bool {
         let batch = &self.batches[&key];
         if !self.is_direct(key) || !self.is_calm((time, time)) {
@@ -259,7 +262,8 @@ impl Model<'_> {
             && (self.batch_removals(key)).all(|op| self.is_overdue(op.to, RECOVERY / 2, time))
     }
 
-    /// Returns whether a batch was created by one call, which was not to be repeated, and has stayed where it is.
+    /// Returns whether a batch was created by one call, which was not to be repeated, and has
+    /// stayed where it is.
     pub(super) fn is_direct(&self, key: Key) -> bool {
         let batch = &self.batches[&key];
         let is_repeatable = batch.spec.into_job || batch.spec.has_key || key.label == SCHEDULED;

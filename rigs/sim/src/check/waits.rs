@@ -1,5 +1,5 @@
-//! A wait has one result, which is neither early nor made up. Signals and the ends of children arrive, and wake their jobs. A
-//! message goes to one wait.
+//! A wait has one result, which is neither early nor made up. Signals and the ends of children
+//! arrive, and wake their jobs. A message goes to one wait.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -136,7 +136,8 @@ impl<'a> Model<'a> {
         self.first(child.key.with(*label))
     }
 
-    /// Returns whether a job is a child that a fault may have pushed twice, or whose parent may have started over.
+    /// Returns whether a job is a child that a fault may have pushed twice, or whose parent may
+    /// have started over.
     pub(super) fn may_be_called_again(&self, life: &Life<'_>) -> bool {
         !self.waits.waits.is_empty()
             && self.parent_of(life).is_some_and(|parent| {
@@ -155,7 +156,8 @@ impl<'a> Model<'a> {
             })
     }
 
-    /// Returns when a run that has ended in a wait has to be followed by the next, because a wait of it has ended.
+    /// Returns when a run that has ended in a wait has to be followed by the next, because a wait
+    /// of it has ended.
     pub(super) fn woken_at(&self, life: &Life<'_>, pass: &Pass) -> Option<Time> {
         let is_asleep = match pass.outcome()? {
             JobOutcome::Released => life.spec.is_forwarded(),
@@ -181,7 +183,8 @@ impl<'a> Model<'a> {
                 }
                 let mut signals = self.waits.signals.iter();
                 let own = signals.find(|signal| wait.has_received(signal.offered));
-                // What has arrived was stored soon after it was offered, even if its sender was lost.
+                // What has arrived was stored soon after it was offered, even if its sender was
+                // lost.
                 let stored = own.map(|own| own.offered + RECOVERY * 2);
                 match spec {
                     WaitSpec::Sleep(_) => None,
@@ -221,7 +224,8 @@ impl<'a> Model<'a> {
         waits.map(|(_, wait)| wait)
     }
 
-    /// Returns when the first message was sent that is still kept at this time, and that no wait can have claimed.
+    /// Returns when the first message was sent that is still kept at this time, and that no wait
+    /// can have claimed.
     fn unread(&self, key: u8, time: Time) -> Option<Time> {
         let signals = self
             .waits
@@ -243,7 +247,8 @@ impl<'a> Model<'a> {
     }
 
     fn end_of_child(&self, child: &Life<'_>) -> Option<Time> {
-        // A caller that a fault has hit leaves the rest to a worker, which the patience after a fault allows for.
+        // A caller that a fault has hit leaves the rest to a worker, which the patience after a
+        // fault allows for.
         let removals = self.certain_removals(child).filter(|(op, _)| {
             !self.history.is_real
                 || (op.reply == Some(Reply::Cancelled(Cancelled::Cancelled))
@@ -259,7 +264,8 @@ impl<'a> Model<'a> {
     }
 }
 
-/// Returns whether the job had been due for two weeks at some time before. SQS would not have kept it, so its records may be gone.
+/// Returns whether the job had been due for two weeks at some time before. SQS would not have kept
+/// it, so its records may be gone.
 pub(super) fn was_overdue(model: &Model<'_>, life: &Life<'_>, time: Time) -> bool {
     life.passes.windows(2).any(|passes| {
         let (due, start) = (life.due_after(&passes[0]), passes[1].start);
@@ -460,7 +466,8 @@ fn orphan_start(model: &Model<'_>, parent: &Life<'_>, child: Key) -> Option<Time
     let is_by_id = matches!(doom.call, Some(Call::Cancel(_)));
     let time =
         model.notice() * 3 + REMOVAL * u32::from(matches!(doom.call, Some(Call::CancelNamed(..))));
-    // Where jobs cannot be removed, a worker has to get the parent first. On real time, removing it may take as long.
+    // Where jobs cannot be removed, a worker has to get the parent first. On real time, removing it
+    // may take as long.
     let needs_worker =
         !is_by_id && (!model.can_remove(doom.at) || model.history.is_real || parent.outbox);
     let dropped = parent

@@ -246,7 +246,8 @@ impl Generator {
     }
 }
 
-/// Returns for how many days the script and the waits of a job may delay its end, without those of its children.
+/// Returns for how many days the script and the waits of a job may delay its end, without those of
+/// its children.
 fn planned_days(job: &JobSpec) -> u64 {
     let answers = job.script.iter().map(|answer| match answer {
         Answer::RetryIn(span)

@@ -47,7 +47,8 @@ pub enum Scenario {
     Mixed,
     /// Every reply takes 1.1 s; jobs must run, and a pause must stop them
     Slow,
-    /// The primary goes silent and a replica takes over: Redis Cluster, or PostgreSQL with a standby
+    /// The primary goes silent and a replica takes over: Redis Cluster, or PostgreSQL with a
+    /// standby
     Failover,
     /// Redis with `noeviction` is full for seconds at a time
     Full,
@@ -84,7 +85,8 @@ struct Generator {
     last_label: Label,
 }
 
-/// Makes the program of a seed. It may use the features of `with`, beside those that the seed chooses.
+/// Makes the program of a seed. It may use the features of `with`, beside those that the seed
+/// chooses.
 #[must_use]
 pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
     // Neighbouring seeds would start with similar numbers.
@@ -131,7 +133,8 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
                 .contains(feature)
             });
             if scenario != Scenario::Mixed {
-                // A worker that started again would hide that the former one was stuck, and the run has its own pause.
+                // A worker that started again would hide that the former one was stuck, and the run
+                // has its own pause.
                 let excluded = [
                     Pause,
                     Restarts,
@@ -236,7 +239,8 @@ impl Generator {
         }
     }
 
-    /// Returns the time of a pause or of a limit's hold. SQS deletes a job that has been due for two weeks.
+    /// Returns the time of a pause or of a limit's hold. SQS deletes a job that has been due for
+    /// two weeks.
     fn pause(&mut self) -> Span {
         let time = self.wait();
         match self.setup.imitates {
@@ -302,7 +306,8 @@ impl Generator {
             self.setup.group_concurrency = self.chance(80).then(|| self.rng.u32(1..4));
             self.setup.group_rate = self.on.contains(&GroupRates).then(|| self.rate());
         }
-        // Where a job that is given back spends an attempt, its pauses double, so a long time passes quickly.
+        // Where a job that is given back spends an attempt, its pauses double, so a long time
+        // passes quickly.
         self.setup.unknown_job_timeout = match self.setup.imitates {
             Some(Imitation::SqsFifo) if !self.on.contains(&Move) => self.span(&[20 * SECOND, DAY]),
             _ if self.is_real => self.span(&[SECOND]),
@@ -321,7 +326,8 @@ impl Generator {
             } else {
                 0
             },
-            // Drawn from a copy of the generator, so that the rest of each seed's program stays the same.
+            // Drawn from a copy of the generator, so that the rest of each seed's program stays the
+            // same.
             queue_slots: Some(fastrand::Rng::with_seed(!self.rng.get_seed()).usize(1..12))
                 .filter(|slots| *slots < 4 && !self.is_real),
             is_on_demand: fastrand::Rng::with_seed(self.rng.get_seed().rotate_left(7)).u8(..5) == 0,

@@ -1,4 +1,5 @@
-//! Short programs around a moment that random steps rarely reach, with traps for the calls of that moment.
+//! Short programs around a moment that random steps rarely reach, with traps for the calls of that
+//! moment.
 
 use super::{DAY, Generator, HOUR, MINUTE, SECOND};
 use crate::{
@@ -209,7 +210,8 @@ impl Generator {
         vec![self.enqueue(&[0], job), self.after(&[SECOND], pause)]
     }
 
-    /// Sets one or two traps. Each call has the number of its first occurrences that a trap may hit.
+    /// Sets one or two traps. Each call has the number of its first occurrences that a trap may
+    /// hit.
     pub(super) fn aim(&mut self, calls: &[(&str, u32)]) {
         for _ in 0..self.one_of(&[1, 1, 2]) {
             let (call, first) = self.one_of(calls);

@@ -48,7 +48,8 @@ impl Generator {
         steps
     }
 
-    /// Enqueues jobs that wait for a long time, or for such a child. A scan in place of a lookup reads them.
+    /// Enqueues jobs that wait for a long time, or for such a child. A scan in place of a lookup
+    /// reads them.
     fn bystanders(&mut self) -> Step {
         // On SQS, a job that waits for a child runs again and again.
         let (mut jobs, [short, long]) = (
@@ -116,7 +117,8 @@ impl Generator {
         }
     }
 
-    /// Returns how long a group is held. Its jobs come back every minute, so the clock could not jump over months.
+    /// Returns how long a group is held. Its jobs come back every minute, so the clock could not
+    /// jump over months.
     pub(super) fn hold(&mut self) -> Span {
         match self.is_real {
             true => self.span(&[200, SECOND, 3 * SECOND]),

@@ -1,4 +1,5 @@
-//! Aims two thirds of the programs at one feature, one way to interfere with it, and the calls that both make.
+//! Aims two thirds of the programs at one feature, one way to interfere with it, and the calls that
+//! both make.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What the observer finds in the backends: the status of batches, dead letters, and what should be gone.
+//! What the observer finds in the backends: the status of batches, dead letters, and what should be
+//! gone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +17,9 @@ use crate::{
     program::QUEUES,
 };
 
-/// The kinds of records that may stay: those of the workers that still run, and of the limits that they have. A queue also keeps
-/// one record of the queues to which jobs were moved, and one that tells of the results of forwarded jobs.
+/// The kinds of records that may stay: those of the workers that still run, and of the limits that
+/// they have. A queue also keeps one record of the queues to which jobs were moved, and one that
+/// tells of the results of forwarded jobs.
 const LASTING: [&str; 5] = ["worker", "limits", "permits", "targets", "results"];
 
 #[derive(Default)]

@@ -22,7 +22,8 @@ use crate::{
 pub(crate) const PATIENCE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(90)];
 /// How long the effects of a fault may last.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(70);
-/// How long workers may take to remove the waiting jobs that are cancelled by name, or with their batch.
+/// How long workers may take to remove the waiting jobs that are cancelled by name, or with their
+/// batch.
 pub(crate) const REMOVAL: Duration = Duration::from_secs(20);
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
@@ -35,8 +36,8 @@ const LAST_JOBS: (u32, Duration) = (400, Duration::from_secs(150));
 /// The most times of a schedule that a run waits for.
 const MOST_SLOTS: u32 = 30;
 
-/// Returns the time until which an event keeps the clock from jumping: long enough for the checker to notice a job
-/// that does not start.
+/// Returns the time until which an event keeps the clock from jumping: long enough for the checker
+/// to notice a job that does not start.
 pub(super) fn busy_after(at: Time, event: &Event) -> Time {
     let noticed = PATIENCE[0] + Duration::from_secs(2);
     match event {
@@ -141,8 +142,8 @@ impl World {
         }
     }
 
-    /// Jumps to the next time at which something is known to be due. The library's own timers are not known, so jumps
-    /// start short and grow.
+    /// Jumps to the next time at which something is known to be due. The library's own timers are
+    /// not known, so jumps start short and grow.
     async fn jump_to_next(self: &Arc<Self>, until: Time, longest: &mut Duration) {
         let mut by = (*longest).min(until.saturating_sub(self.now()));
         if let Some(schedule) = self
@@ -179,7 +180,8 @@ impl World {
         if self.program.setup.schedule().is_some_and(takes_turns) {
             waits.retain(|wait| *wait > Duration::from_secs(2));
         }
-        // Ends a little earlier, so that the timers which the jump has passed fire before the wait is over.
+        // Ends a little earlier, so that the timers which the jump has passed fire before the wait
+        // is over.
         let early = |wait: Duration| {
             if wait > PATIENCE[0] * 3 {
                 wait - PATIENCE[0]

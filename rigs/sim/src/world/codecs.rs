@@ -1,4 +1,5 @@
-//! Encryption with a rotation that never ends: each process writes with one of two keys, and all read both.
+//! Encryption with a rotation that never ends: each process writes with one of two keys, and all
+//! read both.
 
 use goqueue::{
     Envelope, Queue,

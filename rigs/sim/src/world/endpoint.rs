@@ -1,4 +1,5 @@
-//! Long forwarded jobs. The handler makes the calls that `goqueue-serve` makes after a 202, and the endpoint those of its callbacks.
+//! Long forwarded jobs. The handler makes the calls that `goqueue-serve` makes after a 202, and the
+//! endpoint those of its callbacks.
 
 use std::{
     future::{pending, ready},

@@ -61,7 +61,8 @@ async fn finished_jobs(queue: &Queue) -> Result<Vec<FinishedJob>> {
     Ok(all)
 }
 
-/// Returns the finished jobs, dead letters, batches and workflows, each with whether it has the tag that is erased.
+/// Returns the finished jobs, dead letters, batches and workflows, each with whether it has the tag
+/// that is erased.
 async fn stored(queue: &Queue) -> Result<BTreeSet<(String, bool)>> {
     let page = || PageRequest::first(1_000);
     let jobs = finished_jobs(queue).await?.into_iter();

@@ -24,7 +24,8 @@ use crate::{
 
 /// The lease of workers and movers, on virtual and on real time.
 pub(crate) const LEASE: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(4)];
-/// The lease on a slow backend. A worker gives back the jobs of a reservation that has taken longer than the lease.
+/// The lease on a slow backend. A worker gives back the jobs of a reservation that has taken longer
+/// than the lease.
 const SLOW_LEASE: Duration = Duration::from_secs(20);
 /// The grace period of a shutdown.
 pub(crate) const GRACE: Duration = Duration::from_secs(1);
@@ -261,7 +262,8 @@ impl Process {
         if spec.strict {
             builder = builder.strict().strict_priorities();
         }
-        // Where a snooze spends an attempt, these layers use up the attempts of jobs that never ran.
+        // Where a snooze spends an attempt, these layers use up the attempts of jobs that never
+        // ran.
         if setup.layers && queue.capabilities().release_without_attempt {
             builder = builder
                 .layer(LogLayer::new())

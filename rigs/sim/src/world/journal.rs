@@ -11,7 +11,8 @@ use crate::{
     program::Span,
 };
 
-/// What a handler does before its other steps. It does all of that again after each restart, with the same names.
+/// What a handler does before its other steps. It does all of that again after each restart, with
+/// the same names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct JournalSpec {
@@ -119,7 +120,8 @@ impl Process {
     }
 }
 
-/// Returns `None` for an error that is not from the code of the step, such as that of the state store.
+/// Returns `None` for an error that is not from the code of the step, such as that of the state
+/// store.
 fn time_of_failure(error: &JobError) -> Option<Time> {
     let (_, nanos) = error.message().rsplit_once(FAILED_AT)?;
     nanos.parse().ok().map(Time::from_nanos)

@@ -100,7 +100,8 @@ pub(crate) struct World {
     fleet: fleet::Fleet,
     /// The steps in progress.
     steps: TaskTracker,
-    /// The work of the endpoint in progress. The end of the steps does not wait for it, since a schedule may never let it rest.
+    /// The work of the endpoint in progress. The end of the steps does not wait for it, since a
+    /// schedule may never let it rest.
     remote_work: TaskTracker,
     pids: AtomicU32,
     known: Mutex<Known>,
@@ -120,14 +121,16 @@ struct Known {
     offered: BTreeMap<Key, Time>,
     /// The number of runs of each job so far.
     turns: BTreeMap<Key, usize>,
-    /// The start of each run in progress, by its number. One process may run two copies of a job at the same time.
+    /// The start of each run in progress, by its number. One process may run two copies of a job at
+    /// the same time.
     running: BTreeMap<(Pid, JobId, usize), Time>,
     /// The jobs that were settled at least once. Only kept while a fault is planted.
     settled: BTreeSet<JobId>,
     seen: audit::Seen,
 }
 
-/// A producer, a worker, an operator or a mover. Once it is killed, its calls hang and its events are dropped.
+/// A producer, a worker, an operator or a mover. Once it is killed, its calls hang and its events
+/// are dropped.
 #[derive(Clone)]
 pub(crate) struct Process {
     world: Arc<World>,

@@ -1,4 +1,5 @@
-//! What happens to a call on its way: it takes time, fails, loses its reply, or its process is killed.
+//! What happens to a call on its way: it takes time, fails, loses its reply, or its process is
+//! killed.
 
 use std::{
     collections::BTreeSet,
@@ -18,7 +19,8 @@ use crate::{
     program::{Effect, Outage, Program, Trap},
 };
 
-/// The number of calls after which a run is ended, since something spins, and the further ones for each worker.
+/// The number of calls after which a run is ended, since something spins, and the further ones for
+/// each worker.
 const MOST_CALLS: (u64, u64) = (2_000_000, 60_000);
 /// The further ones for each worker and each jump of the clock.
 const CALLS_PER_JUMP: u64 = 200;

@@ -1,7 +1,7 @@
 //! Effects with `once_in`. The state store stands in for the application's database.
 //!
-//! A transaction keeps its receipt until the commit, which is a conditional write. Where a database lets the second of two
-//! transactions wait, this one finds a conflict.
+//! A transaction keeps its receipt until the commit, which is a conditional write. Where a database
+//! lets the second of two transactions wait, this one finds a conflict.
 
 use goqueue::{
     JobContext, Result,

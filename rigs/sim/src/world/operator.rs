@@ -38,7 +38,8 @@ impl Process {
         self.note(Event::Answered(reply));
     }
 
-    /// Returns a process of its own in the history, since several handlers of a worker may ask at once.
+    /// Returns a process of its own in the history, since several handlers of a worker may ask at
+    /// once.
     fn asker(&self) -> Self {
         Self {
             pid: self.world.process(Client::Producers, None).pid,
@@ -137,7 +138,8 @@ impl Process {
                 .await;
             }
             Action::StopRun => {
-                // The job that has run longest, since most others have ended by the time that a worker learns of it.
+                // The job that has run longest, since most others have ended by the time that a
+                // worker learns of it.
                 let (key, id) = {
                     let known = world.known.lock();
                     let ((_, id, _), _) = known.running.iter().min_by_key(|(_, start)| **start)?;
@@ -250,7 +252,8 @@ impl Process {
         Some(())
     }
 
-    /// Follows a job for some time. The answer is `Done` when the stream ends, and `Nothing` when the time is over.
+    /// Follows a job for some time. The answer is `Done` when the stream ends, and `Nothing` when
+    /// the time is over.
     async fn watch(&self, key: Key, job: &JobRef, time: Duration) {
         let (mut updates, until, mut goes_on) = (job.watch(), Instant::now() + time, true);
         while std::mem::take(&mut goes_on) {
@@ -312,7 +315,8 @@ fn done_if(has_changed: bool) -> Reply {
 }
 
 impl World {
-    /// Changes backends as the guide says: stops producers and workers, moves the backlog, and starts the workers.
+    /// Changes backends as the guide says: stops producers and workers, moves the backlog, and
+    /// starts the workers.
     pub(super) async fn move_jobs(
         self: &Arc<Self>,
         keeps_store: bool,

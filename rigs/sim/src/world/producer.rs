@@ -22,7 +22,8 @@ use crate::{
     program::{BatchSpec, JobSpec, Kind, Labelled, QUEUES, Route},
 };
 
-/// How long after the first call to create a batch it is repeated. Later, the batch may no longer be kept.
+/// How long after the first call to create a batch it is repeated. Later, the batch may no longer
+/// be kept.
 const REPEATED_FOR: Duration = Duration::from_secs(600);
 const REPEAT_AFTER: Duration = Duration::from_secs(2);
 
@@ -299,7 +300,8 @@ impl Process {
         Ok(added.map(drop)?)
     }
 
-    /// Creates a batch or workflow. If it `repeats`, another process tries again after an error or a kill.
+    /// Creates a batch or workflow. If it `repeats`, another process tries again after an error or
+    /// a kill.
     pub(super) async fn create_until_told(
         self,
         batch: &Labelled<BatchSpec>,

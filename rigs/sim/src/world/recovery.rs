@@ -1,4 +1,5 @@
-//! Shows that work goes on: keys are free in the end, and all workers run jobs during and after a fault of the server.
+//! Shows that work goes on: keys are free in the end, and all workers run jobs during and after a
+//! fault of the server.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -12,7 +13,8 @@ use crate::{
     program::{Action, JobSpec, Label, Labelled, QUEUES, Route, Span},
 };
 
-/// The first label of the jobs that the world adds: a plain one for each queue, then one for each key.
+/// The first label of the jobs that the world adds: a plain one for each queue, then one for each
+/// key.
 const PROBES: Label = 1_000_000;
 /// How long workers may take to run jobs again, or to notice a pause.
 const RESUMES: Duration = Duration::from_secs(120);
@@ -89,7 +91,8 @@ impl World {
         self.note(OBSERVER, Event::Hit { until: self.now() });
     }
 
-    /// Enqueues jobs for a second. Returns each worker with each queue from which it has started a job since then.
+    /// Enqueues jobs for a second. Returns each worker with each queue from which it has started a
+    /// job since then.
     async fn working_since(self: &Arc<Self>, since: Time) -> BTreeSet<(Pid, usize)> {
         let round = self.now().as_millis() as u64;
         let burst =

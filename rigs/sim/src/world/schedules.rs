@@ -1,6 +1,7 @@
 //! Schedules that are set at run time.
 //!
-//! Their jobs, the *ticks*, go to a queue that no worker serves. The world notes each one that a backend stores.
+//! Their jobs, the *ticks*, go to a queue that no worker serves. The world notes each one that a
+//! backend stores.
 
 use std::{
     sync::Arc,

@@ -24,7 +24,8 @@ pub(crate) enum Change {
     RunNow,
     Promote,
     Demote,
-    /// The checker keeps to the first queue of a job. So only scenes do this, in which both queues are alike.
+    /// The checker keeps to the first queue of a job. So only scenes do this, in which both queues
+    /// are alike.
     ToOtherQueue,
 }
 

@@ -1,6 +1,7 @@
 //! Which process has handled which job in its calls to the backend, and what it has listed.
 //!
-//! The checker needs the first to tell which jobs a fault has touched, and the second for the cost of scans.
+//! The checker needs the first to tell which jobs a fault has touched, and the second for the cost
+//! of scans.
 
 use goqueue::{
     JobId, Result,

@@ -1,4 +1,5 @@
-//! Faults that wait for one kind of call. Most calls are polls, so a fault at a random time rarely meets a rare one.
+//! Faults that wait for one kind of call. Most calls are polls, so a fault at a random time rarely
+//! meets a rare one.
 
 use std::{future::pending, sync::atomic::Ordering::Relaxed};
 

@@ -14,8 +14,8 @@ use crate::{
     program::{JobSpec, Span, WaitSpec},
 };
 
-/// Waits are given by their position among those of their job. Each signal is followed by a message with the same key. The
-/// value of both is the time at which the signal was offered.
+/// Waits are given by their position among those of their job. Each signal is followed by a message
+/// with the same key. The value of both is the time at which the signal was offered.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WaitEvent {
     Began {
@@ -61,7 +61,8 @@ pub(crate) enum Waited {
     Discarded,
 }
 
-/// Gives the job its turn back if the run ends in a wait, so that a later one gets the answer of the script.
+/// Gives the job its turn back if the run ends in a wait, so that a later one gets the answer of
+/// the script.
 pub(super) struct Turn<'a>(pub(super) &'a Process, pub(super) Option<Key>);
 
 impl Drop for Turn<'_> {

@@ -10,7 +10,8 @@ use crate::tools::{FAR, parts::Notes};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Kind {
-    /// A worker has reserved the job, and has not started it. The case holds the lease, since a worker would soon release the job.
+    /// A worker has reserved the job, and has not started it. The case holds the lease, since a
+    /// worker would soon release the job.
     ReservedAhead,
     /// Like `ReservedAhead`, and a later call with `replace` has taken its key.
     Replaced,

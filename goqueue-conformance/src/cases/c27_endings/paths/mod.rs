@@ -1,7 +1,8 @@
 //! Each way to end a job has the same result for each kind of job.
 //!
-//! The rows of the table are the [ways](Way), and its columns the [kinds](Kind). In each cell the job is found, its status is
-//! `Cancelled`, its keys are free, and it does not start. A backend that lacks a capability returns an error that names it.
+//! The rows of the table are the [ways](Way), and its columns the [kinds](Kind). In each cell the
+//! job is found, its status is `Cancelled`, its keys are free, and it does not start. A backend
+//! that lacks a capability returns an error that names it.
 
 mod kinds;
 mod row;
@@ -64,7 +65,8 @@ impl Way {
         matches!(self, Self::Batch | Self::Workflow)
     }
 
-    /// `replace` only ends the job that holds its key, and a reserved job only if that job was also enqueued with `replace`.
+    /// `replace` only ends the job that holds its key, and a reserved job only if that job was also
+    /// enqueued with `replace`.
     fn applies_to(self, kind: Kind) -> bool {
         self != Self::Replace || !matches!(kind, Kind::Extra | Kind::Started | Kind::ReservedAhead)
     }
@@ -185,7 +187,8 @@ impl Row<'_> {
         !follower.expect("the call succeeds").is_duplicate()
     }
 
-    /// Returns whether a condition comes true. It does not panic, so that one run shows all cells that fail.
+    /// Returns whether a condition comes true. It does not panic, so that one run shows all cells
+    /// that fail.
     async fn eventually(&self, mut holds: impl AsyncFnMut() -> bool) -> bool {
         let bench = &self.p.b;
         let since = Instant::now();
@@ -220,7 +223,8 @@ impl Row<'_> {
         }
 
         if self.way == Way::Purge {
-            // A purge leaves reserved jobs, so the guide pauses the queue first. Workers then release them.
+            // A purge leaves reserved jobs, so the guide pauses the queue first. Workers then
+            // release them.
             self.end().await.expect("the queue is purged");
         }
 
@@ -249,7 +253,8 @@ impl Row<'_> {
         let mut followed = Vec::new();
         for cell in self.cells.iter().filter(|cell| self.ends_at_once(cell)) {
             let kind = cell.subject.kind;
-            // These ways record the end later, and only promise that the keys of the jobs can be taken.
+            // These ways record the end later, and only promise that the keys of the jobs can be
+            // taken.
             let is_lazy =
                 matches!(self.way, Way::CancelNamed | Way::Transaction) || self.way.is_of_batch();
             if !is_lazy && !Self::is_cancelled(cell).await {
@@ -294,7 +299,8 @@ impl Row<'_> {
     }
 
     async fn check_erased(&self, failures: &mut Failures) {
-        // Without a listing of all records, erasing cannot find the records of jobs that have ended.
+        // Without a listing of all records, erasing cannot find the records of jobs that have
+        // ended.
         let store = self.p.queue.state_store().expect("there is a store");
         if store.scan(PageRequest::first(1)).await.is_err() {
             return;

@@ -85,7 +85,8 @@ impl<'a> Row<'a> {
         })
     }
 
-    /// Returns whether the backend lacks some feature, and `error` is `Unsupported` with the name of its driver.
+    /// Returns whether the backend lacks some feature, and `error` is `Unsupported` with the name
+    /// of its driver.
     pub(super) fn is_refusal(&self, error: &Error) -> bool {
         let driver = &self.p.b.driver;
         let can = self.p.b.can();
@@ -180,7 +181,8 @@ impl<'a> Row<'a> {
         if subject.kind == Kind::Moved {
             let selected = queue.jobs().queue(&first.queue).ids([id]);
             match selected.move_to_queue(&self.queue).await {
-                // `is_refusal` would not accept this error from a Redis cluster, which has all other features.
+                // `is_refusal` would not accept this error from a Redis cluster, which has all
+                // other features.
                 Err(Error::Unsupported { .. }) => return job.cancel().await.map(|_| None),
                 moved => {
                     promise!(matches!(moved, Ok(moved) if moved.done == 1), "the job moves"; "{moved:?}");
@@ -196,7 +198,8 @@ impl<'a> Row<'a> {
         }))
     }
 
-    /// Returns the ids of the job and its owner. The owner is the job's workflow for `Way::Workflow`, and its batch otherwise.
+    /// Returns the ids of the job and its owner. The owner is the job's workflow for
+    /// `Way::Workflow`, and its batch otherwise.
     async fn store_in_batch(&self, subject: &Subject) -> Result<(JobId, BatchId)> {
         let queue = &self.p.queue;
         let adder = queue.enqueue(Adder(subject.clone()));

@@ -25,22 +25,23 @@ pub struct Backlog {
     /// The counts by state, from a call just before.
     #[serde(skip)]
     pub counts: QuickStats,
-    /// The ready jobs that free workers could start now, or within 30 seconds under a rate limit. A newly due job is included until
-    /// a worker finds that its ordering key or group blocks it.
+    /// The ready jobs that free workers could start now, or within 30 seconds under a rate limit. A
+    /// newly due job is included until a worker finds that its ordering key or group blocks it.
     pub startable: u64,
     /// The running jobs.
     pub running: u64,
     /// The jobs that more workers would not start.
     pub waiting: Waiting,
-    /// Whether `startable` and the counts of ready jobs in `waiting` are estimates. True for very large queues (on SQL backends,
-    /// from 10,000 blocked or 10,000 unblocked jobs). Always true on SQS, which cannot tell which jobs are blocked.
+    /// Whether `startable` and the counts of ready jobs in `waiting` are estimates. True for very
+    /// large queues (on SQL backends, from 10,000 blocked or 10,000 unblocked jobs). Always true on
+    /// SQS, which cannot tell which jobs are blocked.
     pub is_estimate: bool,
 }
 
 /// The jobs of a queue that wait for something else than a worker.
 ///
-/// Each ready job is [startable](Backlog::startable), or counts in the first of `key`, `group`, `pause` and `limit` that applies.
-/// The jobs in `signal` and `child` are scheduled.
+/// Each ready job is [startable](Backlog::startable), or counts in the first of `key`, `group`,
+/// `pause` and `limit` that applies. The jobs in `signal` and `child` are scheduled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Waiting {
@@ -50,14 +51,15 @@ pub struct Waiting {
     pub group: u64,
     /// The jobs that wait because the queue is paused.
     pub pause: u64,
-    /// The jobs that a limit does not let start, or whose limit is held. If queues share a limit, each is counted as if
-    /// the others had no waiting jobs.
+    /// The jobs that a limit does not let start, or whose limit is held. If queues share a limit,
+    /// each is counted as if the others had no waiting jobs.
     pub limit: u64,
     /// The jobs whose handlers wait for a signal or a message.
     pub signal: u64,
     /// The jobs whose handlers wait for a child job.
     pub child: u64,
-    /// Whether `signal` and `child` may be too low. At most 2,000 waits of each kind are read, over all queues.
+    /// Whether `signal` and `child` may be too low. At most 2,000 waits of each kind are read, over
+    /// all queues.
     pub has_more_waits: bool,
 }
 
@@ -76,7 +78,8 @@ impl Waiting {
     }
 }
 
-/// Extrapolates the counts that stopped at the limit, by adding the ready jobs that the driver has not read.
+/// Extrapolates the counts that stopped at the limit, by adding the ready jobs that the driver has
+/// not read.
 fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
     let blocked = counts.by_key + counts.by_group;
     let unread = ready.saturating_sub(counts.free + blocked);
@@ -92,7 +95,8 @@ fn complete(mut counts: ReadyCounts, ready: u64) -> ReadyCounts {
     counts
 }
 
-/// Returns how many more jobs a limit lets start. A rate that is always used up still needs workers, so the starts that it will soon allow count too.
+/// Returns how many more jobs a limit lets start. A rate that is always used up still needs
+/// workers, so the starts that it will soon allow count too.
 fn room(info: &LimitInfo) -> u64 {
     if info.held_until.is_some() {
         return 0;
@@ -113,21 +117,24 @@ struct Known {
 }
 
 impl Queue {
-    /// Counts the jobs of a queue that could start now, and those that wait for a key, a group, a pause, a limit, a signal or a
-    /// child. It is meant to be polled: it reads a bounded number of jobs, and estimates the rest.
+    /// Counts the jobs of a queue that could start now, and those that wait for a key, a group, a
+    /// pause, a limit, a signal or a child. It is meant to be polled: it reads a bounded number of
+    /// jobs, and estimates the rest.
     ///
-    /// On SQL backends, it reads up to 10,000 blocked jobs and as many others. If there are more of both kinds, `startable`
-    /// is 10,000. On Redis, it reads 200 keys and groups. On SQS, the counts are always marked as estimates.
+    /// On SQL backends, it reads up to 10,000 blocked jobs and as many others. If there are more of
+    /// both kinds, `startable` is 10,000. On Redis, it reads 200 keys and groups. On SQS, the
+    /// counts are always marked as estimates.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) if the driver cannot count jobs, or the error of
-    /// the backend.
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) if the driver
+    /// cannot count jobs, or the error of the backend.
     pub async fn backlog(&self, queue: &str) -> Result<Backlog> {
         let queues = [QueueName::new(queue)?];
         Ok(self.backlogs(&queues).await?.remove(0))
     }
 
-    /// Like [`backlog`](Queue::backlog), for several queues in their order. Reads pauses, holds, limits and waits once.
+    /// Like [`backlog`](Queue::backlog), for several queues in their order. Reads pauses, holds,
+    /// limits and waits once.
     ///
     /// # Errors
     /// As for [`backlog`](Queue::backlog).

@@ -1,6 +1,8 @@
 //! Lists the largest groups of a queue.
 //!
-//! No backend keeps a count for each group, which would cost every job a write. So the listing first counts the jobs of many groups, each up to a small bound. The largest groups that reach this bound are counted again, with a larger bound.
+//! No backend keeps a count for each group, which would cost every job a write. So the listing
+//! first counts the jobs of many groups, each up to a small bound. The largest groups that reach
+//! this bound are counted again, with a larger bound.
 
 use std::{cmp::Reverse, collections::BTreeMap, iter};
 
@@ -30,17 +32,20 @@ const LISTING: &str = "listing groups";
 pub struct Groups {
     /// The largest groups and the held ones, largest first.
     pub groups: Vec<GroupInfo>,
-    /// False if a group that is not listed may be larger than one that is, which takes hundreds of groups.
+    /// False if a group that is not listed may be larger than one that is, which takes hundreds of
+    /// groups.
     pub is_complete: bool,
 }
 
-/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count, since they use none of its concurrency.
+/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count, since
+/// they use none of its concurrency.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct GroupInfo {
     /// The key of the group.
     pub key: String,
-    /// The jobs that count towards the group's concurrency: ready, running, or delayed by its rate limit or hold.
+    /// The jobs that count towards the group's concurrency: ready, running, or delayed by its rate
+    /// limit or hold.
     pub places: u64,
     /// The jobs that wait because the group's concurrency is used up.
     pub blocked: u64,
@@ -109,11 +114,13 @@ async fn describe(
 }
 
 impl Queue {
-    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It compares 500 groups, and
-    /// up to 500 more that have blocked jobs. Except on Redis, it stops counting at 200,000 jobs over all groups.
+    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It
+    /// compares 500 groups, and up to 500 more that have blocked jobs. Except on Redis, it stops
+    /// counting at 200,000 jobs over all groups.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend.
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the
+    /// error of the backend.
     pub async fn groups(&self, queue: &str, most: usize) -> Result<Groups> {
         let queues = [QueueName::new(queue)?];
         Ok(self.groups_of(&queues, most).await?.remove(0))

@@ -34,7 +34,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{control::PauseInfo, error::Result, limit::LimitInfo, queue::Queue};
 
-/// Makes a call for each of many queues, and returns the results in order. Leaves most connections of a pool to the worker.
+/// Makes a call for each of many queues, and returns the results in order. Leaves most connections
+/// of a pool to the worker.
 #[doc(hidden)]
 pub async fn few_at_a_time<T>(calls: Vec<impl Future<Output = Result<T>>>) -> Result<Vec<T>> {
     stream::iter(calls).buffered(4).try_collect().await

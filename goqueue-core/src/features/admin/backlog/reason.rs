@@ -11,7 +11,8 @@ use crate::job::{JobId, QueueName};
 
 /// A reason why a job is not running, from [`Queue::why_waiting`](crate::Queue::why_waiting).
 ///
-/// It is displayed as a sentence, which contains names and keys as they are. Times are in milliseconds since the Unix epoch.
+/// It is displayed as a sentence, which contains names and keys as they are. Times are in
+/// milliseconds since the Unix epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "reason", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -114,7 +115,8 @@ pub enum Reason {
         /// When the next job may start.
         until: u64,
     },
-    /// No worker has reported that it serves the queue. A new worker first reports after five seconds.
+    /// No worker has reported that it serves the queue. A new worker first reports after five
+    /// seconds.
     NoWorker,
     /// All workers of the queue were fully loaded at their last reports.
     WorkersBusy,

@@ -100,18 +100,20 @@ fn of_endpoint(workers: &[WorkerInfo], job: (&str, &QueueName)) -> Option<Reason
 }
 
 impl Queue {
-    /// Returns all reasons why a job is not running: first its own, then those of its group, its queue and the workers. The list
-    /// is empty if the job is running. Returns `None` if it has ended or does not exist.
+    /// Returns all reasons why a job is not running: first its own, then those of its group, its
+    /// queue and the workers. The list is empty if the job is running. Returns `None` if it has
+    /// ended or does not exist.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, which cannot look up a job, or the error
-    /// of the backend.
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, which
+    /// cannot look up a job, or the error of the backend.
     pub async fn why_waiting(&self, queue: &str, id: JobId) -> Result<Option<Vec<Reason>>> {
         self.why(&QueueName::new(queue)?, id, &Surroundings::default())
             .await
     }
 
-    /// Returns [`why_waiting`](Self::why_waiting) for each job, and reads what they have in common once.
+    /// Returns [`why_waiting`](Self::why_waiting) for each job, and reads what they have in common
+    /// once.
     #[doc(hidden)]
     pub async fn why_each_waits(
         &self,
@@ -260,7 +262,8 @@ impl Queue {
     }
 }
 
-/// Returns what the workers have to do with the wait of a ready job. `is_free` says that nothing else holds it back.
+/// Returns what the workers have to do with the wait of a ready job. `is_free` says that nothing
+/// else holds it back.
 fn of_workers(workers: Option<&[WorkerInfo]>, is_free: bool) -> Option<Reason> {
     match workers {
         Some([]) => Some(Reason::NoWorker),

@@ -1,7 +1,8 @@
 //! Erases what is stored of the jobs, batches and workflows with a tag.
 //!
-//! Records are deleted before the job or batch through which they are found, so an interrupted call can be repeated. Only finished
-//! jobs have an index of tags. Queues, dead letters and the state store are read in full.
+//! Records are deleted before the job or batch through which they are found, so an interrupted call
+//! can be repeated. Only finished jobs have an index of tags. Queues, dead letters and the state
+//! store are read in full.
 
 mod records;
 
@@ -38,8 +39,8 @@ pub struct Erased {
     pub batches: u64,
     /// The number of workflows that were deleted.
     pub workflows: u64,
-    /// The jobs with the tag that wait or run, with their queues. Also those with steps that are not known to have ended, since
-    /// they may be in another backend with the same state store.
+    /// The jobs with the tag that wait or run, with their queues. Also those with steps that are
+    /// not known to have ended, since they may be in another backend with the same state store.
     pub live_jobs: Vec<(QueueName, JobId)>,
     /// The batches with the tag that have not ended, or whose jobs are still in a queue.
     pub live_batches: Vec<BatchId>,
@@ -72,11 +73,13 @@ fn has_tag(body: &[u8], tag: &str) -> bool {
 }
 
 impl Queue {
-    /// Deletes the dead letters, finished jobs, and ended batches and workflows with a tag, and the results, errors and steps
-    /// of all jobs with it that have ended. Children and added members have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
+    /// Deletes the dead letters, finished jobs, and ended batches and workflows with a tag, and the
+    /// results, errors and steps of all jobs with it that have ended. Children and added members
+    /// have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
     ///
-    /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog. It also deletes the
-    /// payloads and outputs of tagged jobs in batches and workflows that lack the tag.
+    /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog.
+    /// It also deletes the payloads and outputs of tagged jobs in batches and workflows that lack
+    /// the tag.
     ///
     /// ```
     /// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {
@@ -88,8 +91,8 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// An invalid tag, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list dead letters, or the error
-    /// of a backend. Then a part may have been erased.
+    /// An invalid tag, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list
+    /// dead letters, or the error of a backend. Then a part may have been erased.
     pub async fn erase(&self, tag: impl AsRef<str>) -> Result<Erased> {
         let tag = tag.as_ref();
         let inspect = self.inspect()?;
@@ -100,7 +103,8 @@ impl Queue {
             ..Erased::default()
         };
 
-        // Batches and workflows come before the queues, since erasing a cancelled one removes its jobs.
+        // Batches and workflows come before the queues, since erasing a cancelled one removes its
+        // jobs.
         if self.optional_store().is_some() {
             // Workflows first, since the batches into which they fan out stay as long as they do.
             (erased.workflows, erased.live_workflows) =
@@ -108,7 +112,8 @@ impl Queue {
             (erased.batches, erased.live_batches) = self.erase_batches(Kind::Batch, tag).await?;
         }
 
-        // Live jobs are read before dead letters and finished jobs, so that a job which ends meanwhile is either reported or erased.
+        // Live jobs are read before dead letters and finished jobs, so that a job which ends
+        // meanwhile is either reported or erased.
         for name in inspect.queues().await? {
             if erased.has_searched_queues {
                 let live = live_jobs(inspect, &name, tag).await?;
@@ -177,7 +182,8 @@ impl Queue {
         Ok(erased)
     }
 
-    /// Deletes the runs with the tag, including the earlier attempts of live jobs. Returns the number of finished jobs.
+    /// Deletes the runs with the tag, including the earlier attempts of live jobs. Returns the
+    /// number of finished jobs.
     async fn erase_finished(&self, tag: &str, live: &BTreeSet<JobId>) -> Result<u64> {
         const ERASE: &str = "erase finished jobs";
 

@@ -1,4 +1,5 @@
-//! Erases the records that have the tag themselves. They are all that is left of a job that is neither dead nor kept as finished.
+//! Erases the records that have the tag themselves. They are all that is left of a job that is
+//! neither dead nor kept as finished.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,8 @@ struct Tagged {
     batches: BTreeMap<BatchId, Vec<RecordKey>>,
 }
 
-/// Returns the owner of a record. An unknown kind has none, since only a release that knows the kind can tell whether its records are still needed.
+/// Returns the owner of a record. An unknown kind has none, since only a release that knows the
+/// kind can tell whether its records are still needed.
 fn owner_of(key: &RecordKey) -> Owner {
     RecordKind::named(key.kind).map_or(Owner::None, |kind| kind.owner)
 }
@@ -78,8 +80,9 @@ impl Queue {
         let queues = self.inspect()?.queues().await?;
         let mut ended = Vec::new();
         for (job, keys) in jobs {
-            // A job that this backend lacks may be in another one with the same state store. A listing may also miss a job, and a
-            // parent without the tag may have the output of a child.
+            // A job that this backend lacks may be in another one with the same state store. A
+            // listing may also miss a job, and a parent without the tag may have the output of a
+            // child.
             let is_resumable = keys.iter().any(|key| owner_of(key) == Owner::ResumableJob);
             if is_resumable
                 && !self.is_known_to_have_ended(store, job).await?
@@ -119,7 +122,8 @@ impl Queue {
         })
     }
 
-    /// Returns the queue under which to report a job with steps. During its first run in another backend, that is a guess.
+    /// Returns the queue under which to report a job with steps. During its first run in another
+    /// backend, that is a guess.
     async fn queue_of(
         &self,
         store: Store<'_>,
@@ -139,8 +143,8 @@ impl Queue {
     }
 }
 
-/// Returns the jobs among `dead` whose steps a retry may still need: their dead letters have not expired, and may be in
-/// another backend.
+/// Returns the jobs among `dead` whose steps a retry may still need: their dead letters have not
+/// expired, and may be in another backend.
 pub(super) async fn may_be_retried(store: Store<'_>, dead: &[JobId]) -> Result<BTreeSet<JobId>> {
     if dead.is_empty() {
         return Ok(BTreeSet::new());

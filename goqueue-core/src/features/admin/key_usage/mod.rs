@@ -37,11 +37,13 @@ const READ: &str = "count the uses of keys";
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct KeyUsage {
-    /// What is stored with each label. The label of an encryption key is `key.NAME.CHECK`, where the check tells keys with the same name apart.
+    /// What is stored with each label. The label of an encryption key is `key.NAME.CHECK`, where
+    /// the check tells keys with the same name apart.
     pub labels: BTreeMap<String, Uses>,
     /// The number of jobs and dead letters without a label.
     pub plain: u64,
-    /// Whether everything was read. If not, the time was up, the backend cannot list it, or this release does not know a record.
+    /// Whether everything was read. If not, the time was up, the backend cannot list it, or this
+    /// release does not know a record.
     pub is_complete: bool,
 }
 
@@ -96,8 +98,9 @@ impl KeyUsage {
 }
 
 impl Queue {
-    /// Reads all jobs, dead letters, records and finished jobs for at most about `time`, and counts them by their labels. Needs no key. A job
-    /// that changes its state meanwhile may be missed or counted twice.
+    /// Reads all jobs, dead letters, records and finished jobs for at most about `time`, and counts
+    /// them by their labels. Needs no key. A job that changes its state meanwhile may be missed or
+    /// counted twice.
     ///
     /// # Errors
     /// The error of the backend.

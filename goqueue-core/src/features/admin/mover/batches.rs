@@ -1,7 +1,8 @@
 //! Hands batches and workflows over to the target.
 //!
-//! A batch can only live in one store, so its records are deleted from the source when the target has all of them. Its jobs
-//! move afterwards: a job stays as long as the source has the head of its batch.
+//! A batch can only live in one store, so its records are deleted from the source when the target
+//! has all of them. Its jobs move afterwards: a job stays as long as the source has the head of its
+//! batch.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

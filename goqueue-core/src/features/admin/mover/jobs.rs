@@ -1,7 +1,7 @@
 //! One pass over the jobs of a queue.
 //!
-//! A mover reads jobs without leases, since a claim reaches neither delayed nor blocked jobs. It keeps no state of its own: it
-//! deletes a job from the source after the target has stored it.
+//! A mover reads jobs without leases, since a claim reaches neither delayed nor blocked jobs. It
+//! keeps no state of its own: it deletes a job from the source after the target has stored it.
 
 use std::{
     collections::{BTreeSet, HashSet},
@@ -196,7 +196,8 @@ impl Pass<'_> {
                 }
             }
 
-            // This job stays, so the later jobs of its ordering key stay too. If the target has no ordering keys, they stay anyway.
+            // This job stays, so the later jobs of its ordering key stay too. If the target has no
+            // ordering keys, they stay anyway.
             if self.mover.target.capabilities().ordering {
                 self.blocked.extend(job.ordering_key.clone());
             }
@@ -205,7 +206,8 @@ impl Pass<'_> {
         pending
     }
 
-    /// Leaves a job to a later pass if an open transaction relies on it. In the target, the job could start before the commit.
+    /// Leaves a job to a later pass if an open transaction relies on it. In the target, the job
+    /// could start before the commit.
     async fn leave_pinned(
         &mut self,
         page: &[ExportedJob],
@@ -227,7 +229,8 @@ impl Pass<'_> {
             .iter()
             .zip(routing.start_holders(&holders, false).await?)
         {
-            // Overlapping transactions may pin a busy key all the time, so only a call that waits can get it.
+            // Overlapping transactions may pin a busy key all the time, so only a call that waits
+            // can get it.
             let waits = !may_go && job.frees_key && pinned.is_empty();
             if waits {
                 may_go = routing.start_holders(slice::from_ref(job), true).await? == [true];
@@ -251,8 +254,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Takes the jobs of the next push. A job that a crash could repeat is the last one of its ordering
-    /// key, so that it has left the source before the next one can run.
+    /// Takes the jobs of the next push. A job that a crash could repeat is the last one of its
+    /// ordering key, so that it has left the source before the next one can run.
     fn next_chunk(&self, pending: &mut Vec<Pending>) -> Vec<Pending> {
         let mut fits = self.mover.target.capabilities().batch.fitting();
         let mut chunk = Vec::new();
@@ -274,8 +277,8 @@ impl Pass<'_> {
         chunk
     }
 
-    /// Stores jobs in the target and removes them from the source. Returns the ordering keys of those
-    /// that were refused.
+    /// Stores jobs in the target and removes them from the source. Returns the ordering keys of
+    /// those that were refused.
     async fn push(
         &mut self,
         export: &mut dyn Export,
@@ -328,7 +331,8 @@ impl Pass<'_> {
         failed.map_or(Ok(refused), Err)
     }
 
-    /// Tells those who wait for a job in the target that it was dropped as a duplicate: its caller, its batch or its parent.
+    /// Tells those who wait for a job in the target that it was dropped as a duplicate: its caller,
+    /// its batch or its parent.
     async fn end_duplicate(&self, job: &NewJob) -> Result<()> {
         let target = &self.mover.target;
         let is_awaited =
@@ -341,7 +345,8 @@ impl Pass<'_> {
             return Ok(());
         };
 
-        // An interrupted move may have stored the job, which has since started or died and so freed its key.
+        // An interrupted move may have stored the job, which has since started or died and so freed
+        // its key.
         if target.can_look_up() && target.has_job(self.queue, job.id).await? {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! The locks that allow only one mover per queue, and keep movers from passing jobs around in a circle.
+//! The locks that allow only one mover per queue, and keep movers from passing jobs around in a
+//! circle.
 //!
 //! The records are in the backends themselves and not in that of `state.url`, which both may share.
 //! SQS has no records, and needs no lock: it hides the messages that one mover has read.
@@ -136,8 +137,8 @@ impl Mover {
         Ok(())
     }
 
-    /// Checks that the target is another backend, whatever the URLs are. Otherwise a job with a unique
-    /// key would be found in the target, and deleted.
+    /// Checks that the target is another backend, whatever the URLs are. Otherwise a job with a
+    /// unique key would be found in the target, and deleted.
     async fn check_distinct(&self) -> Result<()> {
         let source = &self.source;
         let target = &self.target;

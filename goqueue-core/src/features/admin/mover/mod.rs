@@ -13,7 +13,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! An *outbox* is a queue in your own database whose jobs are passed on to another backend. [`Mover::forward_until`] runs one.
+//! An *outbox* is a queue in your own database whose jobs are passed on to another backend.
+//! [`Mover::forward_until`] runs one.
 //!
 //! Guide: `docs/src/moving-jobs.md`.
 //!
@@ -31,25 +32,30 @@
 //! | dead letters | with their reason, error, attempts and time |
 //! | cancelled jobs | dropped and counted |
 //!
-//! The `unique_for` of jobs that have ended, finished jobs and the message log do not move. Jobs that have both an
-//! ordering key and a unique key move slowly, since each round trip carries only one of them for each ordering key.
+//! The `unique_for` of jobs that have ended, finished jobs and the message log do not move. Jobs
+//! that have both an ordering key and a unique key move slowly, since each round trip carries only
+//! one of them for each ordering key.
 //!
-//! These jobs stay in the source, each with the later jobs of its ordering key. A move reports them with the reason. An
-//! outbox logs them once a minute, and polls more slowly if they are many.
+//! These jobs stay in the source, each with the later jobs of its ordering key. A move reports them
+//! with the reason. An outbox logs them once a minute, and polls more slowly if they are many.
 //!
 //! - Running jobs, and jobs in a newer storage format.
-//! - Jobs that are too large for the target, that it refuses, or whose keys or tracking it does not support.
+//! - Jobs that are too large for the target, that it refuses, or whose keys or tracking it does not
+//!   support.
 //! - Jobs and dead letters of batches and workflows that stay.
-//! - Jobs and dead letters that need features of a newer release, unless both backends use the same state store.
+//! - Jobs and dead letters that need features of a newer release, unless both backends use the same
+//!   state store.
 //!
-//! A target that is the source is refused, whatever its URL. A mover waits while another one takes the same queue out of
-//! its target, so outboxes cannot form a circle or a chain. In an outbox, a transaction that stays open does not hold up
-//! the jobs of others. Cancel a batch from `into_job` in the target.
+//! A target that is the source is refused, whatever its URL. A mover waits while another one takes
+//! the same queue out of its target, so outboxes cannot form a circle or a chain. In an outbox, a
+//! transaction that stays open does not hold up the jobs of others. Cancel a batch from `into_job`
+//! in the target.
 //!
 //! # The state store
 //!
-//! Before the jobs, a move carries over the records of the state store, unless both backends use the same `state.url`. It
-//! reads all records of the source, also for a single queue. On Redis, it scans all keys of the database.
+//! Before the jobs, a move carries over the records of the state store, unless both backends use
+//! the same `state.url`. It reads all records of the source, also for a single queue. On Redis, it
+//! scans all keys of the database.
 //!
 //! | what | how it moves |
 //! | --- | --- |
@@ -63,17 +69,19 @@
 //! | declared schedules | copied with their last run and their pause. If the schedule has already run in the target, only its pause is copied |
 //! | batches and workflows | moved: they continue in the target, and the source no longer has them |
 //!
-//! If the target has its own pause, or a limit that was set at run time with the same name, it keeps that. For 30 days,
-//! repeating the move does not bring back a pause or a limit that you have removed in the target.
+//! If the target has its own pause, or a limit that was set at run time with the same name, it
+//! keeps that. For 30 days, repeating the move does not bring back a pause or a limit that you have
+//! removed in the target.
 //!
-//! Batches and workflows move all together, and only if all queues move, no job is running in the source, and the target
-//! can hold each of their jobs that is in a queue. Otherwise they stay whole in the source, and can finish there.
-//! Likewise, a job that waits for a child only moves with that child if all queues do. [`MoveReport::not_carried`] lists
-//! the records that stayed.
+//! Batches and workflows move all together, and only if all queues move, no job is running in the
+//! source, and the target can hold each of their jobs that is in a queue. Otherwise they stay whole
+//! in the source, and can finish there. Likewise, a job that waits for a child only moves with that
+//! child if all queues do. [`MoveReport::not_carried`] lists the records that stayed.
 //!
 //! # Interrupted moves
 //!
-//! A mover reads up to 500 jobs at a time. If it stores them again, the target recognizes them for this long:
+//! A mover reads up to 500 jobs at a time. If it stores them again, the target recognizes them for
+//! this long:
 //!
 //! | job | recognized |
 //! | --- | --- |
@@ -81,10 +89,12 @@
 //! | with an ordering key only | until it has ended, and at least for [`remember_for`](Mover::remember_for) |
 //! | without keys | until it has ended |
 //!
-//! For this, each job without a unique key gets one that begins with `goqueue.moved:`. Handlers do not see it.
+//! For this, each job without a unique key gets one that begins with `goqueue.moved:`. Handlers do
+//! not see it.
 //!
-//! A job that is not recognized runs twice. Both runs come before the next job of its ordering key, as in A, A, B. Only
-//! if the mover resumes later than `remember_for` may the last 500 jobs run again as a sequence, as in A, B, A, B.
+//! A job that is not recognized runs twice. Both runs come before the next job of its ordering key,
+//! as in A, A, B. Only if the mover resumes later than `remember_for` may the last 500 jobs run
+//! again as a sequence, as in A, B, A, B.
 
 mod batches;
 mod dead_letters;
@@ -124,7 +134,8 @@ type OnProgress = Box<dyn Fn(&MoveReport) + Send + Sync>;
 
 /// Moves jobs to another backend, at least once, with their ids, due times, keys and attempts.
 ///
-/// [`run`](Self::run) first carries what the state store has: pauses, limits, steps, results, batches and schedules.
+/// [`run`](Self::run) first carries what the state store has: pauses, limits, steps, results,
+/// batches and schedules.
 ///
 /// Running jobs stay in the source, and so do those that the
 /// target cannot hold, each with the later jobs of its ordering key. Stop or pause the workers of
@@ -180,13 +191,15 @@ impl Mover {
         self
     }
 
-    /// Sets how long other movers wait for a queue after this one was killed. Defaults to 10 seconds.
+    /// Sets how long other movers wait for a queue after this one was killed. Defaults to 10
+    /// seconds.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
         self
     }
 
-    /// Sets how often [`forward_until`](Self::forward_until) polls an empty queue. Defaults to 100 ms.
+    /// Sets how often [`forward_until`](Self::forward_until) polls an empty queue. Defaults to 100
+    /// ms.
     pub fn poll_interval(mut self, interval: Duration) -> Self {
         self.poll_interval = interval;
         self
@@ -206,7 +219,8 @@ impl Mover {
         self
     }
 
-    /// Moves the shared state, the waiting jobs and the dead letters. Waits while another mover has one of the queues.
+    /// Moves the shared state, the waiting jobs and the dead letters. Waits while another mover has
+    /// one of the queues.
     ///
     /// # Errors
     /// An invalid setting, a target that is the source, [`Error::Unsupported`] if the source cannot
@@ -230,11 +244,12 @@ impl Mover {
     }
 
     /// Forwards jobs as they arrive, until `stop` completes: the source is an outbox. Dead letters
-    /// and the shared state stay. Errors of the backends are logged and retried. Any number of processes may do this; one
-    /// at a time serves each queue.
+    /// and the shared state stay. Errors of the backends are logged and retried. Any number of
+    /// processes may do this; one at a time serves each queue.
     ///
     /// # Errors
-    /// An invalid setting, a target that is the source, or an error that [is fatal](Error::is_fatal).
+    /// An invalid setting, a target that is the source, or an error that
+    /// [is fatal](Error::is_fatal).
     pub async fn forward_until(self, stop: impl StopSignal) -> Result<MoveReport> {
         self.until(
             async {

@@ -106,7 +106,8 @@ impl Mover {
             UniqueKey { key, hold }
         });
 
-        // No job starts in an outbox. So if a job with `unique_until_started` lacks its key, an earlier pass has freed it.
+        // No job starts in an outbox. So if a job with `unique_until_started` lacks its key, an
+        // earlier pass has freed it.
         if mode == Mode::Outbox && job.unique.is_none() {
             job.unique = key_until_started(&job).map(UniqueKey::new);
         }
@@ -115,7 +116,8 @@ impl Mover {
         if self.target.driver().routing_for(Feature::Replace).is_none()
             && follows(Needs::of(&job.body))
         {
-            // The target would drop it for an earlier job with its key. Their ordering key lets it run last instead.
+            // The target would drop it for an earlier job with its key. Their ordering key lets it
+            // run last instead.
             job.unique = None;
         }
 

@@ -1,7 +1,8 @@
 //! Copies what the state store has beside the jobs, before they move.
 //!
-//! Records are copied as they are, with the times that they have left. A record that the target already has is not overwritten, so a repeated
-//! move changes nothing. Batches and settings have their own rules.
+//! Records are copied as they are, with the times that they have left. A record that the target
+//! already has is not overwritten, so a repeated move changes nothing. Batches and settings have
+//! their own rules.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -22,7 +23,8 @@ pub(super) const PAGE: usize = 200;
 /// How long workers take to follow a pause or a limit.
 const TAKES_EFFECT: Duration = Duration::from_secs(2);
 
-/// A record that belongs to a job wakes no earlier than this, so that no worker misses the job and deletes the record.
+/// A record that belongs to a job wakes no earlier than this, so that no worker misses the job and
+/// deletes the record.
 const JOBS_ARRIVE: Duration = Duration::from_secs(7 * 86_400);
 
 /// The queues that move.
@@ -38,7 +40,8 @@ impl Scope {
     }
 }
 
-/// What becomes of the jobs that call children. A parent and its child must end up with the same store.
+/// What becomes of the jobs that call children. A parent and its child must end up with the same
+/// store.
 #[derive(Default)]
 pub(super) struct Calls {
     /// Whether all queues move, and the records of calls with them.

@@ -23,7 +23,8 @@ pub struct MoveReport {
     pub duplicates: u64,
     /// Jobs that were dropped, since they were cancelled in the source.
     pub cancelled: u64,
-    /// Records that were copied to the state store of the target, such as steps, results and parts of batches.
+    /// Records that were copied to the state store of the target, such as steps, results and parts
+    /// of batches.
     pub records: u64,
     /// The pauses, limits, holds and cancellations that now apply in the target too, in words.
     pub carried: Vec<String>,
@@ -65,7 +66,8 @@ impl Reasons {
         self.0.entry(reason).or_insert((0, Some(id))).0 += 1;
     }
 
-    /// Counts the jobs that have no reason yet under `reason`. `all` is the total number of jobs that stay.
+    /// Counts the jobs that have no reason yet under `reason`. `all` is the total number of jobs
+    /// that stay.
     pub(super) fn add_rest(&mut self, all: u64, reason: &str) {
         let known: u64 = self.0.values().map(|(count, _)| count).sum();
         if all > known {

@@ -1,7 +1,8 @@
-//! Carries what an operator has set: limits, holds, pauses, cancelled job names, and the state of schedules.
+//! Carries what an operator has set: limits, holds, pauses, cancelled job names, and the state of
+//! schedules.
 //!
-//! The source keeps them, for the jobs that stay. The target notes each one that it has got, so that a repeated move does not
-//! bring back what was undone there.
+//! The source keeps them, for the jobs that stay. The target notes each one that it has got, so
+//! that a repeated move does not bring back what was undone there.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -83,7 +84,8 @@ impl Mover {
         target.write_one(note.expires_in(NOTED_FOR)).await.map(drop)
     }
 
-    /// Carries the limits that were set at run time. Returns the names of all limits of the queues that move.
+    /// Carries the limits that were set at run time. Returns the names of all limits of the queues
+    /// that move.
     pub(super) async fn carry_limits(&self, scope: &Scope) -> Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         let limits = match self.source.limits().await {
@@ -130,7 +132,8 @@ impl Mover {
         or_reason(self.target.set_limit(&info.name, info.limit.clone()).await)
     }
 
-    /// Carries one setting, if it belongs to a queue that moves. `limits` has the names of the limits of the queues that move.
+    /// Carries one setting, if it belongs to a queue that moves. `limits` has the names of the
+    /// limits of the queues that move.
     pub(super) async fn carry_setting(
         &self,
         setting: Setting,
@@ -220,7 +223,8 @@ impl Mover {
         }
     }
 
-    /// Carries the cancelled job names. The target needs them for the jobs of workflows that are in no queue yet.
+    /// Carries the cancelled job names. The target needs them for the jobs of workflows that are in
+    /// no queue yet.
     async fn carry_cancellations(&self, write: RecordWrite) -> Result<Carried> {
         let own = self
             .target
@@ -268,7 +272,8 @@ impl Mover {
         .await
     }
 
-    /// Carries the state of a declared schedule. Workers of the target may have declared the schedule already. Once it has run there, only its pause matters.
+    /// Carries the state of a declared schedule. Workers of the target may have declared the
+    /// schedule already. Once it has run there, only its pause matters.
     async fn carry_schedule(&self, mut write: RecordWrite, state: &Value) -> Result<Carried> {
         let name = write.key.id.clone();
         let is_paused = state["is_paused"] == true;

@@ -26,8 +26,8 @@ impl Mover {
         Ok((target.push(jobs.to_vec()).await?, false))
     }
 
-    /// Lets a job that was enqueued with `replace` take its key from an older one, as a call on the target would have.
-    /// Returns the outcome of its last push.
+    /// Lets a job that was enqueued with `replace` take its key from an older one, as a call on the
+    /// target would have. Returns the outcome of its last push.
     pub(super) async fn replace_holder(
         &self,
         job: &NewJob,

@@ -49,8 +49,9 @@ impl Action {
         }
     }
 
-    /// Returns whether the lists are read again, for the jobs that have moved within them. The other actions do not read again: they
-    /// would find a job that they have started and that has failed again, and use up its attempts.
+    /// Returns whether the lists are read again, for the jobs that have moved within them. The
+    /// other actions do not read again: they would find a job that they have started and that has
+    /// failed again, and use up its attempts.
     pub(super) fn reads_again(&self) -> bool {
         matches!(
             self,
@@ -95,7 +96,8 @@ impl Action {
         })
     }
 
-    /// Returns the stage (see `ending/order.rs`) in which this action changes a job, and the job's entry.
+    /// Returns the stage (see `ending/order.rs`) in which this action changes a job, and the job's
+    /// entry.
     pub(super) fn place(&self, job: &SelectedJob) -> (u8, Entry) {
         let is_due = job.live().is_none_or(|job| job.state == JobState::Ready);
         let is_running = job.live().is_some_and(|job| job.state == JobState::Running);
@@ -103,7 +105,8 @@ impl Action {
         let key = job.envelope().and_then(|job| job.ordering_key.as_ref());
 
         let (stage, key) = match (self, key) {
-            // The jobs that wait for room in its group move between the lists, so one pass may miss some.
+            // The jobs that wait for room in its group move between the lists, so one pass may miss
+            // some.
             (Self::Cancel, _) if stage == Stage::Blocking && is_running => {
                 (Stage::Running as u8, 0)
             }
@@ -127,8 +130,9 @@ impl Action {
         match self {
             // On SQS, each call goes through all dead letters.
             Self::Retry | Self::Delete if !backend.can_look_up() => all.collect(),
-            // The newest first, since the oldest job of an ordering key blocks the others. But children that are not due go the
-            // oldest first, since one may be the parent of another.
+            // The newest first, since the oldest job of an ordering key blocks the others. But
+            // children that are not due go the oldest first, since one may be the parent of
+            // another.
             Self::Cancel
                 if stage != Stage::WaitingChild as u8 && stage != Stage::BlockingChild as u8 =>
             {

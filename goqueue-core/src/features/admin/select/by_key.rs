@@ -1,7 +1,8 @@
 //! Finds the live jobs that were enqueued with some unique keys.
 //!
-//! The backend has an index of the job that holds a key. With `unique_until_started` or `replace`, further jobs may have been enqueued
-//! with that key. These jobs share an ordering key, by which they are found. It is the holder's ordering key, or else it is derived from the unique key.
+//! The backend has an index of the job that holds a key. With `unique_until_started` or `replace`,
+//! further jobs may have been enqueued with that key. These jobs share an ordering key, by which
+//! they are found. It is the holder's ordering key, or else it is derived from the unique key.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,8 @@ struct Lookup<'a> {
     queue: &'a QueueName,
 }
 
-/// Returns one page of the jobs of sorted keys. Its cursor is the position of a key, followed by the last id if the page ends among
-/// the jobs of that key.
+/// Returns one page of the jobs of sorted keys. Its cursor is the position of a key, followed by
+/// the last id if the page ends among the jobs of that key.
 pub(super) async fn page(
     backend: &Queue,
     queue: &QueueName,
@@ -73,8 +74,8 @@ impl Lookup<'_> {
         Ok(jobs)
     }
 
-    /// Returns the holder of a key, and the other jobs with the ordering key that they are expected to have. The holder comes first,
-    /// since it may start and give up the key meanwhile.
+    /// Returns the holder of a key, and the other jobs with the ordering key that they are expected
+    /// to have. The holder comes first, since it may start and give up the key meanwhile.
     async fn by_index(&self, key: &str) -> Result<Vec<JobInfo>> {
         let holder = match self.routing.key_holder(self.queue, key).await? {
             Some(id) => self.inspect.job(self.queue, id).await?,

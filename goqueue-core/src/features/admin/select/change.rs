@@ -1,10 +1,12 @@
 //! Changes the jobs of a selection in steps.
 //!
-//! A change first chooses its jobs, and then changes them in stages (see `ending/order.rs`). So it affects what a person has
-//! confirmed, and no selected job starts because another one was changed first.
+//! A change first chooses its jobs, and then changes them in stages (see `ending/order.rs`). So it
+//! affects what a person has confirmed, and no selected job starts because another one was changed
+//! first.
 //!
-//! If the jobs do not fit into memory or into one request, it changes some before it has read all lists. Such a pass leaves out the
-//! jobs of later stages. It is repeated until it changes nothing, and only then the next stage begins.
+//! If the jobs do not fit into memory or into one request, it changes some before it has read all
+//! lists. Such a pass leaves out the jobs of later stages. It is repeated until it changes nothing,
+//! and only then the next stage begins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,17 +42,18 @@ pub struct Changed {
     pub done: u64,
     /// The running jobs that were told to stop.
     pub stopping: u64,
-    /// The jobs that could not be changed, for example because they had started or ended meanwhile. A child that is cancelled
-    /// through its parent counts here too.
+    /// The jobs that could not be changed, for example because they had started or ended meanwhile.
+    /// A child that is cancelled through its parent counts here too.
     pub unchanged: u64,
     /// The batches and workflows that were cancelled as a whole.
     pub workflows: u64,
 }
 
-/// A change of the jobs of a [`JobSelection`]. Await it, or call [`step`](Self::step) to follow its progress.
+/// A change of the jobs of a [`JobSelection`]. Await it, or call [`step`](Self::step) to follow its
+/// progress.
 ///
-/// It leaves the jobs alone that are enqueued after it was created, by the clocks of their producers. It is not atomic: after an
-/// error, some jobs may have changed. Repeat it for the rest.
+/// It leaves the jobs alone that are enqueued after it was created, by the clocks of their
+/// producers. It is not atomic: after an error, some jobs may have changed. Repeat it for the rest.
 ///
 /// ```
 /// # async fn example(queue: goqueue_core::Queue) -> goqueue_core::Result<()> {
@@ -62,8 +65,8 @@ pub struct Changed {
 /// ```
 ///
 /// # Errors
-/// An invalid condition, a state that the change does not apply to, [`Error::Unsupported`] if the backend cannot do it, or the error
-/// of the backend.
+/// An invalid condition, a state that the change does not apply to, [`Error::Unsupported`] if the
+/// backend cannot do it, or the error of the backend.
 #[derive(Debug)]
 #[must_use = "nothing is changed until this is awaited"]
 pub struct Change {
@@ -73,7 +76,8 @@ pub struct Change {
     source: Source,
     /// The running jobs that were told to stop. A later pass finds them again.
     stopping: BTreeSet<JobId>,
-    /// The stage and the queue in which a pass has found too few jobs. The rest of them are cancelled by their ids.
+    /// The stage and the queue in which a pass has found too few jobs. The rest of them are
+    /// cancelled by their ids.
     by_id: Option<(u8, QueueName)>,
     /// The settings and counts of a command, or of the requests of the dashboard.
     #[doc(hidden)]
@@ -104,9 +108,11 @@ pub struct Details {
     pub most: usize,
     /// Whether it only counts.
     pub is_dry: bool,
-    /// Whether dead letters are left alone that have died after the change began. The dashboard has not shown them.
+    /// Whether dead letters are left alone that have died after the change began. The dashboard has
+    /// not shown them.
     pub is_of_page: bool,
-    /// Whether the caller has further conditions, so that the batches and workflows of a tag are not meant.
+    /// Whether the caller has further conditions, so that the batches and workflows of a tag are
+    /// not meant.
     pub is_narrowed: bool,
     /// The number of jobs that were read.
     pub checked: u64,
@@ -122,7 +128,8 @@ impl Change {
     pub(super) fn new(selection: JobSelection, action: Action) -> Self {
         let pass = Pass {
             repeats: action.reads_again() && !selection.has_index(),
-            // Without lookups, as on SQS, a list has only as many dead letters as fit into memory, and no cursor.
+            // Without lookups, as on SQS, a list has only as many dead letters as fit into memory,
+            // and no cursor.
             is_whole: selection.backend.can_look_up(),
             ..Pass::default()
         };
@@ -145,7 +152,8 @@ impl Change {
         }
     }
 
-    /// Continues at the [position](Self::position) of an earlier change with the same selection. The counts begin at 0.
+    /// Continues at the [position](Self::position) of an earlier change with the same selection.
+    /// The counts begin at 0.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the text is not a position.
@@ -156,7 +164,8 @@ impl Change {
         Ok(self)
     }
 
-    /// Returns where the change would go on, or `None` if it has ended. The text has the ids of the jobs that are [left](Self::left).
+    /// Returns where the change would go on, or `None` if it has ended. The text has the ids of the
+    /// jobs that are [left](Self::left).
     #[must_use]
     pub fn position(&self) -> Option<String> {
         let cursor = match &self.source {
@@ -185,8 +194,9 @@ impl Change {
         self.at.chosen.len() as u64
     }
 
-    /// Reads one page of jobs, or changes some hundred. It cancels thousands if they are a large part of their queue. Returns false when the
-    /// change has ended. After an error, call it again to go on.
+    /// Reads one page of jobs, or changes some hundred. It cancels thousands if they are a large
+    /// part of their queue. Returns false when the change has ended. After an error, call it again
+    /// to go on.
     ///
     /// # Errors
     /// As for [`Change`].
@@ -194,7 +204,8 @@ impl Change {
         self.step_with(&mut |_| true).await
     }
 
-    /// Like [`step`](Self::step), but only chooses the jobs that also meet a condition of the caller.
+    /// Like [`step`](Self::step), but only chooses the jobs that also meet a condition of the
+    /// caller.
     #[doc(hidden)]
     pub async fn step_with(&mut self, also: Also<'_>) -> Result<bool> {
         if self.is_choosing() {
@@ -228,7 +239,8 @@ impl Change {
 
         let backend = &self.selection.backend;
         let later = began.saturating_add(1)..backend.now_millis().saturating_add(WRONG_TIME);
-        // A job that dies again keeps its place in the list, and the clock of the backend may be ahead.
+        // A job that dies again keeps its place in the list, and the clock of the backend may be
+        // ahead.
         let takes_later_deaths = !self.details.is_of_page && backend.can_look_up();
         let mut is_meant = |job: &SelectedJob| {
             let is_later = job.since().is_some_and(|since| later.contains(&since));
@@ -296,7 +308,8 @@ impl Change {
         let (stage, queue) = &part;
         let backend = &self.selection.backend;
 
-        // Removing whole pages takes fewer calls, as long as they contain enough of the chosen jobs.
+        // Removing whole pages takes fewer calls, as long as they contain enough of the chosen
+        // jobs.
         let mut cancelled = BTreeSet::new();
         if self.action == Action::Cancel && self.by_id.as_ref() != Some(&part) {
             let is_chosen = |id: JobId| jobs.contains(&(0, id));
@@ -416,7 +429,8 @@ impl Change {
         Ok(())
     }
 
-    /// Cancels the batches and workflows of a tag. Their next jobs are in no list, and would start once those that were found have ended.
+    /// Cancels the batches and workflows of a tag. Their next jobs are in no list, and would start
+    /// once those that were found have ended.
     async fn end(&mut self) -> Result<()> {
         if let Some(tag) = self.workflows_tag() {
             let cancel = workflows::cancel(

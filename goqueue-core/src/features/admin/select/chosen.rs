@@ -7,10 +7,12 @@ use std::{
 
 use crate::job::{JobId, QueueName};
 
-/// The hash of a job's ordering key, and the job's id. The hash is 0 unless the job has to move together with the other jobs of that key.
+/// The hash of a job's ordering key, and the job's id. The hash is 0 unless the job has to move
+/// together with the other jobs of that key.
 pub(super) type Entry = (u64, JobId);
 
-/// The jobs by their stage and their queue. All jobs of one stage are changed before any of the next.
+/// The jobs by their stage and their queue. All jobs of one stage are changed before any of the
+/// next.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Chosen(BTreeMap<(u8, QueueName), BTreeSet<Entry>>);
 

@@ -42,7 +42,8 @@ pub struct Redaction {
 }
 
 impl JobSelection {
-    /// Returns whether a job meets the conditions at the time `now`, or `None` if that depends on a payload that cannot be decoded.
+    /// Returns whether a job meets the conditions at the time `now`, or `None` if that depends on a
+    /// payload that cannot be decoded.
     #[doc(hidden)]
     #[must_use]
     pub fn matches(&self, job: &SelectedJob, now: u64) -> Option<bool> {
@@ -118,7 +119,8 @@ impl JobSelection {
     }
 }
 
-/// A value at one place of a payload, written as `user.id=42`. Numbers in the path are positions in arrays.
+/// A value at one place of a payload, written as `user.id=42`. Numbers in the path are positions in
+/// arrays.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PayloadValue {
     path: String,
@@ -130,7 +132,8 @@ impl PayloadValue {
         Self { path, value }
     }
 
-    /// Returns whether the payload has this value at the path. A string is compared without its quotes, and any other value as it is written, so that long numbers stay apart.
+    /// Returns whether the payload has this value at the path. A string is compared without its
+    /// quotes, and any other value as it is written, so that long numbers stay apart.
     #[must_use]
     pub fn is_in(&self, payload: &str) -> bool {
         fn inside<'a>(json: &'a str, step: &str) -> Option<&'a str> {

@@ -1,6 +1,8 @@
-//! Where a reader is in the lists of a selection, and the text with which another request continues there.
+//! Where a reader is in the lists of a selection, and the text with which another request continues
+//! there.
 //!
-//! The text is `QUEUE/STATE/AFTER`, or only `AFTER` if the selection names one queue and has one list. `AFTER` is opaque here: `page.rs` has its forms.
+//! The text is `QUEUE/STATE/AFTER`, or only `AFTER` if the selection names one queue and has one
+//! list. `AFTER` is opaque here: `page.rs` has its forms.
 
 use std::collections::VecDeque;
 

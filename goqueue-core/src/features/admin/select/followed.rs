@@ -1,4 +1,5 @@
-//! What a retry of many dead letters does about those that have run further steps after their failure.
+//! What a retry of many dead letters does about those that have run further steps after their
+//! failure.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// Finds the dead letters among `ids` that have run further steps. With `SetAside`, removes them from `ids`.
+    /// Finds the dead letters among `ids` that have run further steps. With `SetAside`, removes
+    /// them from `ids`.
     pub(super) async fn examine(
         &mut self,
         backend: &Queue,

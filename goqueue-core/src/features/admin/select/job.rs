@@ -107,7 +107,8 @@ impl SelectedJob {
     /// Returns its payload, or `None` if the job has another type than `J`.
     ///
     /// # Errors
-    /// [`Error::Codec`] if the payload is encrypted with a key that this program lacks, or [`Error::Record`] if it is not a `J`.
+    /// [`Error::Codec`] if the payload is encrypted with a key that this program lacks, or
+    /// [`Error::Record`] if it is not a `J`.
     pub fn payload<J: Job>(&self) -> Result<Option<J>> {
         let names = || {
             [J::NAME]
@@ -149,9 +150,10 @@ impl SelectedJob {
 
     /// Returns which worker runs the job, and since when.
     ///
-    /// Workers report their jobs every 15 seconds, so this may be `None` for a job that has started more recently. A worker reports the
-    /// 250 jobs that it has run longest. A job that was snoozed and has started again may show its earlier run until the next report.
-    /// The reports need a state store.
+    /// Workers report their jobs every 15 seconds, so this may be `None` for a job that has started
+    /// more recently. A worker reports the 250 jobs that it has run longest. A job that was snoozed
+    /// and has started again may show its earlier run until the next report. The reports need a
+    /// state store.
     #[must_use]
     pub fn run(&self) -> Option<&JobRun> {
         self.run.as_ref()

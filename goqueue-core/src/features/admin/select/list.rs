@@ -22,7 +22,8 @@ use crate::{
 /// The most jobs whose ids a list or a change keeps in memory.
 pub(super) const MOST_IDS: usize = 250_000;
 
-/// The jobs of a selection, from [`JobSelection::list`]. This is a `Stream`, which ends after an error.
+/// The jobs of a selection, from [`JobSelection::list`]. This is a `Stream`, which ends after an
+/// error.
 #[must_use = "nothing is read until `next` is called"]
 pub struct JobList(BoxStream<'static, Result<SelectedJob>>);
 
@@ -47,7 +48,8 @@ impl fmt::Debug for JobList {
     }
 }
 
-/// Returns each job once. If there are several lists, it reads them again, for the jobs that have moved to an earlier one meanwhile.
+/// Returns each job once. If there are several lists, it reads them again, for the jobs that have
+/// moved to an earlier one meanwhile.
 #[derive(Debug)]
 pub struct Listing {
     selection: JobSelection,
@@ -100,7 +102,8 @@ impl Listing {
         self
     }
 
-    /// Returns the cursor of the next page. A second pass has none, since that page would repeat jobs.
+    /// Returns the cursor of the next page. A second pass has none, since that page would repeat
+    /// jobs.
     #[must_use]
     pub fn position(&self) -> Option<String> {
         self.reader.position().filter(|_| self.pass != Pass::Second)
@@ -108,11 +111,12 @@ impl Listing {
 }
 
 impl JobSelection {
-    /// Returns the jobs, by queue and then by state: scheduled, ready, running, dead. The jobs of one state and priority are in the order
-    /// in which they will run. The order of different priorities depends on the backend.
+    /// Returns the jobs, by queue and then by state: scheduled, ready, running, dead. The jobs of
+    /// one state and priority are in the order in which they will run. The order of different
+    /// priorities depends on the backend.
     ///
-    /// A job may end or change its state while the list is read. The list has each job once, unless more than
-    /// 250,000 are selected.
+    /// A job may end or change its state while the list is read. The list has each job once, unless
+    /// more than 250,000 are selected.
     pub fn list(&self) -> JobList {
         let selection = self.clone();
         let start = stream::once(async move { selection.listing(None).await });
@@ -127,13 +131,16 @@ impl JobSelection {
         JobList(pages.try_flatten().try_flatten().boxed())
     }
 
-    /// Returns one page of the [list](Self::list), for a caller that continues with another request.
+    /// Returns one page of the [list](Self::list), for a caller that continues with another
+    /// request.
     ///
-    /// A job that becomes due, starts, gets a longer lease or dies between two requests may be on two pages. A job is left out only
-    /// if it goes back to a place that earlier pages have covered: for example, it runs between two requests and then waits for a retry.
+    /// A job that becomes due, starts, gets a longer lease or dies between two requests may be on
+    /// two pages. A job is left out only if it goes back to a place that earlier pages have
+    /// covered: for example, it runs between two requests and then waits for a retry.
     ///
     /// # Errors
-    /// An invalid condition, cursor or limit, [`Error::Unsupported`] for live jobs on SQS, or the error of the backend.
+    /// An invalid condition, cursor or limit, [`Error::Unsupported`] for live jobs on SQS, or the
+    /// error of the backend.
     pub async fn page(&self, page: PageRequest) -> Result<Page<SelectedJob>> {
         if page.limit == 0 {
             return Err(Error::InvalidSetting {
@@ -155,11 +162,12 @@ impl JobSelection {
         Ok(Page { items, next })
     }
 
-    /// Returns the number of jobs. This reads them as [`list`](Self::list) does; for the size of a whole queue, use
-    /// [`Inspect::stats`](crate::driver::Inspect::stats).
+    /// Returns the number of jobs. This reads them as [`list`](Self::list) does; for the size of a
+    /// whole queue, use [`Inspect::stats`](crate::driver::Inspect::stats).
     ///
     /// # Errors
-    /// An invalid condition, [`Error::Unsupported`] for live jobs on SQS, or the error of the backend.
+    /// An invalid condition, [`Error::Unsupported`] for live jobs on SQS, or the error of the
+    /// backend.
     pub async fn count(&self) -> Result<u64> {
         self.list()
             .try_fold(0, async |count, _| Ok(count + 1))

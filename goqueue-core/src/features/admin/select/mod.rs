@@ -1,7 +1,7 @@
 //! Finding and changing many jobs.
 //!
-//! [`Queue::jobs`] returns a [`JobSelection`]. Narrow it with conditions, and then list, count or change its jobs. The command, the
-//! dashboard and the HTTP API use the same selection.
+//! [`Queue::jobs`] returns a [`JobSelection`]. Narrow it with conditions, and then list, count or
+//! change its jobs. The command, the dashboard and the HTTP API use the same selection.
 //!
 //! ```
 //! use goqueue_core::{Queue, Result, select::State};
@@ -22,15 +22,18 @@
 //!
 //! # Cost
 //!
-//! [`ids`](JobSelection::ids) and [`unique_keys`](JobSelection::unique_keys) use an index. With any other condition, all jobs of the
-//! selected queues and states are read. Most calls read them twice, because a job may change its state during the first pass.
-//! A selection keeps one page of jobs and up to 250,000 ids in memory.
+//! [`ids`](JobSelection::ids) and [`unique_keys`](JobSelection::unique_keys) use an index. With any
+//! other condition, all jobs of the selected queues and states are read. Most calls read them
+//! twice, because a job may change its state during the first pass. A selection keeps one page of
+//! jobs and up to 250,000 ids in memory.
 //!
-//! A job that has started with `unique_until_started`, or was replaced while it ran, no longer holds its unique key. `unique_keys` finds
-//! it by its ordering key. Redis and the memory driver have no index for that, so they read the queue until they meet the job.
+//! A job that has started with `unique_until_started`, or was replaced while it ran, no longer
+//! holds its unique key. `unique_keys` finds it by its ordering key. Redis and the memory driver
+//! have no index for that, so they read the queue until they meet the job.
 //!
-//! If the selected jobs are at least a tenth of their queue, [`cancel`](JobSelection::cancel) removes them in pages of 500. Otherwise
-//! each takes two calls, and so do children and jobs with an ordering key or a group.
+//! If the selected jobs are at least a tenth of their queue, [`cancel`](JobSelection::cancel)
+//! removes them in pages of 500. Otherwise each takes two calls, and so do children and jobs with
+//! an ordering key or a group.
 //!
 //! SQS can only list and change dead letters, so select [`State::Dead`] there. Other calls return
 //! [`Error::Unsupported`](crate::Error::Unsupported).
@@ -91,8 +94,8 @@ use crate::{
 
 /// Jobs that meet conditions, from [`Queue::jobs`].
 ///
-/// Each method narrows the selection, also if you call it twice. So `.tag("a").tag("b")` selects the jobs that have both tags.
-/// An invalid condition is reported by the call that reads the jobs.
+/// Each method narrows the selection, also if you call it twice. So `.tag("a").tag("b")` selects
+/// the jobs that have both tags. An invalid condition is reported by the call that reads the jobs.
 #[derive(Clone, Debug)]
 #[must_use = "a selection does nothing until its jobs are listed, counted or changed"]
 pub struct JobSelection {
@@ -104,7 +107,8 @@ pub struct JobSelection {
 }
 
 impl Queue {
-    /// Selects the waiting jobs, running jobs and dead letters of all queues. The module [`select`](crate::select) has an example.
+    /// Selects the waiting jobs, running jobs and dead letters of all queues. The module
+    /// [`select`](crate::select) has an example.
     ///
     /// A job that waits for other jobs of its workflow is in no queue yet, and is not selected.
     pub fn jobs(&self) -> JobSelection {
@@ -130,7 +134,8 @@ impl JobSelection {
         self
     }
 
-    /// Selects the jobs in one state. [`State::Scheduled`] includes those that are [retrying](State::Retrying).
+    /// Selects the jobs in one state. [`State::Scheduled`] includes those that are
+    /// [retrying](State::Retrying).
     pub fn state(self, state: State) -> Self {
         self.states([state])
     }
@@ -147,8 +152,9 @@ impl JobSelection {
         self.with(Condition::Ids(Arc::from(ids)))
     }
 
-    /// Selects the jobs that were enqueued with any of these unique keys, also those that do not hold their key: a job with
-    /// `unique_until_started` that has started, an extra job, or a running job that was replaced.
+    /// Selects the jobs that were enqueued with any of these unique keys, also those that do not
+    /// hold their key: a job with `unique_until_started` that has started, an extra job, or a
+    /// running job that was replaced.
     ///
     /// The key of a job with `unique_by` is `NAME#VALUE`.
     pub fn unique_keys(self, keys: impl IntoIterator<Item = impl Into<String>>) -> Self {
@@ -182,17 +188,20 @@ impl JobSelection {
         self.with(Condition::Group(key.into()))
     }
 
-    /// Selects the live jobs that were enqueued at least this long ago, and the dead letters that have died that long ago.
+    /// Selects the live jobs that were enqueued at least this long ago, and the dead letters that
+    /// have died that long ago.
     pub fn older_than(self, age: Duration) -> Self {
         self.with(Condition::OlderThan(age))
     }
 
-    /// Selects the live jobs that were enqueued at most this long ago, and the dead letters that have died since then.
+    /// Selects the live jobs that were enqueued at most this long ago, and the dead letters that
+    /// have died since then.
     pub fn newer_than(self, age: Duration) -> Self {
         self.with(Condition::NewerThan(age))
     }
 
-    /// Selects the running jobs whose [run](SelectedJob::run) has lasted at least this long. This needs a state store.
+    /// Selects the running jobs whose [run](SelectedJob::run) has lasted at least this long. This
+    /// needs a state store.
     pub fn running_for(self, least: Duration) -> Self {
         self.state(State::Running)
             .with(Condition::RunningFor(least))
@@ -200,14 +209,17 @@ impl JobSelection {
 
     /// Selects the jobs whose [error](SelectedJob::error) contains this text, ignoring case.
     ///
-    /// A part of a number, a tag or a key does not count. So `limit of 100` is not in `limit of 100,000`.
+    /// A part of a number, a tag or a key does not count. So `limit of 100` is not in
+    /// `limit of 100,000`.
     pub fn error(self, text: impl Into<String>) -> Self {
         self.with(Condition::Error(text.into()))
     }
 
-    /// Selects the jobs with this value in their payload, as in `.payload("user.id", 42)`. A number in the path is a position in an array.
+    /// Selects the jobs with this value in their payload, as in `.payload("user.id", 42)`. A number
+    /// in the path is a position in an array.
     ///
-    /// The value is compared as text, and a JSON string without its quotes. A job whose payload cannot be decoded is not selected.
+    /// The value is compared as text, and a JSON string without its quotes. A job whose payload
+    /// cannot be decoded is not selected.
     pub fn payload(self, path: impl Into<String>, value: impl Display) -> Self {
         self.payload_value(PayloadValue::new(path.into(), value.to_string()))
     }
@@ -232,17 +244,19 @@ impl JobSelection {
 
     /// Cancels the live jobs, each as [`JobRef::cancel`](crate::JobRef::cancel) does.
     ///
-    /// The order ensures that no selected job starts or fails because another one is cancelled first. If the only condition is one
-    /// tag, the batches and workflows with that tag are cancelled too.
+    /// The order ensures that no selected job starts or fails because another one is cancelled
+    /// first. If the only condition is one tag, the batches and workflows with that tag are
+    /// cancelled too.
     pub fn cancel(&self) -> Change {
         self.change(Action::Cancel)
     }
 
-    /// Stops the runs of the running jobs, each as [`JobRef::stop_run`](crate::JobRef::stop_run) does. Returns their number.
+    /// Stops the runs of the running jobs, each as [`JobRef::stop_run`](crate::JobRef::stop_run)
+    /// does. Returns their number.
     ///
     /// # Errors
-    /// An invalid condition, [`Error::Unsupported`](crate::Error::Unsupported) if the backend cannot list jobs, or as for
-    /// [`JobRef::stop_run`](crate::JobRef::stop_run).
+    /// An invalid condition, [`Error::Unsupported`](crate::Error::Unsupported) if the backend
+    /// cannot list jobs, or as for [`JobRef::stop_run`](crate::JobRef::stop_run).
     pub async fn stop_runs(&self) -> Result<u64> {
         let mut running = self.clone().state(State::Running).list();
         let mut found = BTreeMap::<_, Vec<_>>::new();
@@ -264,22 +278,24 @@ impl JobSelection {
 
     /// Puts the dead letters back into their queues, with all their attempts.
     ///
-    /// A dead letter stays if a live job has its unique key, if its batch is cancelled, or if its deadline has passed.
+    /// A dead letter stays if a live job has its unique key, if its batch is cancelled, or if its
+    /// deadline has passed.
     pub fn retry(&self) -> Change {
         self.change(Action::Retry)
     }
 
     /// Moves the waiting jobs to the end of another queue.
     ///
-    /// A job keeps its id, its attempts, its due time, its keys, its steps and its place in a batch or workflow. A
-    /// [`JobRef`](crate::JobRef) with the former queue still finds it. Each job moves in one atomic step, so a
-    /// crash neither loses nor repeats it.
+    /// A job keeps its id, its attempts, its due time, its keys, its steps and its place in a batch
+    /// or workflow. A [`JobRef`](crate::JobRef) with the former queue still finds it. Each job
+    /// moves in one atomic step, so a crash neither loses nor repeats it.
     ///
     /// These jobs stay, and count as [`unchanged`](Changed::unchanged):
     ///
     /// - A job whose unique key is taken in the other queue.
-    /// - The jobs of an ordering key, unless all of them are selected and none is running. They move together, since they would
-    ///   otherwise run out of order. Those of one key may be up to 10,000 jobs and 16 MiB.
+    /// - The jobs of an ordering key, unless all of them are selected and none is running. They
+    ///   move together, since they would otherwise run out of order. Those of one key may be up to
+    ///   10,000 jobs and 16 MiB.
     /// - A job that is cancelled, cannot be decoded, or needs a newer version of goqueue.
     ///
     /// Redis Cluster refuses the move, since its queues may be on different servers.
@@ -287,7 +303,8 @@ impl JobSelection {
         self.change(Action::MoveToQueue(queue.into()))
     }
 
-    /// Gives the waiting jobs another priority. A job keeps its due time, and its place among the jobs with its ordering key.
+    /// Gives the waiting jobs another priority. A job keeps its due time, and its place among the
+    /// jobs with its ordering key.
     pub fn move_to_priority(&self, priority: Priority) -> Change {
         self.change(Action::MoveToPriority(priority))
     }

@@ -1,6 +1,8 @@
 //! Moves waiting jobs to another queue of the same backend.
 //!
-//! The driver moves all jobs of a call or none. So a call that it refuses is split, until only the jobs that have to stay are left. A *unit* is never split: it is all jobs of one ordering key, or a single job without one.
+//! The driver moves all jobs of a call or none. So a call that it refuses is split, until only the
+//! jobs that have to stay are left. A *unit* is never split: it is all jobs of one ordering key, or
+//! a single job without one.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,7 +25,8 @@ const MOST_BYTES: usize = 16 << 20;
 /// The most bytes of a call with several keys or unrelated jobs.
 const CALL_BYTES: usize = 2 << 20;
 const AT_ONCE: usize = 16;
-/// The pause before the second try of jobs that were refused. A claim may have locked them for a moment.
+/// The pause before the second try of jobs that were refused. A claim may have locked them for a
+/// moment.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A job that may move.
@@ -156,7 +159,8 @@ async fn candidates(
     Ok(Vec::from_iter(found.into_iter().flatten()))
 }
 
-/// Finds the name of the queue in the stored bytes. Encoding the envelope again would drop the fields of newer versions.
+/// Finds the name of the queue in the stored bytes. Encoding the envelope again would drop the
+/// fields of newer versions.
 fn moved_job(id: JobId, body: &[u8]) -> Option<MovedJob> {
     let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(body).ok()?;
     let quoted = fields.get("queue")?.get();

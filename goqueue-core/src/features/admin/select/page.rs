@@ -20,7 +20,8 @@ enum Access<'a> {
     Scan,
     /// Each id is looked up. `after` is an index into the ids.
     Ids(&'a [JobId]),
-    /// Each key is looked up. `after` is an index into the keys, and may have an id: see [`by_key::page`]. Dead letters are scanned.
+    /// Each key is looked up. `after` is an index into the keys, and may have an id: see
+    /// [`by_key::page`]. Dead letters are scanned.
     UniqueKeys(&'a [String]),
 }
 
@@ -80,7 +81,8 @@ impl JobSelection {
             Access::Scan => inspect.quick_peek(name, state, request).await?,
         };
 
-        // Only its error tells a retrying job from a scheduled one. With uncorrected errors, a change of the retrying jobs could hit healthy ones.
+        // Only its error tells a retrying job from a scheduled one. With uncorrected errors, a
+        // change of the retrying jobs could hit healthy ones.
         let corrected = backend.correct_errors(&mut items).await;
         if !self.states.has(State::Scheduled) {
             corrected?;
@@ -97,7 +99,8 @@ impl JobSelection {
         })
     }
 
-    /// Reads the reports of the workers if a job is running. Only a condition on the runs fails without them.
+    /// Reads the reports of the workers if a job is running. Only a condition on the runs fails
+    /// without them.
     async fn runs(&self, jobs: &[JobInfo]) -> Result<Fleet> {
         if jobs.iter().all(|job| job.state != JobState::Running) {
             return Ok(Fleet::default());

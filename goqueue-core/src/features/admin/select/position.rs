@@ -19,7 +19,8 @@ pub(super) enum Phase {
 pub(super) struct Pass {
     /// Whether the lists are read once more before a later stage begins.
     pub(super) repeats: bool,
-    /// Whether no job of this pass has been changed or forgotten before the end of the lists. The change then knows all its jobs.
+    /// Whether no job of this pass has been changed or forgotten before the end of the lists. The
+    /// change then knows all its jobs.
     pub(super) is_whole: bool,
     pub(super) phase: Phase,
     /// The last stage whose jobs are changed in a pass that is not whole.
@@ -65,7 +66,8 @@ impl Position {
         format!("{began}/{digits}{chosen}/{cursor}")
     }
 
-    /// Parses a text from [`encode`](Self::encode) into the position and the cursor of the reader. Positions of 0.1.4 have only the first digit.
+    /// Parses a text from [`encode`](Self::encode) into the position and the cursor of the reader.
+    /// Positions of 0.1.4 have only the first digit.
     pub(super) fn decode(text: &str) -> Option<(Self, Option<&str>)> {
         let (began, rest) = text.split_once('/')?;
         let (state, cursor) = rest.split_once('/')?;

@@ -1,4 +1,5 @@
-//! Reads the lists of a selection one after the other, page by page. Its position is a text, so that another request can go on.
+//! Reads the lists of a selection one after the other, page by page. Its position is a text, so
+//! that another request can go on.
 
 use super::{
     JobSelection, SelectedJob, State,
@@ -48,7 +49,8 @@ pub(super) fn not_a_position(given: &str) -> Error {
 }
 
 impl JobSelection {
-    /// Starts at the beginning, or at the [position](Reader::position) of an earlier reader of the same selection.
+    /// Starts at the beginning, or at the [position](Reader::position) of an earlier reader of the
+    /// same selection.
     #[doc(hidden)]
     pub async fn reader(&self, position: Option<&str>) -> Result<Reader> {
         self.reader_of(self.states.lists(), position).await
@@ -130,7 +132,8 @@ impl Reader {
         }
     }
 
-    /// Reads one page of up to `most` jobs, and returns all of them, whether they are selected or not.
+    /// Reads one page of up to `most` jobs, and returns all of them, whether they are selected or
+    /// not.
     pub async fn next_page(&mut self, most: usize) -> Result<Vec<SelectedJob>> {
         let Page { items, next } = self.read(self.page_size(most)).await?;
         self.adapt_page_size(&items);
@@ -176,7 +179,8 @@ impl Reader {
         self.page_size(if ends_at_most { most } else { UNPAGED })
     }
 
-    /// Returns the cursor after the first `jobs` jobs of the current page. A driver only gives one for the end of a page, so this reads a shorter page that ends there.
+    /// Returns the cursor after the first `jobs` jobs of the current page. A driver only gives one
+    /// for the end of a page, so this reads a shorter page that ends there.
     async fn cursor_within_page(&self, jobs: usize) -> Result<Option<String>> {
         Ok(self.read(jobs).await?.next)
     }

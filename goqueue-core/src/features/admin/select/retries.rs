@@ -22,7 +22,8 @@ impl Retries {
 }
 
 impl Queue {
-    /// Counts the retrying jobs among the `most` scheduled jobs that are due first. Returns `None` if the backend cannot list jobs.
+    /// Counts the retrying jobs among the `most` scheduled jobs that are due first. Returns `None`
+    /// if the backend cannot list jobs.
     #[doc(hidden)]
     pub async fn retries(
         &self,

@@ -14,7 +14,8 @@ use crate::{
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum State {
-    /// The job is due. It waits for a worker, or for earlier jobs with its ordering key or of its group.
+    /// The job is due. It waits for a worker, or for earlier jobs with its ordering key or of its
+    /// group.
     Ready,
     /// The job is not due yet: it was delayed or snoozed, or its handler is in a wait.
     Scheduled,
@@ -132,7 +133,8 @@ impl States {
         self.0 & 1 << state as u8 != 0
     }
 
-    /// Returns the lists of a queue that have these jobs. A change reads the ready jobs first, since workers are about to take them.
+    /// Returns the lists of a queue that have these jobs. A change reads the ready jobs first,
+    /// since workers are about to take them.
     pub(super) fn lists(self) -> Vec<State> {
         let scheduled = if self.has(State::Scheduled) {
             State::Scheduled
@@ -143,8 +145,8 @@ impl States {
         Vec::from_iter(all.into_iter().filter(|state| self.has(*state)))
     }
 
-    /// Returns the same lists in the order in which a job passes through them. A job that becomes due, starts or dies while
-    /// they are read then moves to a list that is still to come.
+    /// Returns the same lists in the order in which a job passes through them. A job that becomes
+    /// due, starts or dies while they are read then moves to a list that is still to come.
     pub(super) fn lists_by_life_cycle(self) -> Vec<State> {
         let mut lists = self.lists();
         if let [State::Ready, State::Scheduled | State::Retrying, ..] = lists[..] {

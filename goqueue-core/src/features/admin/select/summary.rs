@@ -54,7 +54,8 @@ impl Summary {
         }
     }
 
-    /// Returns `queue`, `name` and `tag`, each with its values and their counts, the most frequent first.
+    /// Returns `queue`, `name` and `tag`, each with its values and their counts, the most frequent
+    /// first.
     #[must_use]
     pub fn lines(&self) -> [(&'static str, Vec<(&str, u64)>); 3] {
         let all = [

@@ -5,20 +5,23 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || "-_:./@#".contains(c)
 }
 
-/// Returns the rest of the word that goes on with these characters. Punctuation at its end is no part of it.
+/// Returns the rest of the word that goes on with these characters. Punctuation at its end is no
+/// part of it.
 fn rest_of_word(beyond: impl Iterator<Item = char>) -> String {
     // No tag or key is longer than 256 characters.
     let rest: String = beyond.take(256).take_while(|c| is_in_word(*c)).collect();
     rest.trim_end_matches(|c: char| !c.is_alphanumeric()).into()
 }
 
-/// Returns whether these characters continue a number with a separator, as `,000` and `.5` continue `100`.
+/// Returns whether these characters continue a number with a separator, as `,000` and `.5` continue
+/// `100`.
 fn continues_number(mut beyond: impl Iterator<Item = char>) -> bool {
     let is_separator = |c| ".,'’\u{a0}\u{2009}\u{202f}".contains(c);
     beyond.next().is_some_and(is_separator) && beyond.next().is_some_and(|c| c.is_ascii_digit())
 }
 
-/// For each occurrence of `words` in `text`, returns the parts of a longer word around it: the part before it, reversed, and the part after it. Skips occurrences inside a number with separators.
+/// For each occurrence of `words` in `text`, returns the parts of a longer word around it: the part
+/// before it, reversed, and the part after it. Skips occurrences inside a number with separators.
 fn cuts<'a>(text: &'a str, words: &'a str) -> impl Iterator<Item = [String; 2]> + 'a {
     text.match_indices(words).filter_map(move |(at, _)| {
         let before = text[..at].chars().rev();
@@ -40,13 +43,16 @@ fn cuts<'a>(text: &'a str, words: &'a str) -> impl Iterator<Item = [String; 2]> 
     })
 }
 
-/// Returns whether a text has these words, ignoring case, and not only inside longer ones such as `customer:7-b`.
+/// Returns whether a text has these words, ignoring case, and not only inside longer ones such as
+/// `customer:7-b`.
 #[must_use]
 pub fn has_words(text: &str, words: &str) -> bool {
     cuts(&text.to_lowercase(), &words.to_lowercase()).any(|cut| cut.iter().all(String::is_empty))
 }
 
-/// Returns whether an error contains a text, ignoring case. `timeout` is in `ReadTimeout`. But a match does not count if it is only a part of a number, or of one of the job's `labels` (its tags and keys).
+/// Returns whether an error contains a text, ignoring case. `timeout` is in `ReadTimeout`. But a
+/// match does not count if it is only a part of a number, or of one of the job's `labels` (its tags
+/// and keys).
 pub(super) fn mentions(error: &str, words: &str, labels: &[&str]) -> bool {
     let error = error.to_lowercase();
     let words = words.to_lowercase();

@@ -11,7 +11,8 @@ use crate::{
 /// How many are cancelled before the search goes on.
 const PAGE: usize = 200;
 
-/// Cancels the batches and workflows with the tag that were created up to the time `before` and have not ended, and returns their number.
+/// Cancels the batches and workflows with the tag that were created up to the time `before` and
+/// have not ended, and returns their number.
 pub(super) async fn cancel(queue: &Queue, tag: &str, before: u64, is_dry: bool) -> Result<u64> {
     if queue.state_store().is_none() {
         return Ok(0);

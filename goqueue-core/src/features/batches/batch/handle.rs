@@ -28,7 +28,8 @@ pub struct Batch {
 }
 
 impl Queue {
-    /// Returns a reference to a batch. For a workflow, use [`workflow_by_id`](Queue::workflow_by_id).
+    /// Returns a reference to a batch. For a workflow, use
+    /// [`workflow_by_id`](Queue::workflow_by_id).
     #[must_use]
     pub fn batch_by_id(&self, id: BatchId) -> Batch {
         Batch {
@@ -55,11 +56,12 @@ impl Batch {
         ledger.status(&head).await
     }
 
-    /// Waits until the batch has ended in any way, and returns its status. Does not wait for the callbacks.
+    /// Waits until the batch has ended in any way, and returns its status. Does not wait for the
+    /// callbacks.
     ///
     /// # Errors
-    /// [`Error::BatchNotEnded`] after `timeout`, or as for [`status`](Self::status). An unknown batch and a transient
-    /// error are only returned after `timeout`.
+    /// [`Error::BatchNotEnded`] after `timeout`, or as for [`status`](Self::status). An unknown
+    /// batch and a transient error are only returned after `timeout`.
     pub async fn wait(&self, timeout: Duration) -> Result<BatchStatus> {
         let key = Ledger::new(&self.queue, self.id).head_key();
         let began = Instant::now();
@@ -95,14 +97,16 @@ impl Batch {
         Ok(None)
     }
 
-    /// Cancels all jobs that have not ended. Within two seconds none starts, and running ones are stopped. Then `on_end`
-    /// runs. Returns false if all jobs had ended before. A batch from `into_job` can be cancelled before it is unpacked.
+    /// Cancels all jobs that have not ended. Within two seconds none starts, and running ones are
+    /// stopped. Then `on_end` runs. Returns false if all jobs had ended before. A batch from
+    /// `into_job` can be cancelled before it is unpacked.
     ///
-    /// The call itself removes the first 100 waiting jobs. If jobs have keys, it goes on for up to a minute, to free those.
-    /// Workers remove the others, and the batch ends within about ten seconds. Its dead letters can no longer be retried.
+    /// The call itself removes the first 100 waiting jobs. If jobs have keys, it goes on for up to
+    /// a minute, to free those. Workers remove the others, and the batch ends within about ten
+    /// seconds. Its dead letters can no longer be retried.
     ///
-    /// If the state store has lost data, `on_end` runs even if it has run since the snapshot, and the jobs whose ends were
-    /// lost count as cancelled.
+    /// If the state store has lost data, `on_end` runs even if it has run since the snapshot, and
+    /// the jobs whose ends were lost count as cancelled.
     ///
     /// # Errors
     /// As for [`status`](Self::status).
@@ -115,7 +119,8 @@ impl Batch {
         }
     }
 
-    /// Returns up to `most` of the dead jobs, and up to `most` of those that wait or run, as far as a short search finds them.
+    /// Returns up to `most` of the dead jobs, and up to `most` of those that wait or run, as far as
+    /// a short search finds them.
     #[doc(hidden)]
     pub async fn undone_jobs(&self, most: usize) -> Result<Vec<(QueueName, JobId)>> {
         let (ledger, head) = self.read().await?;

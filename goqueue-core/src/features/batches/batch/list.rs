@@ -1,4 +1,5 @@
-//! Lists batches and workflows, the newest first. Only their age has an index, so other conditions read the heads in chunks.
+//! Lists batches and workflows, the newest first. Only their age has an index, so other conditions
+//! read the heads in chunks.
 
 use futures_util::{StreamExt, stream};
 
@@ -65,7 +66,8 @@ impl Queue {
         Ok(self.find_batches(false, &all, page, 0).await?.0)
     }
 
-    /// Lists the matching batches or workflows. The page ends when about `most` are read. Also returns how many were read.
+    /// Lists the matching batches or workflows. The page ends when about `most` are read. Also
+    /// returns how many were read.
     #[doc(hidden)]
     pub async fn find_batches(
         &self,
@@ -137,7 +139,8 @@ impl Queue {
     }
 }
 
-/// Returns the status of each batch. Leaves out the batches that were deleted meanwhile, or cannot be read.
+/// Returns the status of each batch. Leaves out the batches that were deleted meanwhile, or cannot
+/// be read.
 pub(super) async fn statuses(found: &[(Ledger, Head)]) -> Result<Vec<BatchStatus>> {
     let reads = Vec::from_iter(found.iter().map(|(ledger, head)| ledger.status(head)));
     let mut reads = stream::iter(reads).buffered(AT_ONCE);

@@ -1,7 +1,7 @@
 //! Batches: run many jobs, and then another job when they have ended.
 //!
-//! The jobs of a batch are its *members*. A *callback* is an ordinary job that the batch enqueues for you. Start with
-//! [`Queue::batch`](crate::Queue::batch):
+//! The jobs of a batch are its *members*. A *callback* is an ordinary job that the batch enqueues
+//! for you. Start with [`Queue::batch`](crate::Queue::batch):
 //!
 //! ```
 //! # use goqueue_core::{Job, Queue, Result};
@@ -19,14 +19,16 @@
 //!
 //! Guide: `docs/src/batches-and-workflows.md`.
 //!
-//! A [workflow](crate::workflow) is a batch whose jobs wait for each other, so both have the same ids and status.
+//! A [workflow](crate::workflow) is a batch whose jobs wait for each other, so both have the same
+//! ids and status.
 //!
-//! Callbacks run in no order among themselves. If a fault puts a second copy of one into its queue, workers discard it.
-//! A batch does not end while its creator or a member is adding to it.
+//! Callbacks run in no order among themselves. If a fault puts a second copy of one into its queue,
+//! workers discard it. A batch does not end while its creator or a member is adding to it.
 //!
 //! # Jobs with unique keys
 //!
-//! Another job may have the unique key of a member, a callback or a job of a workflow when that is to be enqueued:
+//! Another job may have the unique key of a member, a callback or a job of a workflow when that is
+//! to be enqueued:
 //!
 //! | the other job | result |
 //! | --- | --- |
@@ -37,28 +39,32 @@
 //! | is a waiting member of an incomplete batch without a key | A new member takes its place. So if you create a batch again after its creator was killed, the new batch gets those members. |
 //! | is a running member of an incomplete batch without a key | A new member is a duplicate. The other job goes on even if the creation of its batch fails. |
 //!
-//! If the creation of a batch without a key fails after all members were stored, and these have unique or ordering
-//! keys, the batch runs to its end. A repeated call would drop its unique members as duplicates.
+//! If the creation of a batch without a key fails after all members were stored, and these have
+//! unique or ordering keys, the batch runs to its end. A repeated call would drop its unique
+//! members as duplicates.
 //!
 //! # Deadlines
 //!
-//! The time until a batch [expires](BatchBuilder::deadline) begins again when a job ends or is added, and also:
+//! The time until a batch [expires](BatchBuilder::deadline) begins again when a job ends or is
+//! added, and also:
 //!
 //! - when the delay, the snooze or the retry delay of one of its jobs is over;
-//! - when such a wait is over for an unrelated job that blocks one of its jobs by an ordering key, except on SQS;
-//! - at the end of a pause or of a limit's hold, if that was stopping one of its queues at the deadline or halfway to
-//!   it;
+//! - when such a wait is over for an unrelated job that blocks one of its jobs by an ordering key,
+//!   except on SQS;
+//! - at the end of a pause or of a limit's hold, if that was stopping one of its queues at the
+//!   deadline or halfway to it;
 //! - if one of its jobs was waiting for the rate of a limit at the deadline or halfway to it;
 //! - at the end of a group's hold, if one of its jobs was in that group then.
 //!
-//! A single wait counts for at most ten years. A running worker checks deadlines and deletes old batches within five
-//! seconds of their time, and a drain does so when it starts.
+//! A single wait counts for at most ten years. A running worker checks deadlines and deletes old
+//! batches within five seconds of their time, and a drain does so when it starts.
 //!
 //! Two faults end a batch only at its deadline, unless you cancel it:
 //!
-//! - Its creator is killed or loses the state store before all members are stored, and no call with the same key
-//!   completes it. Its status shows at once that it is incomplete.
-//! - Another tool deletes a member. [`Batch::is_stalled`] finds that once the other members have ended.
+//! - Its creator is killed or loses the state store before all members are stored, and no call with
+//!   the same key completes it. Its status shows at once that it is incomplete.
+//! - Another tool deletes a member. [`Batch::is_stalled`] finds that once the other members have
+//!   ended.
 //!
 //! # Cost
 //!
@@ -70,33 +76,38 @@
 //!
 //! Members that end together on a worker share one write, and workers do not conflict.
 //!
-//! A batch stays in the state store for [`keep`](BatchBuilder::keep) after its end, and longer while its jobs are in
-//! queues. With a key, it has one more record for each member. The payload of a callback or of a job of a workflow
-//! stays until that job has run.
+//! A batch stays in the state store for [`keep`](BatchBuilder::keep) after its end, and longer
+//! while its jobs are in queues. With a key, it has one more record for each member. The payload of
+//! a callback or of a job of a workflow stays until that job has run.
 
 // # One batch
 //
-// Take a batch of 2,000 members with an `on_success` callback. The folders here follow its life: `creation/`, `running/` and `end/`, with
-// `records/` for what they share.
+// Take a batch of 2,000 members with an `on_success` callback. The folders here follow its life:
+// `creation/`, `running/` and `end/`, with `records/` for what they share.
 //
-// 1. The creator stores a timer, the callback and the *head*, which is the main record (`creation/create.rs`). The timer comes first: if the
-//    creator is killed, a worker finds it and cleans up. If the store keeps the order of writes, that is one call.
-// 2. It pushes the members as ordinary jobs. Each envelope has the batch's id and the member's number. Then the creator *seals* the
-//    head, and from then on the batch may end.
-// 3. When a member ends, its worker sets one character, its *mark*, in a record for 1,024 members (`records/marking.rs`). It *patches* only
-//    that byte, so workers do not conflict. Only then is the job settled. If the worker is killed in between, the job is delivered
-//    again, finds its mark and does not run. Setting a mark twice changes nothing, so each member counts once.
-// 4. The worker that sets the last mark of such a record counts all of them. If no member is pending, one conditional write of the
-//    head ends the batch and releases the callback, and the same worker pushes it (`running/advance.rs`, which decides in `running/decision.rs`). It also *announces* the end, which
-//    wakes callers of `wait` before their next poll (`store/changes.rs`).
-// 5. If that worker is killed before the push, its member is delivered again, and the next worker pushes the callback. So a callback
-//    may be pushed twice. Each push has a token, and only the copy whose token is stored first runs (`records/copies.rs`,
-//    `running/admission.rs`).
-// 6. The timer ends a batch that makes no progress until its deadline, and deletes the records after `keep` (`end/timers.rs`). Planned
-//    waits, such as delays and pauses, do not count (`end/waits.rs`).
+// 1. The creator stores a timer, the callback and the *head*, which is the main record
+//    (`creation/create.rs`). The timer comes first: if the creator is killed, a worker finds it and
+//    cleans up. If the store keeps the order of writes, that is one call.
+// 2. It pushes the members as ordinary jobs. Each envelope has the batch's id and the member's
+//    number. Then the creator *seals* the head, and from then on the batch may end.
+// 3. When a member ends, its worker sets one character, its *mark*, in a record for 1,024 members
+//    (`records/marking.rs`). It *patches* only that byte, so workers do not conflict. Only then is
+//    the job settled. If the worker is killed in between, the job is delivered again, finds its
+//    mark and does not run. Setting a mark twice changes nothing, so each member counts once.
+// 4. The worker that sets the last mark of such a record counts all of them. If no member is
+//    pending, one conditional write of the head ends the batch and releases the callback, and the
+//    same worker pushes it (`running/advance.rs`, which decides in `running/decision.rs`). It also
+//    *announces* the end, which wakes callers of `wait` before their next poll
+//    (`store/changes.rs`).
+// 5. If that worker is killed before the push, its member is delivered again, and the next worker
+//    pushes the callback. So a callback may be pushed twice. Each push has a token, and only the
+//    copy whose token is stored first runs (`records/copies.rs`, `running/admission.rs`).
+// 6. The timer ends a batch that makes no progress until its deadline, and deletes the records
+//    after `keep` (`end/timers.rs`). Planned waits, such as delays and pauses, do not count
+//    (`end/waits.rs`).
 //
-// What that timer does depends on the *phase* of the batch. A pure function decides it, and asks its caller for what takes a call
-// (`end/phase.rs`).
+// What that timer does depends on the *phase* of the batch. A pure function decides it, and asks
+// its caller for what takes a call (`end/phase.rs`).
 //
 // ```text
 //  Running ──all jobs have ended, or the deadline──▶ Ended ──────┐
@@ -104,9 +115,10 @@
 //   └─cancel─▶ Cancelling ──no job is left, or 5 s──▶ Cancelled ─┘
 // ```
 //
-// A workflow is a batch whose jobs all wait in the state store like that callback, each for the jobs before it (`records/shape.rs`).
-// Their marks are in the head, so that one write records an end and releases the next jobs. All batches and workflows of a worker share
-// their calls (`store/shared.rs`).
+// A workflow is a batch whose jobs all wait in the state store like that callback, each for the
+// jobs before it (`records/shape.rs`). Their marks are in the head, so that one write records an
+// end and releases the next jobs. All batches and workflows of a worker share their calls
+// (`store/shared.rs`).
 
 pub(crate) mod creation;
 pub(crate) mod end;

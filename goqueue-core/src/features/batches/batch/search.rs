@@ -1,4 +1,5 @@
-//! Finds and erases batches and workflows by tag, key or name. There is no index for that, so a search reads the main records (*heads*) of the batches in chunks.
+//! Finds and erases batches and workflows by tag, key or name. There is no index for that, so a
+//! search reads the main records (*heads*) of the batches in chunks.
 
 use super::{
     BatchId, BatchState, BatchStatus,
@@ -34,8 +35,8 @@ pub struct BatchMatches {
 }
 
 impl Queue {
-    /// Finds the batches and workflows that have `text` as a tag or as their key, or in their name. Reads about `most` of the
-    /// newest of each kind.
+    /// Finds the batches and workflows that have `text` as a tag or as their key, or in their name.
+    /// Reads about `most` of the newest of each kind.
     ///
     /// # Errors
     /// As for [`batches`](Queue::batches).
@@ -74,7 +75,8 @@ impl Queue {
         Ok(all)
     }
 
-    /// Deletes the batches with this tag that have ended. Returns their number, and the ids of the batches that are still needed.
+    /// Deletes the batches with this tag that have ended. Returns their number, and the ids of the
+    /// batches that are still needed.
     pub(crate) async fn erase_batches(&self, kind: Kind, tag: &str) -> Result<(u64, Vec<BatchId>)> {
         let mut pages = Pages::of(CHUNK);
         let mut erased = 0;
@@ -97,7 +99,8 @@ impl Queue {
         Ok((erased, live))
     }
 
-    /// Deletes payloads and outputs of jobs whose batch or workflow stays. If the batch still needs these records, deletes nothing and returns its kind.
+    /// Deletes payloads and outputs of jobs whose batch or workflow stays. If the batch still needs
+    /// these records, deletes nothing and returns its kind.
     pub(crate) async fn erase_from_batch(
         &self,
         id: BatchId,
@@ -118,7 +121,8 @@ impl Queue {
 }
 
 impl Ledger {
-    /// Deletes the batch as if it were not kept after its end. Returns false if jobs still need it. The timer of the batch stays, and finishes the deletion if this process crashes halfway.
+    /// Deletes the batch as if it were not kept after its end. Returns false if jobs still need it.
+    /// The timer of the batch stays, and finishes the deletion if this process crashes halfway.
     async fn erase(&self, head: Head) -> Result<bool> {
         // A worker would remove these jobs eventually.
         self.end_jobs(&head, &mut Search::whole(), usize::MAX)
@@ -167,8 +171,9 @@ impl Ledger {
         Ok(true)
     }
 
-    /// Deletes the payloads, the outputs, the name, the key and the tags. Without lookups, nothing proves that the queues have no
-    /// job of the batch left, and only the head and the marks keep such a job from running. The timer deletes them later.
+    /// Deletes the payloads, the outputs, the name, the key and the tags. Without lookups, nothing
+    /// proves that the queues have no job of the batch left, and only the head and the marks keep
+    /// such a job from running. The timer deletes them later.
     async fn erase_all_but_marks(&self, head: &Head) -> Result<()> {
         let store = self.store()?;
         let dependents = 0..head.dependents.0.len();

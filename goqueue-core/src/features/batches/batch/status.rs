@@ -28,7 +28,8 @@ impl Ledger {
         Ok(status)
     }
 
-    /// Counts the members of the batches into which the jobs of a workflow have fanned out. A mark does not tell whether a job that has ended had a batch.
+    /// Counts the members of the batches into which the jobs of a workflow have fanned out. A mark
+    /// does not tell whether a job that has ended had a batch.
     async fn count_fans(&self, head: &Head) -> Result<FanOut> {
         let begun = (CALLBACKS..head.dependents.0.len())
             .filter(|at| !matches!(head.dependents.get(*at), Mark::Unset | Mark::Void));

@@ -16,14 +16,17 @@ use crate::{
     queue::{Queue, Updates, Watched},
 };
 
-/// For how long a packed batch that is in no queue is taken to be in an open transaction or an outbox, in milliseconds.
+/// For how long a packed batch that is in no queue is taken to be in an open transaction or an
+/// outbox, in milliseconds.
 const ARRIVES_WITHIN: u64 = 5 * 60_000;
 
 impl Batch {
-    /// Returns a stream of the state and the counts. The errors are those of [`status`](Self::status).
+    /// Returns a stream of the state and the counts. The errors are those of
+    /// [`status`](Self::status).
     ///
-    /// Until a worker has unpacked a batch from `into_job`, the batch is reported as running and [incomplete](BatchStatus::is_incomplete), without
-    /// jobs. If its transaction is rolled back, the stream fails five minutes after `into_job`.
+    /// Until a worker has unpacked a batch from `into_job`, the batch is reported as running and
+    /// [incomplete](BatchStatus::is_incomplete), without jobs. If its transaction is rolled back,
+    /// the stream fails five minutes after `into_job`.
     pub fn watch(&self) -> Updates<BatchStatus> {
         let batch = self.clone();
         let has_existed = Arc::default();
@@ -76,7 +79,8 @@ impl Watched for Followed {
         let mut may_come = false;
 
         if head.is_none() && id.is_packed(*kind) {
-            // Read again afterwards, since the job leaves its queue when it has stored the head or found its key taken.
+            // Read again afterwards, since the job leaves its queue when it has stored the head or
+            // found its key taken.
             may_come = Box::pin(self.may_come(&ledger)).await?;
             ledger = ledger.joined().await?.unwrap_or(ledger);
             head = ledger.head().await?;

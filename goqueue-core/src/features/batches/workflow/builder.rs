@@ -44,8 +44,8 @@ pub struct NodeId {
     at: usize,
 }
 
-/// Sets the dependencies and options of a job, from [`WorkflowBuilder::add`]. A delay begins when the job no longer waits
-/// for others.
+/// Sets the dependencies and options of a job, from [`WorkflowBuilder::add`]. A delay begins when
+/// the job no longer waits for others.
 #[derive(Debug)]
 pub struct NodeBuilder<'a> {
     id: NodeId,
@@ -99,9 +99,10 @@ impl WorkflowBuilder {
     /// Stores the workflow, and enqueues the jobs that wait for no other.
     ///
     /// # Errors
-    /// An invalid job, name or dependency, more than [`MAX_JOBS`] jobs, or [`Error::Unsupported`] without a state store:
-    /// then nothing is stored. After an error of the store, or if the future is dropped, the workflow starts within a minute
-    /// or never. With a [`key`](Self::key), repeat the call. Without a key, the workflow is cancelled if the store can be reached.
+    /// An invalid job, name or dependency, more than [`MAX_JOBS`] jobs, or [`Error::Unsupported`]
+    /// without a state store: then nothing is stored. After an error of the store, or if the future
+    /// is dropped, the workflow starts within a minute or never. With a [`key`](Self::key), repeat
+    /// the call. Without a key, the workflow is cancelled if the store can be reached.
     pub async fn enqueue(self) -> Result<Workflow> {
         let (ledger, definition) = self.define(false)?;
         definition.check_room(&ledger.queue).await?;
@@ -185,7 +186,8 @@ impl WorkflowBuilder {
 }
 
 impl NodeBuilder<'_> {
-    /// Lets the job wait until another one has succeeded. If that one ends in another way, this job is skipped.
+    /// Lets the job wait until another one has succeeded. If that one ends in another way, this job
+    /// is skipped.
     pub fn after(self, job: NodeId) -> Self {
         self.dependencies.after.push(job);
         self

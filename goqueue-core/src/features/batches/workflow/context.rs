@@ -23,7 +23,8 @@ use crate::{
 };
 
 impl JobContext {
-    /// Returns the workflow of this job or callback, or of the job that has fanned out into this member's batch.
+    /// Returns the workflow of this job or callback, or of the job that has fanned out into this
+    /// member's batch.
     ///
     /// # Errors
     /// A permanent error if there is none.
@@ -33,14 +34,16 @@ impl JobContext {
             .workflow_by_id(self.workflow_ledger()?.id))
     }
 
-    /// Returns the value that an earlier job of the workflow has passed to [`output`](Self::output). That is `null` if it
-    /// has passed none or has not succeeded, so ask for an `Option` after `after_end`. A job that has fanned out has its
-    /// output even if its batch has failed.
+    /// Returns the value that an earlier job of the workflow has passed to
+    /// [`output`](Self::output). That is `null` if it has passed none or has not succeeded, so ask
+    /// for an `Option` after `after_end`. A job that has fanned out has its output even if its
+    /// batch has failed.
     ///
     /// Logs a warning if this job does not wait for the named job, directly or through others.
     ///
     /// # Errors
-    /// The error of the store. A permanent error if there is no such job, or its output is not a `T`.
+    /// The error of the store. A permanent error if there is no such job, or its output is not a
+    /// `T`.
     pub async fn output_of<T: DeserializeOwned>(&self, name: &str) -> Result<T, JobError> {
         let ledger = self.workflow_ledger()?;
         let at = self.position_to_read(&ledger, name).await?;
@@ -68,8 +71,9 @@ impl JobContext {
         }
     }
 
-    /// Returns the outputs of the jobs into which an earlier job of the workflow has fanned out, in the order in which they were
-    /// added. Skips jobs that have not succeeded. A job that has set no output yields `null`. The stream reads about a hundred outputs at a time.
+    /// Returns the outputs of the jobs into which an earlier job of the workflow has fanned out, in
+    /// the order in which they were added. Skips jobs that have not succeeded. A job that has set
+    /// no output yields `null`. The stream reads about a hundred outputs at a time.
     ///
     /// # Errors
     /// As for [`output_of`](Self::output_of), as items of the stream.
@@ -123,8 +127,8 @@ impl JobContext {
 
     /// Returns the position of a job among the dependents of the workflow, to read its output.
     ///
-    /// Warns if this job does not wait for it. The graph decides that, so the warning does not depend
-    /// on which of the two has run first.
+    /// Warns if this job does not wait for it. The graph decides that, so the warning does not
+    /// depend on which of the two has run first.
     async fn position_to_read(&self, ledger: &Ledger, name: &str) -> Result<usize, JobError> {
         let graph = ledger.graph().await?;
         let Some(at) = graph.0.iter().position(|node| node.name == name) else {
@@ -149,7 +153,8 @@ impl JobContext {
         Ok(CALLBACKS + at)
     }
 
-    /// Returns the position of this job, or of the one that has fanned out into it. A callback has none.
+    /// Returns the position of this job, or of the one that has fanned out into it. A callback has
+    /// none.
     fn position_in_graph(&self) -> Option<usize> {
         let member = self.running().member()?;
         let dependent = match (member.head.kind, member.role) {

@@ -95,12 +95,14 @@ impl Workflow {
         self.0.wait(timeout).await
     }
 
-    /// Returns a stream of the state and the counts, as [`Batch::watch`] does. The jobs of a fan-out are in [`BatchStatus::fan_out`].
+    /// Returns a stream of the state and the counts, as [`Batch::watch`] does. The jobs of a
+    /// fan-out are in [`BatchStatus::fan_out`].
     pub fn watch(&self) -> Updates<BatchStatus> {
         self.0.watch()
     }
 
-    /// Cancels the workflow like a [batch](Batch::cancel), with the batches into which its jobs have fanned out.
+    /// Cancels the workflow like a [batch](Batch::cancel), with the batches into which its jobs
+    /// have fanned out.
     ///
     /// # Errors
     /// As for [`Batch::status`].
@@ -108,8 +110,9 @@ impl Workflow {
         self.0.cancel().await
     }
 
-    /// Returns whether the workflow waits only for jobs that are in no queue, like a [batch](Batch::is_stalled). Returns false
-    /// while a batch into which a job has fanned out is running: call `is_stalled` on that batch instead.
+    /// Returns whether the workflow waits only for jobs that are in no queue, like a
+    /// [batch](Batch::is_stalled). Returns false while a batch into which a job has fanned out is
+    /// running: call `is_stalled` on that batch instead.
     ///
     /// # Errors
     /// As for [`Batch::is_stalled`].

@@ -1,7 +1,8 @@
 //! Workflows: jobs that start when other jobs have succeeded.
 //!
-//! Start with [`Queue::workflow`](crate::Queue::workflow), add the jobs, and say which ones each waits for. A job reads the
-//! output of an earlier one with [`JobContext::output_of`](crate::JobContext::output_of).
+//! Start with [`Queue::workflow`](crate::Queue::workflow), add the jobs, and say which ones each
+//! waits for. A job reads the output of an earlier one with
+//! [`JobContext::output_of`](crate::JobContext::output_of).
 //!
 //! ```
 //! # use goqueue_core::{Job, Queue, Result};
@@ -23,8 +24,8 @@
 //! While a job waits for others, it is in no queue, but can be cancelled by its id. Its delay and
 //! its keys apply from the moment it is enqueued.
 //!
-//! While more than 200 jobs of a workflow are in queues, the jobs that wait for them may start a little later: by 0.1 s
-//! with 1,000 jobs, and by a second with 10,000.
+//! While more than 200 jobs of a workflow are in queues, the jobs that wait for them may start a
+//! little later: by 0.1 s with 1,000 jobs, and by a second with 10,000.
 
 // The state of a workflow is one record, with a byte for each job, and is written whole. So while
 // more than 200 of its jobs are in queues, a worker collects their ends for one write: for 0.1 s

@@ -1,7 +1,7 @@
 //! The errors of earlier attempts: one state record for each job that was retried.
 //!
-//! The record is beside the job, and is written in the background. So the stored job keeps its format, and no retry waits
-//! for the store.
+//! The record is beside the job, and is written in the background. So the stored job keeps its
+//! format, and no retry waits for the store.
 
 mod writer;
 
@@ -21,14 +21,15 @@ use crate::{
     system::now_millis,
 };
 
-/// The maximum number of errors of one job, and the maximum length of each in bytes. They fit into a record even if JSON escapes every byte.
+/// The maximum number of errors of one job, and the maximum length of each in bytes. They fit into
+/// a record even if JSON escapes every byte.
 const MAX_ERRORS: usize = 10;
 const MAX_ERROR: usize = 1024;
 
 /// An attempt that failed and led to a retry.
 ///
-/// The last ten of a job are one record in the state store, which `JobRef::details` reads. The last error is also stored
-/// with the job itself.
+/// The last ten of a job are one record in the state store, which `JobRef::details` reads. The last
+/// error is also stored with the job itself.
 ///
 /// | the job | the record is kept |
 /// | --- | --- |
@@ -36,8 +37,8 @@ const MAX_ERROR: usize = 1024;
 /// | is a dead letter | for `dead_letter.retention` |
 /// | has ended otherwise | as long as its outcome, and not at all unless the job is tracked |
 ///
-/// Each worker begins at most 1,000 of these records an hour, so that an outage in which all jobs fail cannot fill the
-/// store.
+/// Each worker begins at most 1,000 of these records an hour, so that an outage in which all jobs
+/// fail cannot fill the store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailedAttempt {
@@ -53,7 +54,8 @@ impl FailedAttempt {
     fn new(attempt: u32, error: &str) -> Self {
         let error = if error.len() > MAX_ERROR {
             let start = &error[..error.floor_char_boundary(MAX_ERROR)];
-            // Drop a URL that the cut has split, since its password could not be recognized and hidden.
+            // Drop a URL that the cut has split, since its password could not be recognized and
+            // hidden.
             let end = start
                 .rfind("://")
                 .filter(|at| !start[*at..].contains(char::is_whitespace));
@@ -87,7 +89,8 @@ impl Attempts {
     }
 }
 
-/// Deletes the errors of jobs that were removed. The errors of a tracked job stay beside its outcome.
+/// Deletes the errors of jobs that were removed. The errors of a tracked job stay beside its
+/// outcome.
 pub(crate) struct EarlierErrors;
 
 impl OnEnd for EarlierErrors {

@@ -25,7 +25,8 @@ const KEEP: Duration = Duration::from_secs(7 * 24 * 3600);
 const LONGEST: Duration = Duration::from_secs(400 * 24 * 3600);
 /// The number of jobs whose changes may wait. Further ones are dropped.
 const MAX_PENDING: usize = 4_096;
-/// The number of records that a worker creates in one period, so that an outage cannot fill the store.
+/// The number of records that a worker creates in one period, so that an outage cannot fill the
+/// store.
 const MAX_NEW: u32 = 1_000;
 const PERIOD: Duration = Duration::from_secs(3600);
 /// The number of jobs per call.

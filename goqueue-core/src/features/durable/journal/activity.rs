@@ -1,6 +1,9 @@
-//! Tracks when a run was last active. That time decides whether the run is idle, and from when its timeout counts.
+//! Tracks when a run was last active. That time decides whether the run is idle, and from when its
+//! timeout counts.
 //!
-//! A *missed* result is the result of a wait that ended while the job was not running. A *follower* is a step that runs because of a missed result; later missed results wait for it (`catch_up.rs`). `mod.rs` defines the other terms.
+//! A *missed* result is the result of a wait that ended while the job was not running. A *follower*
+//! is a step that runs because of a missed result; later missed results wait for it
+//! (`catch_up.rs`). `mod.rs` defines the other terms.
 
 use std::{collections::BTreeSet, mem, time::Duration};
 
@@ -12,7 +15,8 @@ use crate::wait::record::Stamp;
 pub(super) struct Activity {
     /// When a leaf last did anything.
     active_at: Option<Instant>,
-    /// While the run catches up: the stamp of the latest result that the handler has got, and when it got that result.
+    /// While the run catches up: the stamp of the latest result that the handler has got, and when
+    /// it got that result.
     caught_up: Option<(Stamp, Instant)>,
     /// A time of the store by which this run had begun.
     back_at: Option<u64>,
@@ -22,16 +26,19 @@ pub(super) struct Activity {
     resumed_back_at: Option<u64>,
     /// The highest number of a leaf when the handler got the first missed result.
     last_before: u32,
-    /// The numbers of earlier steps that count as followers too: steps that a missed result has unblocked, and steps that are tried again.
+    /// The numbers of earlier steps that count as followers too: steps that a missed result has
+    /// unblocked, and steps that are tried again.
     early_followers: Vec<u32>,
-    /// The numbers of the steps that the handler was not polling when it got the last missed result.
+    /// The numbers of the steps that the handler was not polling when it got the last missed
+    /// result.
     unpolled: BTreeSet<u32>,
     /// Until when the run holds missed results back at first.
     busy_until: Option<Instant>,
     /// How many other things the handler awaited before its last result.
     others_before: usize,
-    /// The number of earlier polls whose waker is still kept by a future that the handler no longer polls, like the stream of a loop
-    /// whose body is running. The first number is the current one, and the second is from before the last result.
+    /// The number of earlier polls whose waker is still kept by a future that the handler no longer
+    /// polls, like the stream of a loop whose body is running. The first number is the current one,
+    /// and the second is from before the last result.
     unpolled_awaits: (usize, usize),
     has_new_work: bool,
     is_lingering: bool,
@@ -64,8 +71,9 @@ impl Activity {
         self.active_at
     }
 
-    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there. `last` is the
-    /// highest number of a leaf, and `outer` are the numbers of the open steps that go on because of the result.
+    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run
+    /// was there. `last` is the highest number of a leaf, and `outer` are the numbers of the open
+    /// steps that go on because of the result.
     pub(super) fn note_event(&mut self, stamp: Stamp, was_missed: bool, last: u32, outer: &[u32]) {
         match self.caught_up {
             None if !was_missed || stamp == Stamp::default() => return,
@@ -79,7 +87,8 @@ impl Activity {
         }
     }
 
-    /// Lets later missed results wait for a step, although it was opened before the first missed result.
+    /// Lets later missed results wait for a step, although it was opened before the first missed
+    /// result.
     pub(super) fn note_follower(&mut self, number: u32) {
         self.early_followers.push(number);
     }
@@ -93,7 +102,8 @@ impl Activity {
         self.unpolled.remove(&number)
     }
 
-    /// Returns whether the leaf with this number may be at work because of a missed result. A leaf that began before the missed results only runs because it is repeated.
+    /// Returns whether the leaf with this number may be at work because of a missed result. A leaf
+    /// that began before the missed results only runs because it is repeated.
     pub(super) fn is_follower(&self, number: u32) -> bool {
         number > self.last_before
             || self.early_followers.contains(&number)
@@ -120,7 +130,8 @@ impl Activity {
         (self.resumed_steps, self.resumed_back_at) = (steps, back_at);
     }
 
-    /// Notes the next missed result. If the earlier run had not missed it, that run's steps are no followers any more.
+    /// Notes the next missed result. If the earlier run had not missed it, that run's steps are no
+    /// followers any more.
     pub(super) fn note_next_missed(&mut self, stamp: Stamp) {
         if self
             .resumed_back_at
@@ -149,13 +160,15 @@ impl Activity {
         self.unpolled_awaits.0 = count;
     }
 
-    /// Returns whether the handler has stopped polling something since its last result, and awaits another thing in its place.
+    /// Returns whether the handler has stopped polling something since its last result, and awaits
+    /// another thing in its place.
     pub(super) fn awaits_instead(&self, others: usize) -> bool {
         let (now, before) = self.unpolled_awaits;
         others > 0 && now > before && others + now > self.others_before + before
     }
 
-    /// Returns whether the handler awaits more things besides its leaves than before its last result.
+    /// Returns whether the handler awaits more things besides its leaves than before its last
+    /// result.
     pub(super) fn awaits_more(&self, others: usize) -> bool {
         others > self.others_before
     }
@@ -170,8 +183,9 @@ impl Activity {
         }
     }
 
-    /// Notes a result, which `ends_stay` if the job could have been suspended for it. A suspended job would have begun a new run
-    /// once its steps had ended, so the timeout starts again at that point.
+    /// Notes a result, which `ends_stay` if the job could have been suspended for it. A suspended
+    /// job would have begun a new run once its steps had ended, so the timeout starts again at that
+    /// point.
     pub(super) fn note_result(&mut self, ends_stay: bool, has_steps: impl FnOnce() -> bool) {
         self.note();
         self.has_stayed |= ends_stay;

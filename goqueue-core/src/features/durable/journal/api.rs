@@ -31,11 +31,11 @@ use crate::{
 };
 
 impl JobContext {
-    /// Runs a part of the handler and stores its value. Later runs get that value instead, however long the job waits, also
-    /// as a dead letter.
+    /// Runs a part of the handler and stores its value. Later runs get that value instead, however
+    /// long the job waits, also as a dead letter.
     ///
-    /// A step runs at least once: if the worker is lost between its effect and its record, it is repeated. Code outside of
-    /// steps is repeated in every run.
+    /// A step runs at least once: if the worker is lost between its effect and its record, it is
+    /// repeated. Code outside of steps is repeated in every run.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobError, JobResult};
@@ -48,7 +48,12 @@ impl JobContext {
     /// ```
     ///
     /// # Errors
-    /// The error of the step. If the handler catches the error and goes on, later runs get its kind and text again until the job fails. Once a [wait](crate::wait) has followed, they get it until the handler returns this error. A permanent error if the name is invalid or used twice, beyond [`MAX_STEPS`](step::MAX_STEPS), and if the value exceeds [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) or cannot be deserialized. If the state store fails to store the value, its error fails the run, even if the handler catches it.
+    /// The error of the step. If the handler catches the error and goes on, later runs get its kind
+    /// and text again until the job fails. Once a [wait](crate::wait) has followed, they get it
+    /// until the handler returns this error. A permanent error if the name is invalid or used
+    /// twice, beyond [`MAX_STEPS`](step::MAX_STEPS), and if the value exceeds
+    /// [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) or cannot be deserialized. If the state store fails
+    /// to store the value, its error fails the run, even if the handler catches it.
     pub async fn step<T, E, F>(
         &self,
         name: impl AsRef<str>,
@@ -81,9 +86,11 @@ impl JobContext {
         ending.into_value().decode(codecs, &what)
     }
 
-    /// Returns whether the job had stored the [step](Self::step) with this name when it first came to this call. A job that has
-    /// acted on the answer false gets it again in later runs, although the step is stored by then. A call that follows the step
-    /// returns true. So does a later run if the handler has only awaited work outside of steps in between. Jobs that ask at the same time share a call.
+    /// Returns whether the job had stored the [step](Self::step) with this name when it first came
+    /// to this call. A job that has acted on the answer false gets it again in later runs, although
+    /// the step is stored by then. A call that follows the step returns true. So does a later run
+    /// if the handler has only awaited work outside of steps in between. Jobs that ask at the same
+    /// time share a call.
     ///
     /// # Errors
     /// The error of the state store.
@@ -119,7 +126,8 @@ impl JobContext {
         let is_loaded = Journal::of(self).lock().records.is_loaded;
         keys.extend((!is_loaded).then(|| history_key.clone()));
 
-        // Read in a spawned task, since a future that the handler stops polling would hold up the jobs that share its call.
+        // Read in a spawned task, since a future that the handler stops polling would hold up the
+        // jobs that share its call.
         let queue = self.queue_handle().clone();
         let runtime = Handle::try_current().map_err(|_| Error::NoRuntime)?;
         let read = runtime
@@ -131,7 +139,8 @@ impl JobContext {
         Ok((records[0].is_some(), history))
     }
 
-    /// Returns whether a step is stored now, whatever earlier runs were told. For forwarding; not part of the API.
+    /// Returns whether a step is stored now, whatever earlier runs were told. For forwarding; not
+    /// part of the API.
     #[doc(hidden)]
     pub async fn is_step_stored(&self, name: &str) -> Result<bool> {
         let name = step::stored_name(self.envelope().restarts, name);
@@ -144,7 +153,8 @@ impl JobContext {
         Ok(record.is_some())
     }
 
-    /// Returns the [time](Self::now) at which the job first came to this call. It is a [step](Self::step), so all runs get the same.
+    /// Returns the [time](Self::now) at which the job first came to this call. It is a
+    /// [step](Self::step), so all runs get the same.
     ///
     /// # Errors
     /// As for [`step`](Self::step).
@@ -153,18 +163,21 @@ impl JobContext {
             .await
     }
 
-    /// Waits for this long from the first call with this name, by the clock of the state store. See [`wait`](crate::wait).
+    /// Waits for this long from the first call with this name, by the clock of the state store. See
+    /// [`wait`](crate::wait).
     ///
     /// # Errors
-    /// A permanent error for a name that a [step](Self::step) cannot have, in a bulk handler, and on an SQS FIFO queue. If the
-    /// state store is unreachable, the job runs again later without counting an attempt.
+    /// A permanent error for a name that a [step](Self::step) cannot have, in a bulk handler, and
+    /// on an SQS FIFO queue. If the state store is unreachable, the job runs again later without
+    /// counting an attempt.
     pub async fn sleep(&self, name: impl AsRef<str>, time: Duration) -> Result<(), JobError> {
         let leaf = Open::named(self, name.as_ref(), Goal::Sleep(time))?;
         leaf.ending().await.map(drop)
     }
 
-    /// Waits until the clock of the state store has reached the time that the first call with this name has given. If the
-    /// sleep loses a `select!`, a later call with its name may move it to another time.
+    /// Waits until the clock of the state store has reached the time that the first call with this
+    /// name has given. If the sleep loses a `select!`, a later call with its name may move it to
+    /// another time.
     ///
     /// # Errors
     /// As for [`sleep`](Self::sleep).
@@ -178,11 +191,13 @@ impl JobContext {
         leaf.ending().await.map(drop)
     }
 
-    /// Waits for the [signal](crate::Queue::signal) with this key, and returns its value, or `None` after the timeout. The signal
-    /// may have been sent before. After a timeout, the job may wait for the same key again.
+    /// Waits for the [signal](crate::Queue::signal) with this key, and returns its value, or `None`
+    /// after the timeout. The signal may have been sent before. After a timeout, the job may wait
+    /// for the same key again.
     ///
     /// # Errors
-    /// As for [`sleep`](Self::sleep). A permanent error if the key is invalid, or the value is not a `T`.
+    /// As for [`sleep`](Self::sleep). A permanent error if the key is invalid, or the value is not
+    /// a `T`.
     #[track_caller]
     pub fn wait_for<T: DeserializeOwned>(
         &self,
@@ -199,8 +214,9 @@ impl JobContext {
         }
     }
 
-    /// Waits for the next [message](crate::Queue::send) with this key, and returns its value, or `None` after the timeout. The
-    /// message may have been sent before. No other call gets it, and a call that loses a `select!` uses up none.
+    /// Waits for the next [message](crate::Queue::send) with this key, and returns its value, or
+    /// `None` after the timeout. The message may have been sent before. No other call gets it, and
+    /// a call that loses a `select!` uses up none.
     ///
     /// # Errors
     /// As for [`wait_for`](Self::wait_for). A message that is not a `T` is used up.
@@ -243,8 +259,8 @@ impl JobContext {
 
     /// Enqueues a child job once, waits for its end, and returns its [output](HasOutput).
     ///
-    /// This is [`call`](Self::call) with the type taken from the job, so a deploy may replace one with
-    /// the other. For a child with options, use `call::<OutputOf<J>>`.
+    /// This is [`call`](Self::call) with the type taken from the job, so a deploy may replace one
+    /// with the other. For a child with options, use `call::<OutputOf<J>>`.
     ///
     /// # Errors
     /// As for [`call`](Self::call).
@@ -256,24 +272,27 @@ impl JobContext {
         self.call(name, job).await
     }
 
-    /// Enqueues a child job once, waits for its end, and returns the value that it has passed to [`output`](Self::output), or
-    /// `null`. To set options, pass `cx.queue_handle().enqueue(job)` without awaiting it. If the call loses a `select!`, the child is
-    /// cancelled.
+    /// Enqueues a child job once, waits for its end, and returns the value that it has passed to
+    /// [`output`](Self::output), or `null`. To set options, pass `cx.queue_handle().enqueue(job)`
+    /// without awaiting it. If the call loses a `select!`, the child is cancelled.
     ///
-    /// - The child's unique key is free when the call returns. If another job has that key, the call fails with a
-    ///   `ChildError`.
-    /// - A child whose call has lost a `select!` is cancelled when the parent next waits or ends, or after five seconds.
-    ///   After that, and after [`retry_from`](crate::Queue::retry_from), the same call gets a new child.
+    /// - The child's unique key is free when the call returns. If another job has that key, the
+    ///   call fails with a `ChildError`.
+    /// - A child whose call has lost a `select!` is cancelled when the parent next waits or ends,
+    ///   or after five seconds. After that, and after [`retry_from`](crate::Queue::retry_from), the
+    ///   same call gets a new child.
     /// - While a parent waits for its child, its handler also runs once a day.
-    /// - Workers notice a child or a parent that has vanished within ten minutes. For an old call, or with more than 100
-    ///   open calls, it takes up to about a day.
-    /// - A retried parent uses the output of a child that has succeeded since, so either may be retried first. The same
-    ///   holds when you continue a workflow. A child is not retried if the parent has handled its death by going on to
-    ///   another step or wait, or if its dead letter was deleted.
+    /// - Workers notice a child or a parent that has vanished within ten minutes. For an old call,
+    ///   or with more than 100 open calls, it takes up to about a day.
+    /// - A retried parent uses the output of a child that has succeeded since, so either may be
+    ///   retried first. The same holds when you continue a workflow. A child is not retried if the
+    ///   parent has handled its death by going on to another step or wait, or if its dead letter
+    ///   was deleted.
     ///
     /// # Errors
-    /// As for [`sleep`](Self::sleep). A permanent error if the child is invalid, or its output is not a `T`. If the child does
-    /// not succeed, the error is permanent and [contains](JobError::downcast_ref) a [`ChildError`](crate::wait::ChildError).
+    /// As for [`sleep`](Self::sleep). A permanent error if the child is invalid, or its output is
+    /// not a `T`. If the child does not succeed, the error is permanent and
+    /// [contains](JobError::downcast_ref) a [`ChildError`](crate::wait::ChildError).
     pub async fn call<T: DeserializeOwned>(
         &self,
         name: impl AsRef<str>,
@@ -286,7 +305,8 @@ impl JobContext {
         let ending = loop {
             match leaf.turn().await? {
                 Turn::Ended(ending) => break ending,
-                // The child is prepared here and not in the journal's task, so that the hooks of the queue see the handler's span.
+                // The child is prepared here and not in the journal's task, so that the hooks of
+                // the queue see the handler's span.
                 Turn::Begin => {
                     leaf.push(job.take().map(|job| NewChild::prepare(self, &name, *job)));
                 }

@@ -31,7 +31,8 @@ use crate::{
 
 /// The most attempts of one step. The pause after each counts as a step of the job.
 const MAX_ATTEMPTS: u32 = MAX_STEPS as u32 / 10;
-/// Begins the name of the sleep between two attempts. The name of the step, `#` and the number of the attempt follow.
+/// Begins the name of the sleep between two attempts. The name of the step, `#` and the number of
+/// the attempt follow.
 const PAUSE: &str = "retry:";
 
 tokio::task_local! {
@@ -55,8 +56,8 @@ pub struct StepBuilder<'a> {
 }
 
 impl JobContext {
-    /// Prepares a [step](Self::step) with a timeout and attempts of its own. Its failure is stored like a value, so the handler
-    /// can branch on it.
+    /// Prepares a [step](Self::step) with a timeout and attempts of its own. Its failure is stored
+    /// like a value, so the handler can branch on it.
     ///
     /// ```
     /// # use {goqueue_core::{JobContext, JobResult}, std::time::Duration};
@@ -81,32 +82,38 @@ impl JobContext {
 }
 
 impl StepBuilder<'_> {
-    /// Fails an attempt that takes longer than this, and drops its future. The timeout of the job still applies. The code of such
-    /// a step must not wait, since waits have timeouts of their own. Default: none.
+    /// Fails an attempt that takes longer than this, and drops its future. The timeout of the job
+    /// still applies. The code of such a step must not wait, since waits have timeouts of their
+    /// own. Default: none.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Sets how often the step may run, from 1 to 100. Between two attempts the job [waits](crate::wait), and it spends none of its own attempts. Default: the number in the [policy](Self::retry), or else 1.
+    /// Sets how often the step may run, from 1 to 100. Between two attempts the job
+    /// [waits](crate::wait), and it spends none of its own attempts. Default: the number in the
+    /// [policy](Self::retry), or else 1.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
     }
 
-    /// Sets the pauses between the attempts. [`Queue::run_now`](crate::Queue::run_now) ends a pause early. Default: the retry policy of the job.
+    /// Sets the pauses between the attempts. [`Queue::run_now`](crate::Queue::run_now) ends a pause
+    /// early. Default: the retry policy of the job.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = Some(policy);
         self
     }
 
-    /// Runs the step until it succeeds, returns a permanent error, or has no attempt left. A panic counts as a failure, and an
-    /// attempt whose worker is lost does not count. Steps and waits inside it keep their results between the attempts.
+    /// Runs the step until it succeeds, returns a permanent error, or has no attempt left. A panic
+    /// counts as a failure, and an attempt whose worker is lost does not count. Steps and waits
+    /// inside it keep their results between the attempts.
     ///
     /// # Errors
-    /// The last error of the step, as a permanent one. Later runs get it again without running the step, also after the job has
-    /// failed for another reason. If the handler returns this error, the job becomes a dead letter, whose retry has one more
-    /// attempt at the step. Otherwise as for [`JobContext::step`], and with several attempts as for [`JobContext::sleep`].
+    /// The last error of the step, as a permanent one. Later runs get it again without running the
+    /// step, also after the job has failed for another reason. If the handler returns this error,
+    /// the job becomes a dead letter, whose retry has one more attempt at the step. Otherwise as
+    /// for [`JobContext::step`], and with several attempts as for [`JobContext::sleep`].
     pub async fn run<T, E, F>(self, mut code: impl FnMut() -> F) -> Result<T, JobError>
     where
         T: Serialize + DeserializeOwned,
@@ -135,8 +142,8 @@ impl StepBuilder<'_> {
                     Journal::of(cx).lock().log.confirm_failure(&error);
                     return Err(error);
                 }
-                // The last attempt has an error that is not permanent. An earlier run has stored it before a deploy lowered the
-                // attempts, or it comes from the state store.
+                // The last attempt has an error that is not permanent. An earlier run has stored it
+                // before a deploy lowered the attempts, or it comes from the state store.
                 JobErrorKind::Retry | JobErrorKind::RetryIn(_) => Duration::ZERO,
                 _ => return Err(error),
             };
@@ -175,7 +182,8 @@ impl StepBuilder<'_> {
     }
 }
 
-/// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their deadlines to the present.
+/// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their
+/// deadlines to the present.
 pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
     let jobs = set_of(jobs.iter().copied());
     let indexes = Vec::from_iter(jobs.iter().copied().map(index_key));

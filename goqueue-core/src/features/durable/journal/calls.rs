@@ -1,4 +1,5 @@
-//! Pushes the child jobs of a run, cancels children that no call waits for, and retries (*takes up*) dead children. `mod.rs` defines the other terms.
+//! Pushes the child jobs of a run, cancels children that no call waits for, and retries (*takes
+//! up*) dead children. `mod.rs` defines the other terms.
 
 use std::{iter, mem, time::Duration};
 
@@ -78,7 +79,8 @@ impl Work<'_> {
                     renews: None,
                 });
 
-                // The index of the write of the start, or `None` if an earlier run has stored the start.
+                // The index of the write of the start, or `None` if an earlier run has stored the
+                // start.
                 let at = (!is_repeated).then_some(writes.len());
                 if !is_repeated {
                     self.add_start(&mut state, &name, &start, &mut writes);
@@ -265,7 +267,8 @@ impl Work<'_> {
         let mut ending = Ending::failed(Failure::Cancelled);
         (ending.child, ending.is_dropped) = (caller.child.as_ref().map(|child| child.id), true);
 
-        // If the handler makes the call again, it gets the result of a child that has been faster, or else a new child.
+        // If the handler makes the call again, it gets the result of a child that has been faster,
+        // or else a new child.
         if !is_final {
             match self.store.get::<Ending>(&key).await? {
                 Some(first) if !matches!(first.failure, Some(Failure::Cancelled)) => ending = first,

@@ -1,6 +1,10 @@
 //! Lets a catch-up continue after its worker is lost. `activity.rs` and `mod.rs` define the terms.
 //!
-//! In a *catch-up*, a run gets the results that arrived while the job was not running, in their order. The run holds each result back while the steps that follow from earlier results are running. The history lists these steps, so that the next run holds the result back too. A result that arrived after the job had resumed does not wait for these steps, just as it waits for no other step of a lost worker.
+//! In a *catch-up*, a run gets the results that arrived while the job was not running, in their
+//! order. The run holds each result back while the steps that follow from earlier results are
+//! running. The history lists these steps, so that the next run holds the result back too. A result
+//! that arrived after the job had resumed does not wait for these steps, just as it waits for no
+//! other step of a lost worker.
 
 use std::time::Duration;
 
@@ -16,8 +20,10 @@ use crate::{context::JobContext, error::Result, step::history::CatchUp, wait::re
 /// The most steps in a [`CatchUp`], so that the history fits into its record.
 const MAX_LISTED: usize = 200;
 
-/// Returns whether this run may continue a stored catch-up. It may not if the job has failed since: the cause may have been the job's timeout, and holding the results back again could use up all its
-/// attempts. If the backend counts a lost worker as a failure, only the last attempt does without the catch-up.
+/// Returns whether this run may continue a stored catch-up. It may not if the job has failed since:
+/// the cause may have been the job's timeout, and holding the results back again could use up all
+/// its attempts. If the backend counts a lost worker as a failure, only the last attempt does
+/// without the catch-up.
 pub(super) fn may_continue(cx: &JobContext, stored: &CatchUp) -> bool {
     let lost_runs_are_free = cx.queue_handle().capabilities().lost_deliveries;
     stored.run == cx.running().run_number() || !(lost_runs_are_free || cx.is_last_attempt())
@@ -48,8 +54,9 @@ impl State {
         })
     }
 
-    /// Returns how long after the last missed result, which came at `reached`, the result of this wait has come. A sleep, a timeout
-    /// or a child that has begun later counts from its start, since it would have begun and ended earlier without the absence.
+    /// Returns how long after the last missed result, which came at `reached`, the result of this
+    /// wait has come. A sleep, a timeout or a child that has begun later counts from its start,
+    /// since it would have begun and ended earlier without the absence.
     pub(super) fn time_apart(&self, name: &str, reached: Stamp, stamp: Stamp) -> Duration {
         let follows_start = |leaf: &Leaf| match (&leaf.goal, &leaf.phase) {
             (Goal::Signal(..), Phase::Ready(Ok(ending), _)) => ending.is_timeout(),
@@ -64,7 +71,8 @@ impl State {
         Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
     }
 
-    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run was there.
+    /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run
+    /// was there.
     pub(super) fn note_event(&mut self, wait: &Leaf, stamp: Stamp, was_missed: bool) {
         let outer = wait.within.iter().filter_map(|name| self.leaves.get(name));
         let outer = Vec::from_iter(outer.map(|step| step.number));
@@ -83,8 +91,8 @@ impl State {
         }
     }
 
-    /// A missed result may go before steps that have had no turn yet. Returns true if the handler has to be polled first, to show
-    /// which of them it has left unpolled.
+    /// A missed result may go before steps that have had no turn yet. Returns true if the handler
+    /// has to be polled first, to show which of them it has left unpolled.
     pub(super) fn probe_new_steps(&mut self) -> bool {
         let is_missed = |leaf: &Leaf| matches!(leaf.rank(), Some(Rank::Event(_, true)));
         if !self.leaves.all().any(is_missed) {
@@ -101,8 +109,9 @@ impl State {
         has_probed
     }
 
-    /// Called before each poll of a leaf. The handler may have left a step unpolled when it got a missed result, as in a stream. If
-    /// a result then makes it come back to that step, the step is a follower, and so are the steps around it.
+    /// Called before each poll of a leaf. The handler may have left a step unpolled when it got a
+    /// missed result, as in a stream. If a result then makes it come back to that step, the step is
+    /// a follower, and so are the steps around it.
     pub(super) fn note_return_to(&mut self, name: &str, number: u32) {
         if !self.activity.take_unpolled(number) || self.leaves.cause() == Cause::Other {
             return;
@@ -128,7 +137,8 @@ impl State {
         })
     }
 
-    /// Continues the stored catch-up. Called once the run has come to the end of the history, or has left it.
+    /// Continues the stored catch-up. Called once the run has come to the end of the history, or
+    /// has left it.
     pub(super) fn resume_catch_up(&mut self) {
         if let Some(CatchUp {
             reached,

@@ -1,6 +1,7 @@
 //! Finds the results of the waits of a run.
 //!
-//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job. `mod.rs` defines the other terms.
+//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which
+//! a sender or a child finds the job. `mod.rs` defines the other terms.
 
 use std::{iter, time::Duration};
 
@@ -61,7 +62,8 @@ pub(super) enum Finding {
 }
 
 impl Work<'_> {
-    /// Finds out whether waits have ended. That includes all pending ones, so that no result overtakes an earlier one.
+    /// Finds out whether waits have ended. That includes all pending ones, so that no result
+    /// overtakes an earlier one.
     pub(super) async fn check(&self, clock: Option<Reading>) -> Result<()> {
         let (waits, is_any_due) = self.pending();
         let clock = self.clock_for(&waits, clock, is_any_due);
@@ -71,7 +73,8 @@ impl Work<'_> {
             .map(|(wait, (ending, signal))| self.find(wait, ending, signal, clock));
         let mut findings = concurrent::try_join_all(Vec::from_iter(findings)).await?;
 
-        // Another wait may have ended while an inbox was read, and before its message was sent. So the waits without a message are read again.
+        // Another wait may have ended while an inbox was read, and before its message was sent. So
+        // the waits without a message are read again.
         let has_message = |one: &Finding| matches!(one, Finding::Message(Some(_), _));
         if findings.iter().any(has_message) {
             let again = iter::zip(&waits, self.read_results(&waits).await?);
@@ -115,7 +118,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Returns a reading of the clock, unless no deadline matters. `own` is the reading with which waits were just started.
+    /// Returns a reading of the clock, unless no deadline matters. `own` is the reading with which
+    /// waits were just started.
     async fn clock_for(
         &self,
         waits: &[Pending],
@@ -127,7 +131,8 @@ impl Work<'_> {
             return Ok(own);
         };
 
-        // An earlier reading can show that a deadline has passed, but not that it has not: a test may have advanced the clock.
+        // An earlier reading can show that a deadline has passed, but not that it has not: a test
+        // may have advanced the clock.
         let clock = Journals::clock(self.cx);
         let passed = clock
             .recent()
@@ -217,7 +222,8 @@ impl Work<'_> {
             On::Time { until } | On::Signal { until, .. } => *until,
         };
 
-        // A signal or message that exists when a wait begins is in time, whatever the clock of its sender says.
+        // A signal or message that exists when a wait begins is in time, whatever the clock of its
+        // sender says.
         let latest = if wait.is_new { u64::MAX } else { until };
         let is_over = clock.is_some_and(|clock| clock.earliest() >= until);
 
@@ -272,7 +278,8 @@ impl Work<'_> {
             .unwrap_or(LONGEST_SNOOZE)
     }
 
-    /// Returns for how long a job may be snoozed. A job that cannot be woken polls instead, after a tenth of the time that it has waited.
+    /// Returns for how long a job may be snoozed. A job that cannot be woken polls instead, after a
+    /// tenth of the time that it has waited.
     pub(super) fn until_woken(&self, waited: Duration) -> Duration {
         if self.cx.queue_handle().can_look_up() {
             self.longest_snooze()
@@ -361,7 +368,8 @@ impl State {
                 known.has_found_message = true;
                 leaf.phase = Phase::Found(message, Rank::of(known, leaf, stamp));
             }
-            // The guard skips a wait that needs another check, because a step has failed during this check.
+            // The guard skips a wait that needs another check, because a step has failed during
+            // this check.
             (Finding::Waiting(phase), Some(leaf)) if leaf.is_waiting() || !wait.is_polled => {
                 (leaf.phase, leaf.is_live) = (phase, true);
                 self.activity.note_waiting();

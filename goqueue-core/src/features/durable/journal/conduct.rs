@@ -1,6 +1,7 @@
 //! The conductor, which polls a handler that has steps or waits (*leaves*), and ends its run.
 //!
-//! A job *lingers* while it stays in memory although it seems only to wait. `mod.rs` defines the other terms.
+//! A job *lingers* while it stays in memory although it seems only to wait. `mod.rs` defines the
+//! other terms.
 
 use std::{
     future::poll_fn,
@@ -35,7 +36,8 @@ use crate::{
 
 /// After this many polls, other tasks have a turn.
 const POLLS_AT_ONCE: u32 = 64;
-/// After this many polls in which the handler has woken itself, its leaves have a turn nevertheless.
+/// After this many polls in which the handler has woken itself, its leaves have a turn
+/// nevertheless.
 const MAX_SPINS: u32 = 2_048;
 /// After this time, a job that lingers frees its slot.
 const KEEPS_SLOT: Duration = Duration::from_millis(10);
@@ -66,7 +68,8 @@ impl Wakes {
     }
 }
 
-/// The waker for one poll of the handler. Each future that can wake the handler keeps a clone of it, except for the leaves.
+/// The waker for one poll of the handler. Each future that can wake the handler keeps a clone of
+/// it, except for the leaves.
 struct Probe(Arc<Wakes>);
 
 impl Wake for Probe {
@@ -88,8 +91,8 @@ enum Next {
     /// Likewise, but the time does not count towards the timeout of the job.
     Linger {
         until: Instant,
-        /// False while the run repeats what an earlier one has waited for. Otherwise each run on a busy worker would end there,
-        /// for lack of a slot.
+        /// False while the run repeats what an earlier one has waited for. Otherwise each run on a
+        /// busy worker would end there, for lack of a slot.
         frees_slot: bool,
     },
     TakeSlot,
@@ -129,7 +132,8 @@ pub(super) async fn run(
         };
 
         let next = conductor.next(others);
-        // Drop a request for a slot that is no longer polled, since it would keep the slot from other jobs.
+        // Drop a request for a slot that is no longer polled, since it would keep the slot from
+        // other jobs.
         conductor.slot.take_if(|_| !matches!(next, Next::TakeSlot));
 
         let stop = match next {
@@ -160,7 +164,8 @@ impl Drop for Conductor<'_> {
 }
 
 impl Conductor<'_> {
-    /// Polls the handler until it has nothing to do. Returns its answer, or else how many clones of its waker it keeps.
+    /// Polls the handler until it has nothing to do. Returns its answer, or else how many clones of
+    /// its waker it keeps.
     async fn poll(&mut self, handler: &mut HandlerFuture<'_>) -> Result<JobResult, usize> {
         let wakes = &self.journal.wakes;
         let mut spins = 0;
@@ -207,7 +212,8 @@ impl Conductor<'_> {
         state.end_turns();
         state.activity.stop_lingering();
 
-        // Counts the earlier polls whose waker something still keeps. Each such waker is a `Probe` with a clone of the `Wakes`.
+        // Counts the earlier polls whose waker something still keeps. Each such waker is a `Probe`
+        // with a clone of the `Wakes`.
         let probes = Arc::strong_count(&self.journal.wakes) - 1;
         state
             .activity
@@ -273,7 +279,8 @@ impl Conductor<'_> {
         None
     }
 
-    /// Waits for a change. If it `frees_slot`, it does not keep other jobs from running meanwhile, such as its children.
+    /// Waits for a change. If it `frees_slot`, it does not keep other jobs from running meanwhile,
+    /// such as its children.
     async fn linger(&mut self, mut until: Instant, frees_slot: bool) -> Option<JobError> {
         let Some(worker) = Shared::of(self.cx) else {
             return self.wait(Some(until)).await;

@@ -1,4 +1,5 @@
-//! Remembers the error that makes a job a dead letter. If the worker crashes before it has settled the job, the next run returns the same error, and does not act as a retry of the dead letter.
+//! Remembers the error that makes a job a dead letter. If the worker crashes before it has settled
+//! the job, the next run returns the same error, and does not act as a retry of the dead letter.
 
 use crate::{
     context::JobContext,
@@ -8,8 +9,8 @@ use crate::{
 };
 
 impl Death {
-    /// Describes a run that makes its job a dead letter with this error. Returns `None` if the run was told to stop, since that may
-    /// have caused the error.
+    /// Describes a run that makes its job a dead letter with this error. Returns `None` if the run
+    /// was told to stop, since that may have caused the error.
     pub(super) fn of(cx: &JobContext, error: &JobError) -> Option<Self> {
         let job = cx.running();
         job.interruption().is_none().then(|| Self {
@@ -24,8 +25,8 @@ impl Death {
     /// Returns the stored error if the job only runs again because its worker was lost.
     pub(super) fn error_after_crash(&self, cx: &JobContext) -> Option<JobError> {
         let job = cx.running();
-        // A layer may have turned the error into a retry, which has the next run number and must go on. On SQS a crash raises that
-        // number too, so there the job dies in both cases.
+        // A layer may have turned the error into a retry, which has the next run number and must go
+        // on. On SQS a crash raises that number too, so there the job dies in both cases.
         let counts_losses = cx.queue_handle().capabilities().lost_deliveries;
         let is_same_run = job.run_number() == self.run || !counts_losses;
         let kind = if self.is_permanent || !cx.is_last_attempt() {

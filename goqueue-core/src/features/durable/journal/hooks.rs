@@ -1,4 +1,5 @@
-//! The state that a worker shares between the journals of its jobs, and the hooks that it calls after each run. `mod.rs` defines the terms.
+//! The state that a worker shares between the journals of its jobs, and the hooks that it calls
+//! after each run. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -115,7 +116,8 @@ impl Journals {
 }
 
 impl AtEnd for Journals {
-    /// Lets the task store its values after a timeout or a panic, before the job can run again. Then deletes the job's recent drops (`log/recent.rs`), so that the dropped steps run again.
+    /// Lets the task store its values after a timeout or a panic, before the job can run again.
+    /// Then deletes the job's recent drops (`log/recent.rs`), so that the dropped steps run again.
     fn failed<'a>(&'a self, shared: &'a Shared, job: &'a RunningJob) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let Some(journal) = job.attachments.get::<Journal>() else {
@@ -148,7 +150,9 @@ impl AtEnd for Journals {
         })
     }
 
-    /// Restarts a job that has asked for it. Otherwise stores when a retry is due, if a signal or a child could wake the job earlier. If the run waits after a step has failed, the decision gets the error of that step.
+    /// Restarts a job that has asked for it. Otherwise stores when a retry is due, if a signal or a
+    /// child could wake the job earlier. If the run waits after a step has failed, the decision
+    /// gets the error of that step.
     fn revise<'a>(
         &'a self,
         _: &'a Shared,
@@ -220,7 +224,8 @@ impl AtEnd for Journals {
         })
     }
 
-    /// Stores the index, by which the process that removes the job finds its steps. If this write fails, it is repeated after the job is settled.
+    /// Stores the index, by which the process that removes the job finds its steps. If this write
+    /// fails, it is repeated after the job is settled.
     fn stays<'a>(
         &'a self,
         shared: &'a Shared,
@@ -286,7 +291,8 @@ impl AtEnd for Journals {
     }
 }
 
-/// Wakes the jobs whose waits have ended while they were still running. Each wait has its name, and the key of its messages.
+/// Wakes the jobs whose waits have ended while they were still running. Each wait has its name, and
+/// the key of its messages.
 async fn wake_ended(
     queue: &Queue,
     waits: Vec<(QueueName, JobId, String, Option<String>)>,

@@ -1,4 +1,6 @@
-//! Decides when an idle run ends, and what the end of a run means for its steps and waits (*leaves*). A run is idle if no leaf can make progress. A job *lingers* while it stays in memory nevertheless. `mod.rs` defines the other terms.
+//! Decides when an idle run ends, and what the end of a run means for its steps and waits
+//! (*leaves*). A run is idle if no leaf can make progress. A job *lingers* while it stays in memory
+//! nevertheless. `mod.rs` defines the other terms.
 
 use std::time::Duration;
 
@@ -25,10 +27,12 @@ use crate::{
 
 /// For how long a handler that awaits something else beside its waits may go without using a leaf.
 pub(super) const LINGER: Duration = Duration::from_secs(5);
-/// Replaces `LINGER` if it is uncertain that the handler awaits something else, and the job holds a resource that its children need in order to start.
+/// Replaces `LINGER` if it is uncertain that the handler awaits something else, and the job holds a
+/// resource that its children need in order to start.
 const SHORT_LINGER: Duration = Duration::from_millis(250);
 
-/// For how long a job lingers that has begun a step and does not poll it, if it cannot stay in memory until its wait ends.
+/// For how long a job lingers that has begun a step and does not poll it, if it cannot stay in
+/// memory until its wait ends.
 const LONG_LINGER: Duration = Duration::from_secs(60);
 
 /// What the steps of a run are doing. A step that has open leaves inside it counts as waiting.
@@ -48,7 +52,8 @@ pub(super) struct Suspension {
     pub(super) time: Duration,
     /// The waits that others may end, with the key of the messages for those that receive one.
     pub(super) waits: Vec<(String, Option<String>)>,
-    /// Set if a step has failed beside the waits in this run: the delay until it is tried again, and its error.
+    /// Set if a step has failed beside the waits in this run: the delay until it is tried again,
+    /// and its error.
     pub(super) step_retry: Option<(Duration, JobError)>,
     /// The error of a step that has failed in this run, and that the job shows while it waits.
     pub(super) step_error: Option<JobError>,
@@ -136,8 +141,8 @@ impl State {
             .any(|leaf| leaf.is_waiting() && matches!(leaf.goal, Goal::Child))
     }
 
-    /// `others` is the number of things that the handler may await besides its leaves. The job may stay in memory for as long
-    /// as it waits, if it `is_slotless` and its worker is not draining.
+    /// `others` is the number of things that the handler may await besides its leaves. The job may
+    /// stay in memory for as long as it waits, if it `is_slotless` and its worker is not draining.
     pub(super) fn idle(&mut self, cx: &JobContext, others: usize, is_slotless: bool) -> Idle {
         let is_halted = self.halt.is_some() && !self.leaves.is_empty();
         let has_waits = self.leaves.all().any(Leaf::is_waiting);
@@ -159,7 +164,8 @@ impl State {
             return Idle::No;
         }
 
-        // A set of futures, or the handle of a task, counts as another thing even if only leaves are in it.
+        // A set of futures, or the handle of a task, counts as another thing even if only leaves
+        // are in it.
         let is_certain = self
             .leaves
             .all()
@@ -169,7 +175,8 @@ impl State {
         let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
         let may_stay = !is_scarce && Shared::of(cx).is_some_and(|worker| !worker.is_draining());
 
-        // An error is only stored once the handler has got it. Until then, the next run would repeat its step.
+        // An error is only stored once the handler has got it. Until then, the next run would
+        // repeat its step.
         let has_failed = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Err(_), Rank::Step(_)));
         let has_unpolled = !stalled.is_empty() || (may_stay && self.leaves.all().any(has_failed));
 
@@ -212,10 +219,11 @@ impl State {
         Idle::Yes(losses)
     }
 
-    /// Decides about the errors that the handler holds beside its waits. Returns the time until their steps are tried again, and
-    /// the error if that time is new.
+    /// Decides about the errors that the handler holds beside its waits. Returns the time until
+    /// their steps are tried again, and the error if that time is new.
     ///
-    /// The handler may yet ignore these errors. So they spend none of the job's attempts, but their number has the same limit.
+    /// The handler may yet ignore these errors. So they spend none of the job's attempts, but their
+    /// number has the same limit.
     fn hold_failures(&mut self, cx: &JobContext) -> Option<(Duration, Option<JobError>)> {
         let held = self.log.held_failures();
         let tries = cx.running().run_number().saturating_add(self.log.retries());
@@ -249,7 +257,8 @@ impl State {
         Some((delay, is_new.then(|| error.clone())))
     }
 
-    /// Makes the job show an error that its handler keeps while it waits. Logs and returns the error if it is new in this run.
+    /// Makes the job show an error that its handler keeps while it waits. Logs and returns the
+    /// error if it is new in this run.
     fn show_kept_error(&mut self, cx: &JobContext) -> Option<JobError> {
         let (step, error, kept) = self.log.show_kept_error()?;
         let text = match kept {
@@ -321,12 +330,15 @@ impl State {
         JobError::snooze(time)
     }
 
-    /// Schedules the cancellation of the children of dropped calls (*losers*). `is_meant` selects calls by the cause and the time of their drop.
+    /// Schedules the cancellation of the children of dropped calls (*losers*). `is_meant` selects
+    /// calls by the cause and the time of their drop.
     fn cancel_losers(&mut self, is_meant: impl Fn(Cause, Instant) -> bool) {
         self.to_cancel.extend(self.leaves.take_losers(is_meant));
     }
 
-    /// Cancels the losers of a run that goes on, and returns when to do so again. A child is not cancelled at once, since a loop around a `select!` drops its call in each round. It is not cancelled after an error either, since the job may be retried.
+    /// Cancels the losers of a run that goes on, and returns when to do so again. A child is not
+    /// cancelled at once, since a loop around a `select!` drops its call in each round. It is not
+    /// cancelled after an error either, since the job may be retried.
     pub(super) fn cancel_old_losers(&mut self) -> Option<Instant> {
         if self.log.next().is_some() || self.halt.is_some() {
             return None;
@@ -378,7 +390,8 @@ impl State {
         Err(error)
     }
 
-    /// Returns the stored steps that this run has not asked for, although it has come to its end or only waits.
+    /// Returns the stored steps that this run has not asked for, although it has come to its end or
+    /// only waits.
     pub(super) fn unused(&self) -> Vec<&str> {
         let is_unused = |name: &str| {
             let known = self.known.get(name)?;

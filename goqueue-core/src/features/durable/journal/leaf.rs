@@ -44,7 +44,8 @@ pub(super) enum Turn {
     Ended(Box<Ending>),
 }
 
-/// A leaf that has begun. If it fails or is dropped, its name is free, so that the handler can try it again.
+/// A leaf that has begun. If it fails or is dropped, its name is free, so that the handler can try
+/// it again.
 pub(super) struct Open<'a> {
     cx: &'a JobContext,
     journal: &'a Journal,
@@ -103,7 +104,8 @@ impl<'a> Open<'a> {
         Self::begin(cx, name, goal, None)
     }
 
-    /// Begins the next wait for a key. Waits inside a step are numbered separately, since a later run skips them.
+    /// Begins the next wait for a key. Waits inside a step are numbered separately, since a later
+    /// run skips them.
     pub(super) fn numbered(
         cx: &'a JobContext,
         kind: &str,
@@ -277,7 +279,9 @@ impl<'a> Open<'a> {
     }
 }
 
-/// Lets the leaves of a handler that calls `block_on` go on without turns. Such leaves look as if they were in a set like `FuturesUnordered`. Leaves in a real set are not affected, since they are not polled again before the conductor has regained control.
+/// Lets the leaves of a handler that calls `block_on` go on without turns. Such leaves look as if
+/// they were in a set like `FuturesUnordered`. Leaves in a real set are not affected, since they
+/// are not polled again before the conductor has regained control.
 async fn watch(cx: JobContext) {
     sleep(BLOCKED_AFTER).await;
 

@@ -1,4 +1,5 @@
-//! Tracks the steps and waits (*leaves*) of a run: which are open, which have ended, and which the handler has dropped. `mod.rs` defines the terms.
+//! Tracks the steps and waits (*leaves*) of a run: which are open, which have ended, and which the
+//! handler has dropped. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +19,8 @@ use crate::{
 
 /// By how much the time of a wait has to change after a result, for the wait to get a new deadline.
 const MOVED_BY: Duration = Duration::from_millis(100);
-/// Replaces `MOVED_BY` if the handler has got no result in between, and is added to the elapsed time. A handler may compute the time from a coarse clock.
+/// Replaces `MOVED_BY` if the handler has got no result in between, and is added to the elapsed
+/// time. A handler may compute the time from a coarse clock.
 const MOVED_FAR: Duration = Duration::from_secs(1);
 
 /// Why the handler has dropped a leaf.
@@ -146,13 +148,15 @@ impl Leaves {
         self.dropped.get(name).map(|one| &*one.leaf)
     }
 
-    /// Returns the waits for signals and messages that the handler has dropped, and has not begun again.
+    /// Returns the waits for signals and messages that the handler has dropped, and has not begun
+    /// again.
     pub(super) fn dropped_waits(&self) -> impl Iterator<Item = &String> {
         let waits = self.dropped.iter();
         waits.filter_map(|(name, one)| one.leaf.origin.as_ref().and(Some(name)))
     }
 
-    /// Skips the names of the first waits for a key that have ended, so that [`free_names`](Self::free_names) need not.
+    /// Skips the names of the first waits for a key that have ended, so that
+    /// [`free_names`](Self::free_names) need not.
     pub(super) fn skip_ended_waits(&mut self, base: &str) {
         let is_done = |name: String| self.used.contains(&name) && !self.open.contains_key(&name);
         let ended = self.ended_waits.entry(base.into()).or_default();
@@ -168,7 +172,8 @@ impl Leaves {
         names.filter(|name| !self.used.contains(name))
     }
 
-    /// Takes out some of the open waits for keys, the oldest first, so that they can get other names.
+    /// Takes out some of the open waits for keys, the oldest first, so that they can get other
+    /// names.
     pub(super) fn take_waits(&mut self, is_meant: impl Fn(&str, &Leaf) -> bool) -> Vec<Leaf> {
         let mut waits = Vec::new();
         for (name, leaf) in self.open.extract_if(.., |name, leaf| {
@@ -207,8 +212,8 @@ impl Leaves {
 
     /// Returns whether a wait that begins again needs a new deadline.
     ///
-    /// In a loop around a `select!`, a sleep or a wait for a signal keeps its deadline unless the handler gives another time. A
-    /// wait for a message gets a new deadline in each round.
+    /// In a loop around a `select!`, a sleep or a wait for a signal keeps its deadline unless the
+    /// handler gives another time. A wait for a message gets a new deadline in each round.
     fn is_renewed(&self, before: &Dropped, goal: &Goal) -> bool {
         let has_result = self.has_result_since(&before.leaf);
         let change = goal.time().zip(before.leaf.goal.time());
@@ -228,7 +233,8 @@ impl Leaves {
             }
     }
 
-    /// Opens a leaf, and returns its number. Its effect has to wait until the log is stored with this `revision`.
+    /// Opens a leaf, and returns its number. Its effect has to wait until the log is stored with
+    /// this `revision`.
     pub(super) fn begin(
         &mut self,
         name: &str,
@@ -300,7 +306,8 @@ impl Leaves {
         let mut leaf = self.open.remove(name)?;
         self.used.remove(name);
 
-        // The leaf is only kept for comparison with a later leaf of the same name, so free its large fields.
+        // The leaf is only kept for comparison with a later leaf of the same name, so free its
+        // large fields.
         leaf.waker = None;
         leaf.child = None;
         if !matches!(leaf.phase, Phase::Unread | Phase::Running | Phase::Storing) {
@@ -342,8 +349,8 @@ impl Leaves {
         self.cause = cause;
     }
 
-    /// Ends the turns that were given before the last poll of the handler. A leaf that has not taken its turn is in a future that
-    /// the handler does not poll at the moment.
+    /// Ends the turns that were given before the last poll of the handler. A leaf that has not
+    /// taken its turn is in a future that the handler does not poll at the moment.
     pub(super) fn end_turns(&mut self) {
         for leaf in self.open.values_mut() {
             if mem::take(&mut leaf.has_turn) {
@@ -392,7 +399,8 @@ impl Leaves {
         leaf.polled_in == self.epoch
     }
 
-    /// Wakes these leaves, so that the next poll of the handler shows whether it polls them. Returns false if that is known already.
+    /// Wakes these leaves, so that the next poll of the handler shows whether it polls them.
+    /// Returns false if that is known already.
     pub(super) fn probe(&mut self, names: &[String]) -> bool {
         if names.is_empty() || mem::replace(&mut self.probed_in, self.epoch) == self.epoch {
             return false;
@@ -408,13 +416,15 @@ impl Leaves {
         outside.filter_map(|leaf| leaf.waker.clone()).collect()
     }
 
-    /// Returns the dropped calls whose children are still to be cancelled, with the cause and the time of each drop.
+    /// Returns the dropped calls whose children are still to be cancelled, with the cause and the
+    /// time of each drop.
     pub(super) fn losers(&self) -> impl Iterator<Item = (&String, Cause, Instant)> {
         let losers = self.dropped.iter().filter(|(_, one)| one.is_loser);
         losers.map(|(name, one)| (name, one.cause, one.at))
     }
 
-    /// Returns the names of some of the [losers](Self::losers), and leaves their children to the caller.
+    /// Returns the names of some of the [losers](Self::losers), and leaves their children to the
+    /// caller.
     pub(super) fn take_losers(&mut self, is_meant: impl Fn(Cause, Instant) -> bool) -> Vec<String> {
         let mut names = Vec::new();
         for (name, dropped) in &mut self.dropped {
@@ -435,7 +445,8 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
 
-    /// Lets a sleep lose after a minute, and returns whether it gets a new deadline when it begins again with this time.
+    /// Lets a sleep lose after a minute, and returns whether it gets a new deadline when it begins
+    /// again with this time.
     async fn is_renewed(time: Duration, loses_to_leaf: bool) -> bool {
         let mut leaves = Leaves::default();
         let begin = |leaves: &mut Leaves, name, goal| {
@@ -463,7 +474,8 @@ mod tests {
             assert!(is_renewed(HOUR * 2, loses_to_leaf).await);
         }
 
-        // A loop around a timer that passes the time that is left would otherwise write in each round.
+        // A loop around a timer that passes the time that is left would otherwise write in each
+        // round.
         assert!(!is_renewed(HOUR - HOUR / 60, false).await);
     }
 }

@@ -1,7 +1,8 @@
-//! Reads the records of a job's steps and waits (*leaves*), and writes their index and their history. `mod.rs` defines the terms.
+//! Reads the records of a job's steps and waits (*leaves*), and writes their index and their
+//! history. `mod.rs` defines the terms.
 //!
-//! The index names the records of the runs that have ended normally. A name that it lacks may still have a record, from a run whose
-//! worker was lost. So each new leaf is read as well.
+//! The index names the records of the runs that have ended normally. A name that it lacks may still
+//! have a record, from a run whose worker was lost. So each new leaf is read as well.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,11 +41,14 @@ use crate::{
 pub(super) struct Records {
     pub(super) is_loaded: bool,
     pub(super) index: Option<Versioned<Index>>,
-    /// Whether the stored index may differ from this one, since another process has changed it or it was never read.
+    /// Whether the stored index may differ from this one, since another process has changed it or
+    /// it was never read.
     pub(super) is_outdated: bool,
-    /// The names of the records that this run has written, or that other processes may write for it.
+    /// The names of the records that this run has written, or that other processes may write for
+    /// it.
     pub(super) may_exist: BTreeSet<String>,
-    /// The names of the records that this run has found although the index lacks them. They may expire early, and are renewed after the run.
+    /// The names of the records that this run has found although the index lacks them. They may
+    /// expire early, and are renewed after the run.
     pub(super) strays: BTreeSet<String>,
     /// How many names `may_exist` had when the index was last written or found complete.
     indexed: usize,
@@ -76,7 +80,8 @@ impl State {
             && may_exist.len() > *indexed
     }
 
-    /// Returns whether a wait needs to know if its waiter record exists, and that record has not been read.
+    /// Returns whether a wait needs to know if its waiter record exists, and that record has not
+    /// been read.
     pub(super) fn needs_waiters(&self) -> bool {
         let unchecked = self
             .leaves
@@ -111,7 +116,9 @@ impl State {
             match &leaf.goal {
                 _ if self.known.contains_key(name) => {}
                 Goal::Step => drop(names.insert(name.clone())),
-                // No read is needed, since writing the start reveals an earlier record. Rivals (waits for one key that are open together) must be read, since their names depend on their records.
+                // No read is needed, since writing the start reveals an earlier record. Rivals
+                // (waits for one key that are open together) must be read, since their names depend
+                // on their records.
                 Goal::Sleep(_) | Goal::SleepUntil(_) | Goal::Signal(..)
                     if is_new && failure.is_none() && !leaf.has_rival =>
                 {
@@ -151,7 +158,8 @@ impl Work<'_> {
         }
     }
 
-    /// Reads these records, which replace what was known under their names. Rival waits among them may get other names.
+    /// Reads these records, which replace what was known under their names. Rival waits among them
+    /// may get other names.
     pub(super) async fn read(&self, names: BTreeSet<String>) -> Result<()> {
         let keys = Vec::from_iter(names.iter().map(|name| self.key(name)));
         let records = self.store.read_all_shared(keys).await?;
@@ -171,7 +179,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Reads the index and the history together with the first leaves, and then all that the index names.
+    /// Reads the index and the history together with the first leaves, and then all that the index
+    /// names.
     async fn read_all(&self, mut names: BTreeSet<String>) -> Result<()> {
         let job = self.cx.id();
         let store = self.store;
@@ -203,7 +212,8 @@ impl Work<'_> {
             Box::pin(self.delete_former_steps(index, is_former)).await?;
         }
 
-        // Where a release makes a copy, the original may be delivered again after the job has started afresh.
+        // Where a release makes a copy, the original may be delivered again after the job has
+        // started afresh.
         let names = index.iter().flat_map(|index| &index.value.names);
         if !self.cx.queue_handle().can_look_up()
             && names.map(|name| restarts_in(name)).max() > Some(restarts)
@@ -251,7 +261,8 @@ impl Work<'_> {
             .take_if(|stored| !may_continue(self.cx, stored));
         state.log.load(history, retry_at);
 
-        // The histories of earlier releases do not name the step around a leaf, but the leaf's record does.
+        // The histories of earlier releases do not name the step around a leaf, but the leaf's
+        // record does.
         let outer = Vec::from_iter(state.known.iter().filter_map(|(name, known)| {
             Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))
         }));
@@ -360,8 +371,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Writes records together with the changes of the history, and returns for each whether its condition was met. If the time
-    /// is given, the index is written as well.
+    /// Writes records together with the changes of the history, and returns for each whether its
+    /// condition was met. If the time is given, the index is written as well.
     pub(super) async fn save(&self, mut writes: Vec<Write>, now: Option<u64>) -> Result<Vec<bool>> {
         let job = self.cx.id();
         let count = writes.len();
@@ -382,7 +393,8 @@ impl Work<'_> {
                 state.log.note_rivals();
             }
 
-            // The application may have dropped a step because it shuts down together with its worker.
+            // The application may have dropped a step because it shuts down together with its
+            // worker.
             if Shared::of(self.cx).is_none_or(|worker| worker.stop.is_cancelled()) {
                 let saved = state.log.saved_recent_drops();
                 state.log.forget_recent_drops(|id| !saved.contains(&id));

@@ -1,47 +1,63 @@
-//! The steps and waits of one run of a job. Together they are its *leaves*. A *call* is a wait for a child job. The *history* is the stored list of the events of earlier runs, which a later run repeats. A leaf has its *turn* when it may run its code or return its result.
+//! The steps and waits of one run of a job. Together they are its *leaves*. A *call* is a wait for
+//! a child job. The *history* is the stored list of the events of earlier runs, which a later run
+//! repeats. A leaf has its *turn* when it may run its code or return its result.
 //!
 //! # The rule
 //!
-//! - A handler does what it would do if it had never been stopped, if every effect is a step, and so is every await whose result or
-//!   timing decides what the handler does next. Waits count as steps.
-//! - Before each step, the journal stores what the handler has seen so far: results, their order, caught errors, and the steps that
-//!   it has given up. A step may run again if its worker is lost before its result is stored.
-//! - Any other await is allowed. It starts again in each run, and may then win or lose a race differently.
-//! - Once its failure is stored, a step or a child runs again only through a retry, never through a crash (`death.rs`). A retry does
-//!   not reverse the steps that followed the failure.
+//! - A handler does what it would do if it had never been stopped, if every effect is a step, and
+//!   so is every await whose result or timing decides what the handler does next. Waits count as
+//!   steps.
+//! - Before each step, the journal stores what the handler has seen so far: results, their order,
+//!   caught errors, and the steps that it has given up. A step may run again if its worker is lost
+//!   before its result is stored.
+//! - Any other await is allowed. It starts again in each run, and may then win or lose a race
+//!   differently.
+//! - Once its failure is stored, a step or a child runs again only through a retry, never through a
+//!   crash (`death.rs`). A retry does not reverse the steps that followed the failure.
 //!
-//! So these are limits, and the journal infers nothing further to lift them: an await outside of steps that decides an order; a plain
-//! step whose caught error is followed by a kill and by no other step; a step that the application's own shutdown drops.
+//! So these are limits, and the journal infers nothing further to lift them: an await outside of
+//! steps that decides an order; a plain step whose caught error is followed by a kill and by no
+//! other step; a step that the application's own shutdown drops.
 //!
 //! # Invariants
 //!
-//! These keep the rule. Debug builds assert all but the sixth where a leaf gets or takes its turn (`rules.rs`).
+//! These keep the rule. Debug builds assert all but the sixth where a leaf gets or takes its turn
+//! (`rules.rs`).
 //!
-//! 1. A leaf has one result. The result is written only if none is stored, and the handler gets it only after that write.
-//! 2. The handler gets one result at a time. It gets them in the order of the history, and after that in the order of their times.
-//! 3. Before a step or a call begins, the history is stored with all that the handler has seen so far: the order of results, the
-//!    errors that it has caught, the leaves that it has dropped, and the answers of `has_step`. A handler that awaits one leaf at a
-//!    time and does none of that has no history. A history also has pauses for other awaits (`log/pauses.rs`). The drop of a running
-//!    step is stored at once (`log/recent.rs`).
-//! 4. While a run repeats the history, no step or call begins and no wait is stored. The exception is a step with leaves inside.
-//! 5. A run may leave the order of the history, since a deploy may have added or removed steps. But a leaf that the history shows as
-//!    given up gets no turn. If the handler needs that leaf, drops one whose result it had got, or drops a step that had to wait
-//!    for the history for most of its time, the job fails (`stop.rs`).
-//! 6. A wait has one deadline, unless the handler drops it and begins it again with another time. Its name does not depend on the
-//!    order in which a `select!` polls its branches (`naming.rs`). Where it would, the job fails (`twins.rs`).
-//! 7. A run that has to end while its job goes on begins no step. What its handler drops because of that is not recorded.
+//! 1. A leaf has one result. The result is written only if none is stored, and the handler gets it
+//!    only after that write.
+//! 2. The handler gets one result at a time. It gets them in the order of the history, and after
+//!    that in the order of their times.
+//! 3. Before a step or a call begins, the history is stored with all that the handler has seen so
+//!    far: the order of results, the errors that it has caught, the leaves that it has dropped, and
+//!    the answers of `has_step`. A handler that awaits one leaf at a time and does none of that has
+//!    no history. A history also has pauses for other awaits (`log/pauses.rs`). The drop of a
+//!    running step is stored at once (`log/recent.rs`).
+//! 4. While a run repeats the history, no step or call begins and no wait is stored. The exception
+//!    is a step with leaves inside.
+//! 5. A run may leave the order of the history, since a deploy may have added or removed steps. But
+//!    a leaf that the history shows as given up gets no turn. If the handler needs that leaf, drops
+//!    one whose result it had got, or drops a step that had to wait for the history for most of its
+//!    time, the job fails (`stop.rs`).
+//! 6. A wait has one deadline, unless the handler drops it and begins it again with another time.
+//!    Its name does not depend on the order in which a `select!` polls its branches (`naming.rs`).
+//!    Where it would, the job fails (`twins.rs`).
+//! 7. A run that has to end while its job goes on begins no step. What its handler drops because of
+//!    that is not recorded.
 //!
-//! The [`State`] of a run has three main parts: the open leaves (`leaves.rs`), what the history says (`log/`), and when the run was
-//! last active (`activity.rs`). Three actors share it:
+//! The [`State`] of a run has three main parts: the open leaves (`leaves.rs`), what the history
+//! says (`log/`), and when the run was last active (`activity.rs`). Three actors share it:
 //!
-//! - The future of a leaf (`leaf.rs`) never calls the backend. It waits for its turn, to run the code of a step or to return a result.
-//! - The *conductor* (`conduct.rs`) polls the handler. Whenever the handler is pending, the conductor gives the turn to one leaf (`turns.rs`). If no
-//!   leaf can have a turn and the handler only waits, the conductor ends the run (`idle.rs`).
-//! - A task calls the backend (`work.rs`), together with the tasks of other jobs. So a future that is not polled holds no
-//!   connection, and a value is stored even if its future is dropped.
+//! - The future of a leaf (`leaf.rs`) never calls the backend. It waits for its turn, to run the
+//!   code of a step or to return a result.
+//! - The *conductor* (`conduct.rs`) polls the handler. Whenever the handler is pending, the
+//!   conductor gives the turn to one leaf (`turns.rs`). If no leaf can have a turn and the handler
+//!   only waits, the conductor ends the run (`idle.rs`).
+//! - A task calls the backend (`work.rs`), together with the tasks of other jobs. So a future that
+//!   is not polled holds no connection, and a value is stored even if its future is dropped.
 //!
-//! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach. It needs no turn, and invariants 2 to 5 do
-//! not apply to it.
+//! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach. It needs no
+//! turn, and invariants 2 to 5 do not apply to it.
 
 mod activity;
 mod api;

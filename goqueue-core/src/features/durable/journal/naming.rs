@@ -1,8 +1,9 @@
 //! Finds the name of a wait for a signal or a message.
 //!
-//! The waits for one key are numbered. But `select!` polls its branches in a random order, so the order in which two waits begin
-//! may differ between runs. Among waits that were open together, each therefore takes the name whose record has its timeout, or
-//! else its position in the source code. If a deploy has changed both, the order decides. No name depends on a clock, since a later
+//! The waits for one key are numbered. But `select!` polls its branches in a random order, so the
+//! order in which two waits begin may differ between runs. Among waits that were open together,
+//! each therefore takes the name whose record has its timeout, or else its position in the source
+//! code. If a deploy has changed both, the order decides. No name depends on a clock, since a later
 //! run is much faster than the first. `twins.rs` stops a job for which that is not enough.
 
 use super::{
@@ -29,7 +30,8 @@ impl State {
     pub(super) fn name_wait(&mut self, origin: &Origin, goal: &Goal) -> String {
         self.leaves.skip_ended_waits(&origin.base);
 
-        // Releases before 0.1.5 let any wait continue a dropped one, and their records have no site.
+        // Releases before 0.1.5 let any wait continue a dropped one, and their records have no
+        // site.
         let is_of_other_call = |name: &String| {
             let dropped = self.leaves.dropped(name);
             dropped.is_some_and(|leaf| leaf.has_rival && !continues(leaf, origin, goal))
@@ -64,12 +66,14 @@ impl State {
         best.1
     }
 
-    /// Returns whether the record with this name has the timeout of a wait, and whether it has its position in the source.
+    /// Returns whether the record with this name has the timeout of a wait, and whether it has its
+    /// position in the source.
     fn likeness(&self, name: &str, origin: &Origin, goal: &Goal) -> (bool, bool) {
         self.records_of(name).map_or((false, false), |(start, _)| {
             let until = goal.time().map(|time| later(start.since, time));
             let has_timeout = start.until() == until;
-            // A deploy can move one call to the former line of another, which must not swap their messages.
+            // A deploy can move one call to the former line of another, which must not swap their
+            // messages.
             let has_site = start.site == Some(origin.site) || (has_timeout && goal.is_message());
             (has_timeout, has_site)
         })
@@ -83,7 +87,8 @@ impl State {
         let is_partial = self.leaves.named().any(lacks_record);
         let mut waits = self.leaves.take_waits(is_meant);
 
-        // A lost worker may have stored only some of the waits for a key. The waits that match a record then choose first.
+        // A lost worker may have stored only some of the waits for a key. The waits that match a
+        // record then choose first.
         waits.order_by_key(|leaf| {
             is_partial
                 && !leaf.origin.as_ref().is_some_and(|origin| {
@@ -102,8 +107,8 @@ impl State {
     }
 }
 
-/// Returns whether a wait is the next round of the `dropped` wait, and not of another wait that was open at the same time. The timeout of a loop
-/// may shrink or grow a little in each round.
+/// Returns whether a wait is the next round of the `dropped` wait, and not of another wait that was
+/// open at the same time. The timeout of a loop may shrink or grow a little in each round.
 fn continues(dropped: &Leaf, origin: &Origin, goal: &Goal) -> bool {
     let times = dropped.goal.time().zip(goal.time());
     dropped.origin.as_ref() == Some(origin)

@@ -1,6 +1,7 @@
 //! Keeps results from overtaking the other things that a handler awaits, such as timers of tokio.
 //!
-//! `others` is the number of those awaits. A *set* is a combinator with its own wakers, such as `FuturesUnordered`. `mod.rs` defines the other terms.
+//! `others` is the number of those awaits. A *set* is a combinator with its own wakers, such as
+//! `FuturesUnordered`. `mod.rs` defines the other terms.
 
 use std::time::Duration;
 
@@ -35,14 +36,17 @@ impl State {
         }
     }
 
-    /// A set such as `FuturesUnordered` hides what its futures await, and counts as one of the `others` while the handler polls it.
+    /// A set such as `FuturesUnordered` hides what its futures await, and counts as one of the
+    /// `others` while the handler polls it.
     fn has_set(&self) -> bool {
         self.leaves.all().any(|leaf| leaf.polled == Polled::InSet)
     }
 
-    /// Returns whether the handler has begun to await something since its last result, which the result of this leaf could overtake.
+    /// Returns whether the handler has begun to await something since its last result, which the
+    /// result of this leaf could overtake.
     pub(super) fn has_new_await(&self, name: &str, others: usize) -> bool {
-        // A new set of leaves does not count as a new await. A leaf in a stream that the handler no longer polls cannot overtake a new await.
+        // A new set of leaves does not count as a new await. A leaf in a stream that the handler no
+        // longer polls cannot overtake a new await.
         let is_in_new_set =
             |leaf: &Leaf| leaf.polled == Polled::InSet && !self.leaves.has_result_since(leaf);
         let is_polled = |leaf| self.leaves.is_polled(leaf);
@@ -53,8 +57,9 @@ impl State {
                 && !self.leaves.all().any(is_in_new_set))
     }
 
-    /// Called when the job is about to be suspended. A pause is only safe if the handler awaits nothing but waits. A set may hide a
-    /// timer, so it must have kept its waits for longer than any pause.
+    /// Called when the job is about to be suspended. A pause is only safe if the handler awaits
+    /// nothing but waits. A set may hide a timer, so it must have kept its waits for longer than
+    /// any pause.
     pub(super) fn add_pause(&mut self, others: usize) {
         let has_set = self.has_set();
         let has_lingered = self
@@ -70,14 +75,17 @@ impl State {
         }
     }
 
-    /// Returns until when the run waits at a pause of its history. The timeout of the job starts again afterwards.
+    /// Returns until when the run waits at a pause of its history. The timeout of the job starts
+    /// again afterwards.
     pub(super) fn pause(&mut self, id: Id, others: usize) -> Option<Instant> {
         let until = self.log.repeat_pause(id, others > 0 || self.has_set())?;
         self.activity.linger();
         Some(until)
     }
 
-    /// Returns until when results that came in the job's absence wait for the other things that the handler awaits again. Those awaits had ended in the last run, and would now let a later result overtake an earlier one.
+    /// Returns until when results that came in the job's absence wait for the other things that the
+    /// handler awaits again. Those awaits had ended in the last run, and would now let a later
+    /// result overtake an earlier one.
     pub(super) fn still_busy(&mut self, others: usize) -> Option<Instant> {
         if self.log.busy_before().is_zero() || (others == 0 && !self.has_set()) {
             return None;
@@ -89,7 +97,8 @@ impl State {
             .filter(|leaf| matches!(leaf.rank(), Some(Rank::Event(_, true))));
         let missed = Vec::from_iter(missed);
 
-        // An overdue result was there before the handler began to await those things, so it goes first.
+        // An overdue result was there before the handler began to await those things, so it goes
+        // first.
         if missed.len() < 2 || missed.iter().any(|leaf| leaf.is_overdue) {
             return None;
         }

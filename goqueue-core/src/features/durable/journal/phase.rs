@@ -38,7 +38,8 @@ impl Goal {
         matches!(self, Self::Step | Self::Child)
     }
 
-    /// Returns whether a sender or a child ends the wait, and needs a waiter record to find the job.
+    /// Returns whether a sender or a child ends the wait, and needs a waiter record to find the
+    /// job.
     pub(super) fn has_waiter(&self) -> bool {
         matches!(self, Self::Signal(..) | Self::Child)
     }
@@ -79,7 +80,8 @@ pub(super) struct Origin {
 pub(super) enum Rank {
     /// An earlier run has got the result, at this position of its history.
     Listed(usize),
-    /// An earlier run has stored the value of a step that has ended at this time, but has not listed it.
+    /// An earlier run has stored the value of a step that has ended at this time, but has not
+    /// listed it.
     Stored(Stamp),
     /// The result of a wait, and whether that came while no run was there to take it.
     Event(Stamp, bool),
@@ -107,8 +109,8 @@ pub(super) enum Phase {
     Unread,
     /// The call has a child that is to be [taken up](crate::wait::call::take_up).
     Repair,
-    /// An earlier run has dropped it, so it stays pending until the handler drops it again. After a recent drop, it only does so
-    /// for a while.
+    /// An earlier run has dropped it, so it stays pending until the handler drops it again. After a
+    /// recent drop, it only does so for a while.
     GivenUp,
     /// The step is to be run, the child to be pushed, or the wait to be stored.
     New,
@@ -122,7 +124,8 @@ pub(super) enum Phase {
         /// The longest time for which its job may be snoozed.
         snooze: Duration,
     },
-    /// The result is this message, or else the timeout. It is only stored on the leaf's turn, so that a wait that loses a `select!` uses up no message.
+    /// The result is this message, or else the timeout. It is only stored on the leaf's turn, so
+    /// that a wait that loses a `select!` uses up no message.
     Found(Option<Box<Unread>>, Rank),
     Claiming(Option<Box<Unread>>, Rank),
     Ready(Result<Box<Ending>, JobError>, Rank),
@@ -145,22 +148,27 @@ pub(super) struct Leaf {
     pub(super) origin: Option<Origin>,
     /// Whether another wait for its key has been open beside it.
     pub(super) has_rival: bool,
-    /// Set if this wait and its twins (`twins.rs`) are polled in a random order. Twins in the same branch of the `select!` have the same number.
+    /// Set if this wait and its twins (`twins.rs`) are polled in a random order. Twins in the same
+    /// branch of the `select!` have the same number.
     pub(super) branch: Option<u32>,
     pub(super) child: Option<Box<NewChild>>,
     pub(super) polled: Polled,
-    /// `None` if the handler polls it directly, so that the conductor can count the other users of that waker.
+    /// `None` if the handler polls it directly, so that the conductor can count the other users of
+    /// that waker.
     pub(super) waker: Option<Waker>,
     /// The epoch of its last poll.
     pub(super) polled_in: u64,
     /// False if it has let its turn pass or was woken by a probe, and was not polled since.
     pub(super) is_listening: bool,
-    /// Whether the conductor has woken this step without giving it a turn, to see if the handler polls it.
+    /// Whether the conductor has woken this step without giving it a turn, to see if the handler
+    /// polls it.
     pub(super) is_probed: bool,
     pub(super) has_turn: bool,
-    /// Whether the run has held this step back after a recent drop, and the handler has not repeated that drop in time.
+    /// Whether the run has held this step back after a recent drop, and the handler has not
+    /// repeated that drop in time.
     pub(super) was_held: bool,
-    /// Whether it has let the turn for its result pass. That result came before all that the handler has begun since.
+    /// Whether it has let the turn for its result pass. That result came before all that the
+    /// handler has begun since.
     pub(super) is_overdue: bool,
     /// The number of results before it began.
     pub(super) results: u32,
@@ -187,8 +195,9 @@ impl Leaf {
         matches!(self.phase, Phase::GivenUp)
     }
 
-    /// If the leaf is a wait that has its result, marks the result as having arrived in the job's absence. Called when the handler gets
-    /// an earlier result from that absence, so that the steps which follow from the earlier result go first.
+    /// If the leaf is a wait that has its result, marks the result as having arrived in the job's
+    /// absence. Called when the handler gets an earlier result from that absence, so that the steps
+    /// which follow from the earlier result go first.
     pub(super) fn count_as_missed(&mut self) {
         if let Phase::Ready(_, rank) | Phase::Found(_, rank) = &mut self.phase
             && let Rank::Event(_, was_missed) = rank

@@ -1,7 +1,8 @@
 //! Lets a job start afresh, with another payload and no steps.
 //!
-//! The driver replaces the stored job, and that single call commits the restart. The new envelope counts the restarts, and the count is part of
-//! the names of the job's records. So the former steps are out of use at once, and the next run deletes them.
+//! The driver replaces the stored job, and that single call commits the restart. The new envelope
+//! counts the restarts, and the count is part of the names of the job's records. So the former
+//! steps are out of use at once, and the next run deletes them.
 
 use std::time::Duration;
 
@@ -30,9 +31,10 @@ use crate::{
 impl JobContext {
     /// Lets the job start afresh with this payload. Return the result from the handler.
     ///
-    /// The job keeps its id, queue, keys, tags, options and progress, and its place in a batch or under a parent. It has no steps
-    /// and all its attempts again, so it can live for ever. Messages that it has not received stay for it, and children that it
-    /// has not waited for are cancelled. Hooks of the queue do not see the new payload, and layers see a snooze.
+    /// The job keeps its id, queue, keys, tags, options and progress, and its place in a batch or
+    /// under a parent. It has no steps and all its attempts again, so it can live for ever.
+    /// Messages that it has not received stay for it, and children that it has not waited for are
+    /// cancelled. Hooks of the queue do not see the new payload, and layers see a snooze.
     ///
     /// ```
     /// # use {goqueue_core::{Job, JobContext, JobResult}, std::time::Duration};
@@ -47,8 +49,8 @@ impl JobContext {
     /// ```
     ///
     /// # Errors
-    /// Always an error, which ends the run. It is permanent if the payload cannot be stored, in a bulk handler, and on an SQS FIFO
-    /// queue.
+    /// Always an error, which ends the run. It is permanent if the payload cannot be stored, in a
+    /// bulk handler, and on an SQS FIFO queue.
     pub fn restart_with(&self, job: impl Job) -> JobResult {
         self.restart(job)
     }
@@ -105,7 +107,8 @@ impl JobContext {
     }
 }
 
-/// Returns whether the handler has returned the result of `restart_with`, or the run has turned out to be of an outdated copy.
+/// Returns whether the handler has returned the result of `restart_with`, or the run has turned out
+/// to be of an outdated copy.
 pub(super) fn applies(journal: &Journal, decision: &Decision) -> bool {
     let state = journal.lock();
     let is_returned =
@@ -113,7 +116,8 @@ pub(super) fn applies(journal: &Journal, decision: &Decision) -> bool {
     state.is_outdated_copy || (state.restart.is_some() && is_returned)
 }
 
-/// Replaces the job whose handler has asked for that. After an error, the job runs again as it was, and asks again.
+/// Replaces the job whose handler has asked for that. After an error, the job runs again as it was,
+/// and asks again.
 pub(super) async fn finish(journal: &Journal, cx: &JobContext, decision: &mut Decision) {
     let body = {
         let state = journal.lock();
@@ -141,7 +145,8 @@ pub(super) async fn finish(journal: &Journal, cx: &JobContext, decision: &mut De
     }
 }
 
-/// Gives each job that has started afresh a journal, so that its former steps are deleted even if it ends without using a step.
+/// Gives each job that has started afresh a journal, so that its former steps are deleted even if
+/// it ends without using a step.
 impl BeforeRun for Journals {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         if job.envelope().restarts > 0 && shared.queue.optional_store().is_some() {
@@ -154,8 +159,8 @@ impl BeforeRun for Journals {
 }
 
 impl Work<'_> {
-    /// Deletes the records from before the last restart, and takes them out of the index. That includes the history if it
-    /// `is_former`.
+    /// Deletes the records from before the last restart, and takes them out of the index. That
+    /// includes the history if it `is_former`.
     pub(super) async fn delete_former_steps(
         &self,
         index: &mut Versioned<Index>,
@@ -174,7 +179,8 @@ impl Work<'_> {
             return Ok(());
         }
 
-        // The worker that has restarted the job may have been lost before it cancelled the former children.
+        // The worker that has restarted the job may have been lost before it cancelled the former
+        // children.
         if former.iter().any(|name| name.ends_with(START)) {
             family::cancel_former_children(self.cx.queue_handle(), self.cx.id(), restarts).await?;
         }
@@ -184,7 +190,8 @@ impl Work<'_> {
 
         let write = index.value.write(self.cx.id(), Some(&index.stored));
         let stored = write.record().cloned();
-        // After a conflict, the next write of the index fails too, and the worker stores it after the run.
+        // After a conflict, the next write of the index fails too, and the worker stores it after
+        // the run.
         if let (Some(stored), [true]) = (stored, &*self.store.write_shared(vec![write]).await?) {
             index.stored = stored;
         }

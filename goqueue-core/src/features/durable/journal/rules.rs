@@ -26,7 +26,8 @@ impl State {
         }
     }
 
-    /// Asserts that the code of a step may pass on its value: it has had its turn, and has no result yet.
+    /// Asserts that the code of a step may pass on its value: it has had its turn, and has no
+    /// result yet.
     pub(super) fn assert_first_result(leaf: &Leaf) {
         debug_assert!(matches!(leaf.phase, Phase::Running), "journal invariant 1");
     }

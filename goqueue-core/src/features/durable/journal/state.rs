@@ -1,4 +1,5 @@
-//! The state of a run's steps and waits (*leaves*), which their futures, the conductor and the task share. `mod.rs` defines the terms.
+//! The state of a run's steps and waits (*leaves*), which their futures, the conductor and the task
+//! share. `mod.rs` defines the terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -46,7 +47,8 @@ pub(super) struct Known {
     pub(super) is_resumed: bool,
     /// Whether the child is known to have freed its unique key.
     pub(super) is_key_free: bool,
-    /// Whether this run has found a message for it, and so has looked for a claim of an earlier run.
+    /// Whether this run has found a message for it, and so has looked for a claim of an earlier
+    /// run.
     pub(super) has_found_message: bool,
 }
 
@@ -92,7 +94,8 @@ pub(super) struct State {
 
     /// Exists until the current poll of the handler returns, if leaves in a set have begun in it.
     pub(super) watchdog: Option<AbortHandle>,
-    /// Whether that poll has lasted so long that the set may be an executor, which blocks the conductor.
+    /// Whether that poll has lasted so long that the set may be an executor, which blocks the
+    /// conductor.
     pub(super) is_blocked: bool,
     pub(super) twins: Twins,
     /// The twin that has returned in the current poll of the handler.
@@ -138,12 +141,14 @@ impl State {
         is_in_handler: bool,
     ) -> u32 {
         let is_effect = goal.needs_turn_to_begin();
-        // Only a new effect can cancel the retry of the steps that have failed beside a wait. A repeated effect did not cancel that retry in the earlier run.
+        // Only a new effect can cancel the retry of the steps that have failed beside a wait. A
+        // repeated effect did not cancel that retry in the earlier run.
         let mut ends_holds = is_effect && self.log.next().is_none();
         if let Some(hold) = self.log.current_hold().filter(|_| ends_holds) {
             // The handler is still in its `join!` if a leaf from before the failure is open.
             ends_holds = self.leaves.all().all(|leaf| leaf.revision >= hold.revision);
-            // Otherwise it is unknown whether the handler has left the `join!`. Only a signal, a message or the end of a child is worth giving up the retry for.
+            // Otherwise it is unknown whether the handler has left the `join!`. Only a signal, a
+            // message or the end of a child is worth giving up the retry for.
             if ends_holds && !hold.has_answer {
                 self.halt.get_or_insert(Halt::For(hold.left));
             }
@@ -161,7 +166,8 @@ impl State {
             }
         }
 
-        // A loop that drops a wait at each tick of a timer must not keep its job from being suspended.
+        // A loop that drops a wait at each tick of a timer must not keep its job from being
+        // suspended.
         if self.leaves.dropped(name).is_none() {
             self.activity.note();
         }
@@ -207,8 +213,9 @@ impl State {
         }
 
         let is_repeated = self.log.note_drop(name, leaf, cause, job.started.elapsed());
-        // The handler may have waited long for this drop, and needs time for what follows. A loop that drops a wait at each tick
-        // of a timer must not keep its job from being suspended, though.
+        // The handler may have waited long for this drop, and needs time for what follows. A loop
+        // that drops a wait at each tick of a timer must not keep its job from being suspended,
+        // though.
         if is_repeated || !leaf.goal.is_wait() {
             self.activity.note();
         }
@@ -236,7 +243,8 @@ impl State {
         self.leaves
             .set_phase(name, Phase::Ready(Err(error), Rank::now()));
 
-        // A signal that was sent before the failure must not lose against it. One check covers all waits.
+        // A signal that was sent before the failure must not lose against it. One check covers all
+        // waits.
         let is_pending =
             |leaf: &&mut Leaf| leaf.is_inside() && leaf.is_waiting() && leaf.goal.has_waiter();
         if let Some(wait) = self.leaves.all_mut().find(is_pending) {
@@ -244,8 +252,8 @@ impl State {
         }
     }
 
-    /// Gives the next leaves higher numbers than all stored waits. A run may begin fewer leaves than the earlier ones, for example
-    /// because it skips those inside a step that has ended.
+    /// Gives the next leaves higher numbers than all stored waits. A run may begin fewer leaves
+    /// than the earlier ones, for example because it skips those inside a step that has ended.
     pub(super) fn pass_stored_numbers(&mut self) {
         let starts = self.known.values().filter_map(|known| known.start.as_ref());
         let last = starts.map(|start| start.place.last).max();
@@ -286,7 +294,8 @@ impl State {
             return Phase::Repair;
         }
 
-        // Compare with `place.last` and not with the number of the start, since a `select!` begins its branches in another order in each run.
+        // Compare with `place.last` and not with the number of the start, since a `select!` begins
+        // its branches in another order in each run.
         let needs_deadline = leaf.is_renewed
             && listed.is_none()
             && start.is_some_and(|start| start.may_renew && leaf.number > start.place.last);
@@ -335,7 +344,8 @@ impl State {
     }
 }
 
-/// Returns when a leaf has ended. Earlier releases did not store that, but a deadline is in the start.
+/// Returns when a leaf has ended. Earlier releases did not store that, but a deadline is in the
+/// start.
 fn stamp_of(known: &Known) -> Stamp {
     match (&known.ending, known.start.as_ref().map(|start| &start.on)) {
         (Some(Ending { at: Some(at), .. }), _) => *at,

@@ -1,4 +1,5 @@
-//! Stops a run that cannot follow its history, before it has an effect that the earlier runs have decided against.
+//! Stops a run that cannot follow its history, before it has an effect that the earlier runs have
+//! decided against.
 //!
 //! A *stray* is a step or wait that only this run has dropped. `mod.rs` defines the other terms.
 
@@ -34,7 +35,8 @@ impl State {
         known.unwrap_or(UNKNOWN_DROP).saturating_add(LINGER)
     }
 
-    /// Lets the steps run whose recent drops the handler has not repeated in time. Returns when to do so for the next one.
+    /// Lets the steps run whose recent drops the handler has not repeated in time. Returns when to
+    /// do so for the next one.
     pub(super) fn free_held_steps(&mut self, cx: &JobContext) -> Option<Instant> {
         let held = (self.leaves.named())
             .filter(|(_, leaf)| leaf.is_given_up() && self.log.holds_back(leaf.id))
@@ -90,8 +92,8 @@ impl State {
         Some(has_dropped(name, stray))
     }
 
-    /// Returns the error for a run that has a stray, and whose handler has succeeded. A handler that has not waited for the records
-    /// may simply have had nothing left to do.
+    /// Returns the error for a run that has a stray, and whose handler has succeeded. A handler
+    /// that has not waited for the records may simply have had nothing left to do.
     pub(super) fn stop_if_ended_astray(&self) -> Option<JobError> {
         let (name, stray) = self.stray()?;
         (stray != Stray::Unread).then(|| has_dropped(name, stray))
@@ -126,7 +128,8 @@ pub(super) fn awaits_given_up(name: &str) -> JobError {
     ))
 }
 
-/// Returns the error for a step that was held back, began late, and has then timed out. The next attempt gives it its whole time.
+/// Returns the error for a step that was held back, began late, and has then timed out. The next
+/// attempt gives it its whole time.
 pub(super) fn drops_held(name: &str) -> JobError {
     JobError::from(format!(
         "step `{}` has timed out after a late start, since an earlier run had dropped it",

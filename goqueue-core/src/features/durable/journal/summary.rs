@@ -35,7 +35,8 @@ impl State {
         !self.activity.has_passed_history() && self.known.keys().any(is_ahead)
     }
 
-    /// Notes that the handler gets the error of a step. `first_at` is when an earlier run has got it.
+    /// Notes that the handler gets the error of a step. `first_at` is when an earlier run has got
+    /// it.
     pub(super) fn note_error(
         &mut self,
         name: &str,

@@ -1,6 +1,7 @@
 //! Deletes the records that a job no longer needs, and keeps the others.
 //!
-//! A *waiter* is the record by which a sender or a child finds a waiting job. The job *leaves* a wait by deleting its waiter.
+//! A *waiter* is the record by which a sender or a child finds a waiting job. The job *leaves* a
+//! wait by deleting its waiter.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -30,7 +31,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The waiter of a wait that is over.
 struct Left {
     waiter: RecordKey,
-    /// The message that the wait has claimed. It comes with the message key if the handler has not got it, so that it can be given back.
+    /// The message that the wait has claimed. It comes with the message key if the handler has not
+    /// got it, so that it can be given back.
     message: Option<(inbox::Entry, Option<String>)>,
 }
 
@@ -58,7 +60,8 @@ impl State {
         })
     }
 
-    /// Returns the names of the job's records, unless its index has them all and is good for a wait of this length.
+    /// Returns the names of the job's records, unless its index has them all and is good for a wait
+    /// of this length.
     fn to_keep(&self, delay: Duration, can_look_up: bool) -> Option<BTreeSet<String>> {
         let records = &self.records;
         let now = now_millis();
@@ -79,7 +82,8 @@ impl State {
         (is_needed && records.kept != Some(names().count())).then(|| names().cloned().collect())
     }
 
-    /// Takes the waits from `to_leave`, except those for which it is still unknown whether they have a waiter.
+    /// Takes the waits from `to_leave`, except those for which it is still unknown whether they
+    /// have a waiter.
     fn take_left(&mut self, job: JobId) -> Vec<Left> {
         if self.is_final {
             return Vec::new();
@@ -96,7 +100,8 @@ impl State {
         Vec::from_iter(names.iter().filter_map(|name| self.left(job, name)))
     }
 
-    /// Takes all waits but the calls of children that have not ended, and returns whether there are such calls.
+    /// Takes all waits but the calls of children that have not ended, and returns whether there are
+    /// such calls.
     fn take_waits(&mut self, job: JobId) -> (Vec<Left>, bool) {
         let is_pending = |known: &Known| {
             known.ending.is_none() && known.start.as_ref().and_then(Start::child).is_some()
@@ -146,8 +151,9 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
         .map(drop)
 }
 
-/// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a run, waits for the deletion: the next
-/// run may begin a dropped wait again, and must not lose its new waiter.
+/// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a
+/// run, waits for the deletion: the next run may begin a dropped wait again, and must not lose its
+/// new waiter.
 pub(super) async fn leave(&Work { journal, cx, .. }: &Work<'_>) {
     let (waits, is_closing) = {
         let mut state = journal.lock();
@@ -177,7 +183,8 @@ async fn delete_waiters(queue: Queue, job: JobId, waits: Vec<Left>) {
     }
 }
 
-/// Cancels the children of a job that starts afresh, and deletes its waiters. Its next run deletes the steps.
+/// Cancels the children of a job that starts afresh, and deletes its waiters. Its next run deletes
+/// the steps.
 pub(super) async fn leave_all(journal: &Journal, cx: &JobContext) {
     let (waits, has_children) = journal.lock().take_waits(cx.id());
     if has_children {

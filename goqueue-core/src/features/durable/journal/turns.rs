@@ -1,4 +1,5 @@
-//! Decides which step or wait (*leaf*) has the next *turn*, in which it may run its code or return its result. `mod.rs` and `activity.rs` define the other terms.
+//! Decides which step or wait (*leaf*) has the next *turn*, in which it may run its code or return
+//! its result. `mod.rs` and `activity.rs` define the other terms.
 
 use std::{mem, task::Poll, time::Duration};
 
@@ -86,7 +87,8 @@ impl State {
         self.watchdog.take().inspect(AbortHandle::abort);
     }
 
-    /// Chooses the leaves that have the next turn. `others` is the number of things that the handler may await besides its leaves.
+    /// Chooses the leaves that have the next turn. `others` is the number of things that the
+    /// handler may await besides its leaves.
     pub(super) fn choose(&mut self, cx: &JobContext, others: usize) -> Choice {
         if self.halt.is_none() {
             let astray = self.stop_if_astray().map(Halt::Failed);
@@ -102,7 +104,8 @@ impl State {
 
         let held_until = self.free_held_steps(cx);
         let choice = self.choose_as_before(cx, others).unwrap_or_else(|| {
-            // A starved step only stops the run at the end of the history, which may have come just now.
+            // A starved step only stops the run at the end of the history, which may have come just
+            // now.
             self.halt = self.stop_if_astray().map(Halt::Failed);
             match self.halt {
                 Some(_) => Choice::None,
@@ -138,14 +141,16 @@ impl State {
             }
 
             let Some((name, leaf)) = self.leaves.named().find(|(_, leaf)| leaf.id == id) else {
-                // The handler need not come to a step whose rival had its result at once, or to a leaf in a step that has ended.
+                // The handler need not come to a step whose rival had its result at once, or to a
+                // leaf in a step that has ended.
                 if event == Event::Outrun || self.is_in_ended_step(id) {
                     self.log.skip();
                     continue;
                 }
 
-                // The leaf does not come either if a step around it returns its stored error. The run then leaves the history
-                // instead of skipping the event, since a later try of that step needs to know which leaves were dropped.
+                // The leaf does not come either if a step around it returns its stored error. The
+                // run then leaves the history instead of skipping the event, since a later try of
+                // that step needs to know which leaves were dropped.
                 let has_failed = |leaf: &Leaf| {
                     matches!(leaf.phase, Phase::Ready(Err(_), _))
                         && self.log.outer_steps(id).any(|outer| outer == leaf.id)
@@ -210,7 +215,8 @@ impl State {
     fn choose_new(&mut self, others: usize) -> Choice {
         self.resume_catch_up();
 
-        // If an earlier run has stored a wait that follows from the results so far, that run has not missed them.
+        // If an earlier run has stored a wait that follows from the results so far, that run has
+        // not missed them.
         let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
             self.activity.is_follower(leaf.number)
                 && !leaf.is_continued
@@ -260,14 +266,16 @@ impl State {
             is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
         });
         if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
-            // The waits were checked while the value of a step was stored, so a value may go first. An error has to wait for such a check.
+            // The waits were checked while the value of a step was stored, so a value may go first.
+            // An error has to wait for such a check.
             let is_value = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Ok(_), _));
             return step
                 .filter(|(.., name)| !is_any_due && self.leaves.get(name).is_some_and(is_value))
                 .map_or(Choice::Later(None), turn);
         }
 
-        // A result that is there already overtakes the calls, and the steps that were begun after its own leaf.
+        // A result that is there already overtakes the calls, and the steps that were begun after
+        // its own leaf.
         let before = match first.filter(|_| is_any_due) {
             Some((Rank::Event(..), number, _)) => number,
             Some(stored) => return turn(stored),
@@ -301,7 +309,8 @@ impl State {
         }
     }
 
-    /// Holds a missed result back while the handler is busy with the consequences of an earlier result, but at most for the time that lay between the two results.
+    /// Holds a missed result back while the handler is busy with the consequences of an earlier
+    /// result, but at most for the time that lay between the two results.
     fn catch_up(&mut self, name: String, stamp: Stamp, others: usize) -> Choice {
         self.activity.note_next_missed(stamp);
         let Some((reached, at)) = self.activity.caught_up() else {
@@ -381,7 +390,8 @@ impl State {
         leaf.has_turn = false;
 
         match &mut leaf.phase {
-            // `cancelled` also resolves when the worker stops or loses the job, and only a real cancellation may lead to a step.
+            // `cancelled` also resolves when the worker stops or loses the job, and only a real
+            // cancellation may lead to a step.
             Phase::New if leaf.goal.needs_turn_to_begin() && is_cut_short(cx) => {
                 self.halt.get_or_insert(Halt::For(Duration::ZERO));
                 return if leaf.is_inside() {
@@ -461,7 +471,8 @@ impl State {
             self.log.note_rivals();
         }
 
-        // A step that does not follow from a missed result ends in the present, so all missed results have come before it.
+        // A step that does not follow from a missed result ends in the present, so all missed
+        // results have come before it.
         if matches!(rank, Rank::Step(_)) && !self.activity.is_follower(leaf.number) {
             self.activity.forget_missed();
         }
@@ -515,7 +526,8 @@ impl State {
         };
 
         self.log.note_result(name, leaf, error, place);
-        // A step beside this wait may run for long. If the worker were lost meanwhile, the next run would take this result for a missed one.
+        // A step beside this wait may run for long. If the worker were lost meanwhile, the next run
+        // would take this result for a missed one.
         if is_urgent {
             self.log.store_soon();
         }

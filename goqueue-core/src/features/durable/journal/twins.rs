@@ -1,12 +1,14 @@
 //! Stops a job whose waits could swap their results in a later run.
 //!
-//! *Twins* are waits for one key that begin in one poll of the handler with the same timeout. A `join!` begins them in the same order
-//! in each run, so that order can name them. A `select!` chooses a random order. To find out which of the two it is, the conductor
-//! polls the handler at least [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in those polls, and a
-//! `select!` does not.
+//! *Twins* are waits for one key that begin in one poll of the handler with the same timeout. A
+//! `join!` begins them in the same order in each run, so that order can name them. A `select!`
+//! chooses a random order. To find out which of the two it is, the conductor polls the handler at
+//! least [`POLLS`] times before it gives the next turn. A `join!` repeats a pattern of orders in
+//! those polls, and a `select!` does not.
 //!
-//! A job stops at once if a `select!` has twins that take messages, or drops a twin that could have been the winner. If it keeps
-//! that twin, the job stops in the first run that leaves the history. It also stops if joined twins begin in another order than before.
+//! A job stops at once if a `select!` has twins that take messages, or drops a twin that could have
+//! been the winner. If it keeps that twin, the job stops in the first run that leaves the history.
+//! It also stops if joined twins begin in another order than before.
 
 use std::{collections::BTreeMap, mem};
 
@@ -17,22 +19,27 @@ use super::{
 use crate::{job::JobError, step::shown};
 
 const POLLS: u32 = u128::BITS;
-/// A `select!` with many branches seldom changes the order of two given branches. So an unclear pair is watched for up to this many polls.
+/// A `select!` with many branches seldom changes the order of two given branches. So an unclear
+/// pair is watched for up to this many polls.
 const MOST_POLLS: u32 = 8 * POLLS;
-/// The longest pattern that is looked for. A `join!` with more branches changes its order so seldom that this is tolerated.
+/// The longest pattern that is looked for. A `join!` with more branches changes its order so seldom
+/// that this is tolerated.
 const LONGEST_PATTERN: u32 = 32;
-/// In how many polls a pattern may be broken. A set changes its order if something else wakes one of its futures.
+/// In how many polls a pattern may be broken. A set changes its order if something else wakes one
+/// of its futures.
 const TOLERANCE: u32 = 8;
 
 /// The twins whose order is being watched.
 #[derive(Debug, Default)]
 pub(super) struct Twins {
     pairs: Vec<Pair>,
-    /// The numbers of the twins that the current poll of the handler has polled, each with its position among them.
+    /// The numbers of the twins that the current poll of the handler has polled, each with its
+    /// position among them.
     polled: BTreeMap<u32, usize>,
     /// The highest number of a leaf before that poll.
     last_before: u32,
-    /// A twin that has won a race in this run by chance, so that an earlier run may have had another winner.
+    /// A twin that has won a race in this run by chance, so that an earlier run may have had
+    /// another winner.
     unsure: Option<Origin>,
 }
 
@@ -105,7 +112,8 @@ impl State {
         }
     }
 
-    /// Prepares a poll of the handler. Wakes the watched twins, since a set only polls those of its futures that are woken.
+    /// Prepares a poll of the handler. Wakes the watched twins, since a set only polls those of its
+    /// futures that are woken.
     pub(super) fn wake_twins(&mut self) {
         self.twins.last_before = self.leaves.last();
         self.twins.polled.clear();
@@ -119,8 +127,9 @@ impl State {
         }
     }
 
-    /// Notes the order of the twins in a poll of the handler, and returns whether they need another poll. The poll is not
-    /// complete if it ran out of tokio's budget, since a `select!` then polls none of its branches.
+    /// Notes the order of the twins in a poll of the handler, and returns whether they need another
+    /// poll. The poll is not complete if it ran out of tokio's budget, since a `select!` then polls
+    /// none of its branches.
     pub(super) fn note_twins(&mut self, is_complete: bool) -> bool {
         for mut pair in mem::take(&mut self.twins.pairs) {
             match pair.numbers.map(|number| self.twins.polled.get(&number)) {
@@ -145,13 +154,15 @@ impl State {
         !self.twins.pairs.is_empty()
     }
 
-    /// Notes that the twin with this number is in another branch of a `select!` than the one before it.
+    /// Notes that the twin with this number is in another branch of a `select!` than the one before
+    /// it.
     fn note_shuffled(&mut self, number: u32) {
         let Some(leaf) = self.leaves.all().find(|leaf| leaf.number == number) else {
             return;
         };
 
-        // Each message goes to one wait, so a swap always matters. All waits for a signal get the same value.
+        // Each message goes to one wait, so a swap always matters. All waits for a signal get the
+        // same value.
         if let Some(origin) = leaf.origin.as_ref().filter(|_| leaf.goal.is_message()) {
             self.halt.get_or_insert(ambiguity(origin));
         }
@@ -196,7 +207,8 @@ impl State {
         }
     }
 
-    /// Stops the job if a dropped wait has lost against a twin that could have been the loser just as well.
+    /// Stops the job if a dropped wait has lost against a twin that could have been the loser just
+    /// as well.
     pub(super) fn check_loser(&mut self, name: &str) {
         let loser = self
             .leaves
@@ -210,7 +222,8 @@ impl State {
         }
     }
 
-    /// Returns the halt for a run that leaves the history, if the reason may be that another twin has won.
+    /// Returns the halt for a run that leaves the history, if the reason may be that another twin
+    /// has won.
     pub(super) fn stop_if_other_winner(&self) -> Option<Halt> {
         self.twins.unsure.as_ref().map(ambiguity)
     }
@@ -239,7 +252,8 @@ impl State {
         own.sort_unstable();
         stored.sort_unstable();
 
-        // If the twins have the stored positions among them, no deploy has moved them. So they have begun in another order.
+        // If the twins have the stored positions among them, no deploy has moved them. So they have
+        // begun in another order.
         leaf.origin
             .as_ref()
             .filter(|_| own == stored)

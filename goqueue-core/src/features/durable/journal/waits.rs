@@ -1,6 +1,7 @@
 //! Stores the waits of a run.
 //!
-//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job.
+//! A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which
+//! a sender or a child finds the job.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -37,7 +38,8 @@ impl Work<'_> {
         }
     }
 
-    /// Adds the writes that store the start of a wait. The first write is a conditional insert, unless it replaces an earlier start.
+    /// Adds the writes that store the start of a wait. The first write is a conditional insert,
+    /// unless it replaces an earlier start.
     pub(super) fn add_start(
         &self,
         state: &mut State,
@@ -86,7 +88,8 @@ impl Work<'_> {
         self.read(earlier).await
     }
 
-    /// Stores the new sleeps and the new waits for signals and messages. Returns a reading of the clock if there were any.
+    /// Stores the new sleeps and the new waits for signals and messages. Returns a reading of the
+    /// clock if there were any.
     pub(super) async fn start_waits(&self) -> Result<Option<Reading>> {
         let new = |state: &State| {
             let new = state.leaves.named().filter(|(_, leaf)| {

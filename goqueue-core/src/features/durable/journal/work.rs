@@ -1,4 +1,5 @@
-//! The task that calls the backend for the steps and waits (*leaves*) of a run. `mod.rs` defines the terms.
+//! The task that calls the backend for the steps and waits (*leaves*) of a run. `mod.rs` defines
+//! the terms.
 
 use std::{future::pending, mem, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
@@ -30,7 +31,8 @@ use crate::{
 pub(super) const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How often to try to store a step. Giving up repeats its effect.
 const TRIES: u32 = 10;
-/// The first pause between two polls for the results of waits. Most runs have ended by then, and need no announcements.
+/// The first pause between two polls for the results of waits. Most runs have ended by then, and
+/// need no announcements.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,7 +125,8 @@ pub(super) async fn until(time: Option<Instant>) {
 }
 
 impl State {
-    /// Returns whether waits may be stored and checked. While the run repeats earlier ones, it may be about to drop them.
+    /// Returns whether waits may be stored and checked. While the run repeats earlier ones, it may
+    /// be about to drop them.
     pub(super) fn serves(&self, leaf: &Leaf) -> bool {
         self.goes_on() && (self.is_past_history() || !leaf.is_inside())
     }
@@ -136,7 +139,8 @@ impl State {
         self.log.next().is_none() && self.stray().is_none()
     }
 
-    /// Returns whether the history has to be stored now: it has urgent changes, or an effect or the end of the run waits for it.
+    /// Returns whether the history has to be stored now: it has urgent changes, or an effect or the
+    /// end of the run waits for it.
     pub(super) fn needs_saving(&self) -> bool {
         let waits_for_it = |leaf: &Leaf| {
             matches!(leaf.phase, Phase::Unread | Phase::New)
@@ -159,7 +163,8 @@ impl State {
         self.records.is_loaded && (is_left || is_urgent || self.leaves.all().any(waits_for_it))
     }
 
-    /// Returns whether a step has just been dropped or has failed for good, which is stored although no effect waits for it.
+    /// Returns whether a step has just been dropped or has failed for good, which is stored
+    /// although no effect waits for it.
     fn has_end_to_store(&self) -> bool {
         self.log.has_new_end() && self.goes_on() && self.is_past_history()
     }
@@ -188,12 +193,14 @@ impl State {
             || self.needs_index()
     }
 
-    /// A step outside the handler cannot be held up, and so is tried even after the run was halted or has ended.
+    /// A step outside the handler cannot be held up, and so is tried even after the run was halted
+    /// or has ended.
     pub(super) fn may_read(&self, leaf: &Leaf) -> bool {
         self.goes_on() || !(leaf.is_inside() || leaf.goal.is_wait())
     }
 
-    /// Returns the next deadline if there are waits to watch, and whether others can end one of them.
+    /// Returns the next deadline if there are waits to watch, and whether others can end one of
+    /// them.
     fn watched(&self) -> Option<(Option<Instant>, bool)> {
         let waits = self
             .leaves
@@ -209,8 +216,8 @@ impl State {
         })
     }
 
-    /// Passes an error of the store on to the steps whose values it has refused. Their job fails, so that it does not repeat their
-    /// effects for ever.
+    /// Passes an error of the store on to the steps whose values it has refused. Their job fails,
+    /// so that it does not repeat their effects for ever.
     fn fail_to_store(&mut self, error: Error) {
         let error = JobError::from(error);
         for name in &self.storing {
@@ -227,7 +234,8 @@ impl State {
         }
     }
 
-    /// Halts the run after any other error. A step outside the handler cannot be held up, and gets the error instead.
+    /// Halts the run after any other error. A step outside the handler cannot be held up, and gets
+    /// the error instead.
     fn fail_to_serve(&mut self, error: Error) {
         let postponed = error.is_transient().then_some(Halt::For(AFTER_ERROR));
         let error = JobError::from(error);
@@ -304,7 +312,8 @@ impl<'a> Work<'a> {
         step::key(self.cx.id(), name)
     }
 
-    /// Waits until it is time to ask for the results of waits again. Returns false if there may be other work first.
+    /// Waits until it is time to ask for the results of waits again. Returns false if there may be
+    /// other work first.
     async fn until_due(
         &self,
         deadline: Option<Instant>,
@@ -329,9 +338,11 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Does all that is due. If it `polls`, that includes the waits that were pending at their last check.
+    /// Does all that is due. If it `polls`, that includes the waits that were pending at their last
+    /// check.
     ///
-    /// The futures that plain steps do not need are boxed, so that the task of a job with only steps stays small.
+    /// The futures that plain steps do not need are boxed, so that the task of a job with only
+    /// steps stays small.
     async fn round(&self, polls: bool) {
         let (values, needs_saving, has_end, needs_waiters) = {
             let mut state = self.journal.lock();
@@ -359,7 +370,8 @@ impl<'a> Work<'a> {
                         return self.save_history().await;
                     }
 
-                    // An error must not end the run, which would then forget how the step has ended.
+                    // An error must not end the run, which would then forget how the step has
+                    // ended.
                     if has_end && let Err(error) = Box::pin(self.save(Vec::new(), None)).await {
                         tracing::debug!(%error, job = %self.cx.id(), "failed to store a dropped or failed step");
                     }
@@ -490,7 +502,8 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Returns the stored ending for each name: the given one if its write is `done`, and otherwise the one that was stored first.
+    /// Returns the stored ending for each name: the given one if its write is `done`, and otherwise
+    /// the one that was stored first.
     pub(super) async fn first_endings(
         &self,
         endings: &[(String, Ending)],

@@ -1,10 +1,12 @@
 //! Effects that happen once: see [`JobContext::once_in`].
 //!
-//! A *receipt* is a record that the program's own transaction inserts. Its key is unique in the table, so the database lets one
-//! such transaction commit, at any isolation level. No worker reads a receipt to decide anything.
+//! A *receipt* is a record that the program's own transaction inserts. Its key is unique in the
+//! table, so the database lets one such transaction commit, at any isolation level. No worker reads
+//! a receipt to decide anything.
 //!
-//! Receipts expire, and the maintenance of the backend removes them. A receipt is written with a long expiry, since it is unknown how
-//! long its job will wait. The worker that settles the job shortens or extends that expiry.
+//! Receipts expire, and the maintenance of the backend removes them. A receipt is written with a
+//! long expiry, since it is unknown how long its job will wait. The worker that settles the job
+//! shortens or extends that expiry.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -33,7 +35,8 @@ pub(crate) const RECEIPT: RecordKind = RecordKind {
 /// The maximum length of a name, in bytes.
 const MAX_NAME: usize = 128;
 
-/// How long a receipt is kept after its job has ended. A second copy of a job on SQS lives for at most 14 days.
+/// How long a receipt is kept after its job has ended. A second copy of a job on SQS lives for at
+/// most 14 days.
 const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
 /// How long a receipt is kept while its job may run again, beyond a planned wait.
 const KEEP: Duration = Duration::from_secs(400 * 24 * 3600);
@@ -64,8 +67,9 @@ struct Receipts(Mutex<BTreeMap<(Place, RecordKey), bool>>);
 impl Attachment for Receipts {}
 
 impl JobContext {
-    /// Returns whether the effect with this name is still to be done for this job, and if so, stores a receipt in `tx`. For
-    /// one job and name, at most one transaction that got `true` commits, however often the job is delivered.
+    /// Returns whether the effect with this name is still to be done for this job, and if so,
+    /// stores a receipt in `tx`. For one job and name, at most one transaction that got `true`
+    /// commits, however often the job is delivered.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobResult, transaction::SqlClient};
@@ -78,23 +82,28 @@ impl JobContext {
     /// # Ok(()) }
     /// ```
     ///
-    /// `tx` is a transaction of any [client](crate::transaction) on the database of the queue, or on that of `state.url`. While
-    /// another transaction that got `true` is open, the call waits for its end. The receipt is kept while the job waits or is a dead
-    /// letter, and for 30 days after it has ended. If one run gets `true` and then `false` for the same name, it logs a warning.
+    /// `tx` is a transaction of any [client](crate::transaction) on the database of the queue, or
+    /// on that of `state.url`. While another transaction that got `true` is open, the call waits
+    /// for its end. The receipt is kept while the job waits or is a dead letter, and for 30 days
+    /// after it has ended. If one run gets `true` and then `false` for the same name, it logs a
+    /// warning.
     ///
     /// # Locks
-    /// The transaction locks its receipt and no job, so workers go on while it is open. There are two exceptions:
+    /// The transaction locks its receipt and no job, so workers go on while it is open. There are
+    /// two exceptions:
     ///
     /// - SQLite has one writer at a time. Workers wait for any transaction that has written.
-    /// - On MySQL and MariaDB, a transaction that has waited for a receipt which was then rolled back holds a gap lock. Writes of
-    ///   neighbouring rows of the table wait until it ends.
+    /// - On MySQL and MariaDB, a transaction that has waited for a receipt which was then rolled
+    ///   back holds a gap lock. Writes of neighbouring rows of the table wait until it ends.
     ///
-    /// At `REPEATABLE READ` and `SERIALIZABLE`, PostgreSQL may fail a transaction that has waited for another one.
+    /// At `REPEATABLE READ` and `SERIALIZABLE`, PostgreSQL may fail a transaction that has waited
+    /// for another one.
     ///
     /// # Errors
-    /// [`Error::Invalid`] unless the name has 1 to 128 bytes without control characters, and [`Error::Unsupported`] if neither
-    /// the queue nor `state.url` is on the transaction's kind of database. Otherwise the error of the database, such as a
-    /// serialization failure if another delivery has just committed. Roll back after an error, and if the future is dropped.
+    /// [`Error::Invalid`] unless the name has 1 to 128 bytes without control characters, and
+    /// [`Error::Unsupported`] if neither the queue nor `state.url` is on the transaction's kind of
+    /// database. Otherwise the error of the database, such as a serialization failure if another
+    /// delivery has just committed. Roll back after an error, and if the future is dropped.
     pub fn once_in<'a, Kind>(
         &'a self,
         tx: &'a mut impl Transaction<Kind>,
@@ -190,7 +199,8 @@ impl AtEnd for ReceiptKeeper {
     }
 }
 
-/// Returns how long to keep the receipts of a run from now on, unless their first expiry is still good.
+/// Returns how long to keep the receipts of a run from now on, unless their first expiry is still
+/// good.
 fn new_expiry(queue: &Queue, run: &Run) -> Option<Duration> {
     let wait = match run.decision.outcome {
         JobOutcome::Retried(delay) | JobOutcome::Snoozed(delay) => delay,
@@ -199,7 +209,8 @@ fn new_expiry(queue: &Queue, run: &Run) -> Option<Duration> {
         _ => Duration::ZERO,
     };
 
-    // Renew receipts only rarely, since a write can fail a serializable transaction of the next delivery.
+    // Renew receipts only rarely, since a write can fail a serializable transaction of the next
+    // delivery.
     let age = run.running.lease().id.age();
     (age.saturating_add(wait) > MONTH).then(|| wait.min(LONGEST_WAIT) + KEEP)
 }

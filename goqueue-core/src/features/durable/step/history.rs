@@ -1,4 +1,5 @@
-//! The *history* of a job: a record of the events that a later run has to repeat, and cannot derive from the results of its steps.
+//! The *history* of a job: a record of the events that a later run has to repeat, and cannot derive
+//! from the results of its steps.
 //!
 //! A handler that awaits one step or wait at a time, and catches no error, has no such record.
 
@@ -14,7 +15,8 @@ use crate::{
     system::hash,
 };
 
-/// The name of the history among the steps of its job. No handler can choose it, and earlier releases keep and delete it with the others.
+/// The name of the history among the steps of its job. No handler can choose it, and earlier
+/// releases keep and delete it with the others.
 pub(crate) const NAME: &str = "\u{7f}";
 /// How many events fit into the record. The limit on steps keeps a job below it.
 const MAX_EVENTS: usize = 5_000;
@@ -45,7 +47,8 @@ impl Id {
     }
 }
 
-/// What has happened to a step or wait. Each is stored as its letter, and a release skips the letters that it does not know.
+/// What has happened to a step or wait. Each is stored as its letter, and a release skips the
+/// letters that it does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Event {
@@ -59,26 +62,32 @@ pub(crate) enum Event {
     Began = b'B',
     /// The step was open. A later run has to come to it before it gets new results.
     Open = b'P',
-    /// The handler has dropped it because of something that is not stored, such as a timer of tokio.
+    /// The handler has dropped it because of something that is not stored, such as a timer of
+    /// tokio.
     Dropped = b'D',
-    /// Like `Dropped`, but only steps have followed and no wait. It is tried again if the job fails with an error that is not a step's.
+    /// Like `Dropped`, but only steps have followed and no wait. It is tried again if the job fails
+    /// with an error that is not a step's.
     Left = b'E',
-    /// Like `Dropped`, but nothing has followed yet, so it has no place in the order. A later run holds the step back for a while.
+    /// Like `Dropped`, but nothing has followed yet, so it has no place in the order. A later run
+    /// holds the step back for a while.
     Recent = b'T',
     /// The handler has dropped the running step because of the result before this event.
     Outrun = b'O',
-    /// The step has failed beside a wait, and the handler still has the error. It is tried again when its [`StepRetry`] is due.
+    /// The step has failed beside a wait, and the handler still has the error. It is tried again
+    /// when its [`StepRetry`] is due.
     Held = b'H',
     /// `has_step` has returned false for it.
     Denied = b'N',
     /// The wait has lost a race, and has not begun again. Only used to display the job.
     Lost = b'L',
-    /// It has failed or was dropped, and is to be tried again. From here on, a run may differ from the last one.
+    /// It has failed or was dropped, and is to be tried again. From here on, a run may differ from
+    /// the last one.
     Again = b'A',
-    /// The job has died without the result of this call. If the child is dead when the job runs again, it is retried.
+    /// The job has died without the result of this call. If the child is dead when the job runs
+    /// again, it is retried.
     Retry = b'X',
-    /// The job was suspended here, after other awaits than steps and waits had ended. In place of an id, it has the
-    /// milliseconds for which a later run pauses.
+    /// The job was suspended here, after other awaits than steps and waits had ended. In place of
+    /// an id, it has the milliseconds for which a later run pauses.
     Pause = b'W',
 }
 
@@ -108,12 +117,14 @@ pub(crate) struct History {
     /// Pairs of a step or wait and the step around it. Releases before 0.1.5 do not store them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) outer: Vec<(Id, Id)>,
-    /// When the retry of the job is due, by the clock of the store. Signals and children may wake it before.
+    /// When the retry of the job is due, by the clock of the store. Signals and children may wake
+    /// it before.
     pub(crate) not_before: Option<u64>,
     /// For about how many milliseconds a run has awaited other things beside its steps and waits.
     #[serde(default)]
     pub(crate) busy_for: u64,
-    /// For up to how many milliseconds a run has lasted before it dropped a step or wait. Releases before 0.1.5 do not store it.
+    /// For up to how many milliseconds a run has lasted before it dropped a step or wait. Releases
+    /// before 0.1.5 do not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dropped_after: Option<u64>,
     /// How often steps have failed beside a wait and were tried again.
@@ -123,7 +134,8 @@ pub(crate) struct History {
     pub(crate) step_retry: Option<StepRetry>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) catch_up: Option<CatchUp>,
-    /// The error of a step that waits for its next attempt, or that a `join!` keeps while other branches wait. Only used to display the job.
+    /// The error of a step that waits for its next attempt, or that a `join!` keeps while other
+    /// branches wait. Only used to display the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kept_error: Option<String>,
     /// Releases before 0.1.6 do not store it.
@@ -141,7 +153,8 @@ pub(crate) struct CatchUp {
     pub(crate) run: u32,
     /// The stamp of the last missed result that the handler had got.
     pub(crate) reached: (u64, u64),
-    /// A time of the store by which the job was back. The run that has stored this has missed no later result.
+    /// A time of the store by which the job was back. The run that has stored this has missed no
+    /// later result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) back_at: Option<u64>,
     /// The open steps that had followed from those results.
@@ -150,9 +163,10 @@ pub(crate) struct CatchUp {
 
 /// The run that has made its job a dead letter.
 ///
-/// That run stores the history for a retry of the dead letter, and only then is the job dead. If its worker is lost in between, the
-/// next run has to die too instead of trying the failed steps again. The number of its delivery tells it from a retry: a crash raises
-/// that number, and a retry starts again at 1.
+/// That run stores the history for a retry of the dead letter, and only then is the job dead. If
+/// its worker is lost in between, the next run has to die too instead of trying the failed steps
+/// again. The number of its delivery tells it from a retry: a crash raises that number, and a retry
+/// starts again at 1.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Death {
     /// The number of the delivery, which also rises when a worker is lost.
@@ -161,7 +175,8 @@ pub(crate) struct Death {
     pub(crate) run: u32,
     pub(crate) error: String,
     pub(crate) is_permanent: bool,
-    /// A step that the handler has given up before a later one succeeded, and that a retry runs again.
+    /// A step that the handler has given up before a later one succeeded, and that a retry runs
+    /// again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) given_up: Option<String>,
 }

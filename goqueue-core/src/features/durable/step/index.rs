@@ -1,7 +1,8 @@
 //! Keeps steps for as long as their job exists.
 //!
-//! A job may vanish unseen, for example as a dead letter whose time is over. So a job that waits with steps has
-//! an index of them, which is also a timer that is due once a month. A worker then looks for the job, and renews or deletes the steps.
+//! A job may vanish unseen, for example as a dead letter whose time is over. So a job that waits
+//! with steps has an index of them, which is also a timer that is due once a month. A worker then
+//! looks for the job, and renews or deletes the steps.
 
 use std::{collections::BTreeSet, time::Duration};
 

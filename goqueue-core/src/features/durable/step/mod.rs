@@ -1,7 +1,7 @@
 //! Steps: parts of a handler that a retry skips.
 //!
-//! [`JobContext::step`](crate::JobContext::step) runs a closure and stores its value. When the job runs again, the step
-//! returns that value without running the closure.
+//! [`JobContext::step`](crate::JobContext::step) runs a closure and stores its value. When the job
+//! runs again, the step returns that value without running the closure.
 //!
 //! ```
 //! # use goqueue_core::{JobContext, JobResult};
@@ -30,11 +30,13 @@
 //! | still holds the error in a `join!` with a pending wait | The job shows the error and goes on waiting. The step is retried on the job's schedule and as often as the job would be, but spends none of its attempts. If the wait ends first, the handler gets the error. Its next step ends the retries if a signal, a message or the result of a child has come, or if the error is dropped, and otherwise waits for them. |
 //! | still holds the error when it begins a wait, as in a `join_all` of blocks that each have a step and a wait | The failure is final. The job shows the error and logs a warning, and goes on waiting. To fail at once, use `try_join_all`. To retry the step, use [`step_with`](crate::JobContext::step_with). |
 //!
-//! A signal or a child does not shorten the delay of a retry of the job. A retry does not reverse the steps that followed a failure.
+//! A signal or a child does not shorten the delay of a retry of the job. A retry does not reverse
+//! the steps that followed a failure.
 //!
 //! # Steps that are given up
 //!
-//! A handler gives up a step by dropping its future, for example in a `select!` or after a `tokio::time::timeout`.
+//! A handler gives up a step by dropping its future, for example in a `select!` or after a
+//! `tokio::time::timeout`.
 //!
 //! | afterwards, the handler | what follows |
 //! | --- | --- |
@@ -43,18 +45,20 @@
 //! | returns any other error before it has waited | The job is retried, and **the step runs again**. |
 //! | has done none of that when its worker stops or is lost | The next run keeps the step pending for at least as long as the earlier one did. If the handler has not dropped it by then, it runs again. |
 //!
-//! While a run waits for such a timeout again, the steps that came after it have to wait too. If that makes a
-//! `tokio::time::timeout` around one of them elapse, the job becomes a dead letter. Later runs do not
-//! wait for the timeout of [`step_with`](crate::JobContext::step_with), so prefer that one.
+//! While a run waits for such a timeout again, the steps that came after it have to wait too. If
+//! that makes a `tokio::time::timeout` around one of them elapse, the job becomes a dead letter.
+//! Later runs do not wait for the timeout of [`step_with`](crate::JobContext::step_with), so prefer
+//! that one.
 //!
-//! A step that the handler drops because it was [told to stop](crate::JobContext::stopping) is not given up. Once
-//! [`cancelled`](crate::JobContext::cancelled) has resolved, further steps only run if the job was really cancelled.
+//! A step that the handler drops because it was [told to stop](crate::JobContext::stopping) is not
+//! given up. Once [`cancelled`](crate::JobContext::cancelled) has resolved, further steps only run
+//! if the job was really cancelled.
 //!
 //! # Stored steps
 //!
-//! The steps of a job stay in the state store while it waits or is a dead letter. If the job vanishes unnoticed, workers
-//! delete them after about a month. Without a worker, they expire after 400 days. A job logs a warning about a stored
-//! step that it has not used.
+//! The steps of a job stay in the state store while it waits or is a dead letter. If the job
+//! vanishes unnoticed, workers delete them after about a month. Without a worker, they expire after
+//! 400 days. A job logs a warning about a stored step that it has not used.
 
 pub(crate) mod history;
 pub(crate) mod index;
@@ -97,10 +101,12 @@ pub(crate) fn key(job: JobId, name: &str) -> RecordKey {
     STEP.key(format!("{job}/{name}"))
 }
 
-/// Begins the names of the steps of a job that has started afresh. No handler can choose such a name.
+/// Begins the names of the steps of a job that has started afresh. No handler can choose such a
+/// name.
 const RESTARTED: char = '\u{80}';
 
-/// Returns the name under which a job stores a step after this many restarts. So the job never reads a step from before a restart.
+/// Returns the name under which a job stores a step after this many restarts. So the job never
+/// reads a step from before a restart.
 pub(crate) fn stored_name(restarts: u32, name: &str) -> String {
     match restarts {
         0 => name.into(),
@@ -130,7 +136,8 @@ pub(crate) fn is_name(name: &str) -> bool {
 pub(crate) struct Place {
     /// Steps that began later have a higher number.
     pub(crate) number: u32,
-    /// The highest number when the step was stored. A run that skips the step, and those inside it, continues from here.
+    /// The highest number when the step was stored. A run that skips the step, and those inside it,
+    /// continues from here.
     pub(crate) last: u32,
     /// The step whose code has begun this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,5 @@
-//! Finds steps that no index renews: steps from workers of older releases, which store them for only a month, and steps from workers that were lost.
+//! Finds steps that no index renews: steps from workers of older releases, which store them for
+//! only a month, and steps from workers that were lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,10 +16,12 @@ use crate::{
 };
 
 const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The time between two complete searches. It is shorter than the lifetime of the steps of older releases.
+/// The time between two complete searches. It is shorter than the lifetime of the steps of older
+/// releases.
 pub(super) const INTERVAL: Duration = Duration::from_secs(20 * 24 * 3600);
 const PAGE: usize = 100;
-/// Every worker reads this many pages. Only one worker at a time goes on to read the remaining pages.
+/// Every worker reads this many pages. Only one worker at a time goes on to read the remaining
+/// pages.
 const FIRST_PAGES: usize = 2;
 const WORK: &str = "stray steps";
 

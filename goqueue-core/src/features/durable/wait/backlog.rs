@@ -1,6 +1,9 @@
 //! What a sender needs to know of the unread messages of a key.
 //!
-//! A sender lists up to one page of messages. If there are more, it counts them and stores the *room*: the number of messages that the key may still get. Later senders decrement the room, and count again when it has run out or expired. So their cost does not grow with the number of messages. If several senders race, only one can decrement the room, and the others count.
+//! A sender lists up to one page of messages. If there are more, it counts them and stores the
+//! *room*: the number of messages that the key may still get. Later senders decrement the room, and
+//! count again when it has run out or expired. So their cost does not grow with the number of
+//! messages. If several senders race, only one can decrement the room, and the others count.
 
 use std::time::Duration;
 
@@ -24,7 +27,8 @@ pub(crate) const ROOM: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// For how long an unused room record is kept. Senders in transactions and those of earlier releases do not lower it.
+/// For how long an unused room record is kept. Senders in transactions and those of earlier
+/// releases do not lower it.
 const ROOM_KEEP: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]

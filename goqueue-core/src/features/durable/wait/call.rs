@@ -1,8 +1,9 @@
 //! The parent's side of a call, which is a wait for a child job.
 //!
-//! The parent stores the id of the child, pushes the child, and then registers as its caller. A run that finds the id without the caller
-//! cannot know whether the push took effect, and looks for the child. On a backend without lookups it pushes the child again,
-//! and only one of the copies runs (`copies.rs`).
+//! The parent stores the id of the child, pushes the child, and then registers as its caller. A run
+//! that finds the id without the caller cannot know whether the push took effect, and looks for the
+//! child. On a backend without lookups it pushes the child again, and only one of the copies runs
+//! (`copies.rs`).
 
 use std::{fmt, time::Duration};
 
@@ -27,7 +28,8 @@ use crate::{
 const LEAVES_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_UP: &str = "look up a job";
 
-/// A child job has not succeeded. [`JobContext::call`](crate::JobContext::call) returns it inside a permanent error.
+/// A child job has not succeeded. [`JobContext::call`](crate::JobContext::call) returns it inside a
+/// permanent error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("child `{step}` ({id}) {end}")]
 #[non_exhaustive]
@@ -145,8 +147,8 @@ impl NewChild {
         }
     }
 
-    /// Pushes the child with the id and queue that the call has stored, unless an earlier run has done so. Returns the ending of the call if
-    /// another job has its unique key.
+    /// Pushes the child with the id and queue that the call has stored, unless an earlier run has
+    /// done so. Returns the ending of the call if another job has its unique key.
     pub(crate) async fn push(self, child: &Child, parent: Parent) -> Result<Option<Ending>> {
         let Self {
             queue,
@@ -179,7 +181,8 @@ impl NewChild {
     }
 }
 
-/// Waits until a child has freed its unique key. Its worker stores the ending first, and settles it afterwards.
+/// Waits until a child has freed its unique key. Its worker stores the ending first, and settles it
+/// afterwards.
 pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending) -> Result<()> {
     let began = Instant::now();
     let mut pause = Duration::from_millis(2);
@@ -204,8 +207,9 @@ pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending)
     Ok(())
 }
 
-/// Takes up the child of a call again, after its parent has died and was requeued. A dead child is requeued as well, and the
-/// call waits for it. If the child has succeeded in the meantime, that becomes the result. Safe to repeat.
+/// Takes up the child of a call again, after its parent has died and was requeued. A dead child is
+/// requeued as well, and the call waits for it. If the child has succeeded in the meantime, that
+/// becomes the result. Safe to repeat.
 pub(crate) async fn take_up(
     queue: &Queue,
     caller: &Waiter,
@@ -248,13 +252,15 @@ pub(crate) async fn take_up(
             .await?;
     }
 
-    // Read this after the deletion, since the worker of the child writes this record first and then tries the ending once more.
+    // Read this after the deletion, since the worker of the child writes this record first and then
+    // tries the ending once more.
     match store.get::<Ending>(&second).await? {
         Some(success) if success.child == Some(child.id) => store
             .write_one(success.write(caller.job, &caller.step))
             .await
             .map(drop),
-        // The child may have died again, or may still be dead because another job has its unique key.
+        // The child may have died again, or may still be dead because another job has its unique
+        // key.
         _ if is_dead => family::check(queue, caller).await.map(drop),
         _ => Ok(()),
     }

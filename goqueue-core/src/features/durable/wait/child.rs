@@ -1,6 +1,8 @@
 //! The child's side of a call, in which a parent waits for a child job.
 //!
-//! The worker stores the child's result (its *ending*) and wakes the parent before the child leaves its queue. If the worker is lost in between, the child is delivered again, finds the ending and does not run.
+//! The worker stores the child's result (its *ending*) and wakes the parent before the child leaves
+//! its queue. If the worker is lost in between, the child is delivered again, finds the ending and
+//! does not run.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -125,7 +127,8 @@ impl Recorder for Children {
     }
 }
 
-/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run again later.
+/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run
+/// again later.
 async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
     let mut backoff = TransientBackoff::new();
     while let Err(error) = record(&shared.patient, clock, runs).await {
@@ -192,7 +195,8 @@ fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
 pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Result<()> {
     let store = queue.store(capability::WAITS)?;
 
-    // A parent that is retried from a call has cancelled the former child. That end is not the result of the new call.
+    // A parent that is retried from a call has cancelled the former child. That end is not the
+    // result of the new call.
     let failed = ends.iter().filter(|(_, ending)| ending.failure.is_some());
     let mut keys = Vec::from_iter(failed.map(|(parent, _)| start_key(parent.id, &parent.step)));
     keys.sort_unstable();
@@ -230,8 +234,9 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     wake(queue, &parents).await
 }
 
-/// Keeps the success of a child that was dead before, for a [retry of its parent](super::call::take_up). The ending stays, since
-/// the parent may have gone on with it.
+/// Keeps the success of a child that was dead before, for a
+/// [retry of its parent](super::call::take_up). The ending stays, since the parent may have gone on
+/// with it.
 async fn note_second_chance(store: Store<'_>, parent: &Parent, success: &Ending) -> Result<()> {
     let first = store
         .get::<Ending>(&step::key(parent.id, &parent.step))

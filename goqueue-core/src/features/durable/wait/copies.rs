@@ -1,7 +1,8 @@
 //! Chooses one of the copies of a child, on a backend where a parent may have pushed it twice.
 //!
-//! Each push has a random number, and the first copy that starts stores its number. The copies have one id and so share their
-//! steps. If the choice expires and then falls on another copy, that one continues the work.
+//! Each push has a random number, and the first copy that starts stores its number. The copies have
+//! one id and so share their steps. If the choice expires and then falls on another copy, that one
+//! continues the work.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -21,14 +22,16 @@ pub(crate) const CHOICE: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// For how long a choice is kept after the start of a run. SQS ends a lease after twelve hours at the latest.
+/// For how long a choice is kept after the start of a run. SQS ends a lease after twelve hours at
+/// the latest.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 
 /// The copy that runs.
 #[derive(Debug, Serialize, Deserialize)]
 struct Choice {
     copy: u64,
-    /// How often that copy has started afresh. A copy with a higher count takes over, since this one is outdated then.
+    /// How often that copy has started afresh. A copy with a higher count takes over, since this
+    /// one is outdated then.
     restarts: u32,
 }
 
@@ -52,7 +55,8 @@ pub(super) async fn is_chosen(store: Store<'_>, child: &Envelope, copy: u64) -> 
     }
 }
 
-/// Deletes the choices of children that have ended without success. A later requeue may bring back another copy, which then has to run.
+/// Deletes the choices of children that have ended without success. A later requeue may bring back
+/// another copy, which then has to run.
 pub(super) async fn forget_choices(store: Store<'_>, children: BTreeSet<JobId>) -> Result<()> {
     let delete = |child: &JobId| Write::delete(CHOICE.key(child.to_string()));
     if !children.is_empty() {

@@ -18,7 +18,8 @@ use crate::{
 /// The most bytes of the text that are stored.
 const MAX_TEXT: usize = 8 * 1024;
 
-/// Returns the name of the record for a failure of a step, counted from 1. A handler may try a step again under its name.
+/// Returns the name of the record for a failure of a step, counted from 1. A handler may try a step
+/// again under its name.
 pub(crate) fn failure_name(step: &str, number: u32) -> String {
     format!("{step}{START}{number}{START}")
 }

@@ -1,6 +1,8 @@
 //! Handles parents and children that end outside of a worker, for example because they are removed.
 //!
-//! The process that removes a job notifies its parent and cancels its children. A periodic *review* finds the calls whose parent or child has gone in another way, such as through an earlier release. `record.rs` defines the records.
+//! The process that removes a job notifies its parent and cancels its children. A periodic *review*
+//! finds the calls whose parent or child has gone in another way, such as through an earlier
+//! release. `record.rs` defines the records.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -98,7 +100,8 @@ impl OnEnd for RemovedWaits {
     }
 }
 
-/// Cancels the children of some jobs that have ended, and then deletes the records of those that are `indexed`.
+/// Cancels the children of some jobs that have ended, and then deletes the records of those that
+/// are `indexed`.
 pub(crate) async fn leave(
     queue: &Queue,
     parents: BTreeSet<JobId>,
@@ -141,8 +144,8 @@ pub(crate) async fn delete_records(queue: &Queue, job: JobId) -> Result<()> {
     store.forget(&[index::index_key(job)]).await
 }
 
-/// Returns whether these records of a job only have the outputs of children that have succeeded after their calls were deleted.
-/// No run can read those.
+/// Returns whether these records of a job only have the outputs of children that have succeeded
+/// after their calls were deleted. No run can read those.
 pub(crate) async fn are_late_outputs(
     store: Store<'_>,
     job: JobId,
@@ -185,8 +188,8 @@ pub(crate) fn cancel_former_children(
     Box::pin(for_callers(queue, [parent].into(), abandon))
 }
 
-/// Cancels the children of a job that may run once more. The records of its calls stay until it ends. Without them, that run
-/// would enqueue the children again.
+/// Cancels the children of a job that may run once more. The records of its calls stay until it
+/// ends. Without them, that run would enqueue the children again.
 pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let cancel = |caller: Waiter| async move { cancel_child(queue, &caller).await };
@@ -194,7 +197,8 @@ pub(crate) fn stop_children(queue: &Queue, parent: JobId) -> BoxFuture<'_, ()> {
     })
 }
 
-/// Visits the calls of these jobs. A child that may block others comes last, since those would start if it was cancelled first.
+/// Visits the calls of these jobs. A child that may block others comes last, since those would
+/// start if it was cancelled first.
 async fn for_callers<F: Future<Output = Result<()>> + Send>(
     queue: &Queue,
     parents: BTreeSet<JobId>,
@@ -288,7 +292,8 @@ async fn end_calls_now(queue: &Queue, mut ends: Vec<(Parent, Ending)>) -> Result
     end_calls(queue, &ends).await
 }
 
-/// Abandons a wait whose job is gone, and ends a call whose child is gone. Returns whether the job still exists.
+/// Abandons a wait whose job is gone, and ends a call whose child is gone. Returns whether the job
+/// still exists.
 pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
     let keys = [
         start_key(waiter.job, &waiter.step),
@@ -310,7 +315,8 @@ pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
             .within_deadline(CHECK, failure_of(queue, child))
             .await?
     {
-        // A child that has run has stored its ending before it left its queue, and this write does not replace that ending.
+        // A child that has run has stored its ending before it left its queue, and this write does
+        // not replace that ending.
         end(queue, waiter, child, failure).await?;
     }
 
@@ -336,7 +342,8 @@ async fn failure_of(queue: &Queue, child: &Child) -> Result<Option<Failure>> {
     })
 }
 
-/// Checks the waiters that are due for a review. Every worker reads the first page, and one worker a day reads the remaining pages.
+/// Checks the waiters that are due for a review. Every worker reads the first page, and one worker
+/// a day reads the remaining pages.
 pub(super) async fn review(queue: &Queue) {
     for (kind, pause) in [(CALLER, None), (WAITER, Some(SIGNAL_REVIEWS))] {
         if let Err(error) = review_kind(queue, kind, pause).await {

@@ -1,7 +1,9 @@
-//! Finds the dead letters whose handlers have run further steps after a failure that a retry would try again.
+//! Finds the dead letters whose handlers have run further steps after a failure that a retry would
+//! try again.
 //!
-//! Such steps often undo the earlier ones, as in a saga. A retry keeps the values of both, so it would go on with work that no longer
-//! exists. The command and the dashboard ask for confirmation first.
+//! Such steps often undo the earlier ones, as in a saga. A retry keeps the values of both, so it
+//! would go on with work that no longer exists. The command and the dashboard ask for confirmation
+//! first.
 
 use std::collections::BTreeSet;
 
@@ -36,17 +38,20 @@ const GENERATIONS: u32 = 8;
 pub struct FollowedFailure {
     /// The job.
     pub job: JobId,
-    /// The step or call that has failed, or that the handler has given up. A step of a child follows the name of its call and ` > `.
+    /// The step or call that has failed, or that the handler has given up. A step of a child
+    /// follows the name of its call and ` > `.
     pub step: String,
-    /// The steps and calls that have succeeded before, in their order. For the step of a child, this is only its call.
+    /// The steps and calls that have succeeded before, in their order. For the step of a child,
+    /// this is only its call.
     pub earlier: Vec<String>,
     /// The steps and calls that have followed the failure.
     pub later: Vec<String>,
 }
 
 impl Queue {
-    /// Returns the [`FollowedFailure`] of each of these dead letters that has one. The other dead letters cost no extra call to the store. For the command and the
-    /// dashboard; not part of the public API.
+    /// Returns the [`FollowedFailure`] of each of these dead letters that has one. The other dead
+    /// letters cost no extra call to the store. For the command and the dashboard; not part of the
+    /// public API.
     ///
     /// # Errors
     /// The error of the state store.
@@ -92,7 +97,8 @@ fn search<'a>(
     })
 }
 
-/// Searches the dead children that the retry of a job retries too. To start such a child over, the job has to repeat its call.
+/// Searches the dead children that the retry of a job retries too. To start such a child over, the
+/// job has to repeat its call.
 async fn find_in_children(
     queue: &Queue,
     store: Store<'_>,
@@ -119,7 +125,8 @@ async fn find_in_children(
     }))
 }
 
-/// Finds the first step or wait that matches `is_meant` and that a retry tries again. Returns the ids of the results that the handler has got after it.
+/// Finds the first step or wait that matches `is_meant` and that a retry tries again. Returns the
+/// ids of the results that the handler has got after it.
 fn results_after(history: &History, is_meant: impl Fn(Id) -> bool) -> BTreeSet<Id> {
     let rest =
         (history.events()).skip_while(|(event, id)| *event != Event::Again || !is_meant(*id));
@@ -171,7 +178,8 @@ fn is_done(step: &StepInfo) -> bool {
         && matches!(step.state, StepState::Done(_) | StepState::Unreadable(_))
 }
 
-/// Returns the name and the place of each stored failure. A failure is stored before any step follows it.
+/// Returns the name and the place of each stored failure. A failure is stored before any step
+/// follows it.
 async fn failed_steps(store: Store<'_>, job: JobId) -> Result<Vec<(String, Place)>> {
     let mut names = Vec::from_iter(index::names(store, job).await?);
     names.retain(|name| failed_step(name).is_some());

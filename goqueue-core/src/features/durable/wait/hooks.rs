@@ -21,7 +21,8 @@ use crate::{
     },
 };
 
-/// The longest time between two checks for timers. A timer that a transaction has set does not change the alarm, which tells workers of new timers.
+/// The longest time between two checks for timers. A timer that a transaction has set does not
+/// change the alarm, which tells workers of new timers.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 /// Wakes waiting jobs, and cleans up after those that have ended.
@@ -56,7 +57,8 @@ impl AtEnd for Waits {
     }
 }
 
-/// Cleans up after cancelled jobs. Each comes with a flag for whether it has run before. Most were dropped before they had a journal, which would otherwise clean up.
+/// Cleans up after cancelled jobs. Each comes with a flag for whether it has run before. Most were
+/// dropped before they had a journal, which would otherwise clean up.
 async fn leave(queue: &Queue, jobs: Vec<(JobId, bool)>) -> Result<()> {
     let ids = Vec::from_iter(jobs.iter().map(|(id, _)| *id));
     let indexed = index::indexed(queue.store(capability::WAITS)?, &ids).await?;

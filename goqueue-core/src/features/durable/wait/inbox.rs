@@ -1,8 +1,9 @@
 //! The unread messages of a key.
 //!
-//! A message is a record that expires, and such records cannot be listed. So it also has a small *entry*, whose id sorts by the
-//! time of sending. A call of `receive` claims the message with a conditional write, stores it as its ending, and then uses it up.
-//! If its worker is lost in between, the next run finds its own claim.
+//! A message is a record that expires, and such records cannot be listed. So it also has a small
+//! *entry*, whose id sorts by the time of sending. A call of `receive` claims the message with a
+//! conditional write, stores it as its ending, and then uses it up. If its worker is lost in
+//! between, the next run finds its own claim.
 
 use std::{iter, time::Duration};
 
@@ -53,7 +54,8 @@ const HOLD: Duration = Duration::from_secs(300);
 /// The time between two complete searches for such entries.
 const REVIEWS: Duration = Duration::from_secs(20 * 24 * 3600);
 
-/// Returns the signal key under which jobs wait for the messages of `key`. No real signal can have that key.
+/// Returns the signal key under which jobs wait for the messages of `key`. No real signal can have
+/// that key.
 pub(crate) fn signal_of(key: &str) -> String {
     format!("{START}{key}")
 }
@@ -147,10 +149,11 @@ pub(crate) struct Unread {
     body: Versioned<Body>,
 }
 
-/// Returns the oldest message that is free. A message that this call has claimed comes first, since no other call can take it.
+/// Returns the oldest message that is free. A message that this call has claimed comes first, since
+/// no other call can take it.
 ///
-/// A claim is near the front, unless earlier messages were stored late or given back. Without `searches_all`, it is only
-/// found if it is read together with the first free message.
+/// A claim is near the front, unless earlier messages were stored late or given back. Without
+/// `searches_all`, it is only found if it is read together with the first free message.
 pub(crate) async fn first(
     store: Store<'_>,
     key: &str,
@@ -280,8 +283,9 @@ async fn change_claimed(
     Ok(())
 }
 
-/// Wakes one of the jobs that wait for a message. Only a run can tell whether its handler takes the message or goes another way.
-/// So if there are other jobs, a timer wakes them all unless the message is taken by then.
+/// Wakes one of the jobs that wait for a message. Only a run can tell whether its handler takes the
+/// message or goes another way. So if there are other jobs, a timer wakes them all unless the
+/// message is taken by then.
 pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
     let sleepers = receivers(queue, key).await?;
     if sleepers.iter().all(|one| one.job == sleepers[0].job) || !queue.can_look_up() {

@@ -28,11 +28,13 @@ use crate::{
     store::Store,
 };
 
-/// One step or wait of a job, from [`Queue::steps`] or a [finished job](crate::finished::FinishedJob::steps).
+/// One step or wait of a job, from [`Queue::steps`] or a
+/// [finished job](crate::finished::FinishedJob::steps).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct StepInfo {
-    /// Its name. A wait for a signal is named `signal:KEY`, and `signal:KEY#2` for the second one. The names of waits for messages begin with `message:`.
+    /// Its name. A wait for a signal is named `signal:KEY`, and `signal:KEY#2` for the second one.
+    /// The names of waits for messages begin with `message:`.
     pub name: String,
     /// What it is.
     pub kind: StepKind,
@@ -101,7 +103,8 @@ pub enum StepState {
     TimedOut,
     /// The child has not succeeded.
     Failed(ChildError),
-    /// The step has returned an error with this text, and the handler has gone on. Later runs get it again, unless they retry the step.
+    /// The step has returned an error with this text, and the handler has gone on. Later runs get
+    /// it again, unless they retry the step.
     Error(String),
     /// It has a value that was too large to keep with the finished job.
     NotKept,
@@ -124,8 +127,9 @@ impl StepInfo {
 }
 
 impl Queue {
-    /// Returns the steps and waits of a job that is waiting or dead, in the order in which they began. A run adds its steps when it
-    /// begins to wait or has ended, and they are deleted when the job is done. Empty without a state store.
+    /// Returns the steps and waits of a job that is waiting or dead, in the order in which they
+    /// began. A run adds its steps when it begins to wait or has ended, and they are deleted when
+    /// the job is done. Empty without a state store.
     ///
     /// # Errors
     /// The error of the state store.
@@ -134,10 +138,13 @@ impl Queue {
         Ok(steps.map(|step| step.into_info(self.codecs())).collect())
     }
 
-    /// Gives each scheduled job with steps an error exactly if it waits for a retry, or its handler keeps the error of a step.
+    /// Gives each scheduled job with steps an error exactly if it waits for a retry, or its handler
+    /// keeps the error of a step.
     ///
-    /// A job that is woken during its retry delay is put back with a delay, and drivers then clear its error. The drivers of 0.1.4 and earlier never cleared it, so a job that has since begun a wait may still have an old error. The error of a step beside a wait
-    /// is only in the history.
+    /// A job that is woken during its retry delay is put back with a delay, and drivers then clear
+    /// its error. The drivers of 0.1.4 and earlier never cleared it, so a job that has since begun
+    /// a wait may still have an old error. The error of a step beside a wait is only in the
+    /// history.
     #[doc(hidden)]
     pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
         let scheduled = jobs.iter().filter(|job| job.state == JobState::Scheduled);
@@ -223,11 +230,13 @@ impl Queue {
         Ok(steps)
     }
 
-    /// Returns the steps that [`retry_from`](Self::retry_from) would repeat: this one, the later ones, and those that it is inside of.
-    /// For a step that the handler has given up while it ran, that is only the step itself.
+    /// Returns the steps that [`retry_from`](Self::retry_from) would repeat: this one, the later
+    /// ones, and those that it is inside of. For a step that the handler has given up while it ran,
+    /// that is only the step itself.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the state store.
+    /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the state
+    /// store.
     pub async fn steps_from(&self, job: JobId, step: &str) -> Result<Vec<StepInfo>> {
         if let Some(steps) = from_step(self.steps(job).await?, step) {
             return Ok(steps);
@@ -258,12 +267,13 @@ impl Queue {
         }])
     }
 
-    /// Requeues a dead letter, and has it repeat the [steps from this one](Self::steps_from) on. Cancels the children of those
-    /// steps. Returns false if there is no such dead letter, or if it stays because a live job has its unique key.
+    /// Requeues a dead letter, and has it repeat the [steps from this one](Self::steps_from) on.
+    /// Cancels the children of those steps. Returns false if there is no such dead letter, or if it
+    /// stays because a live job has its unique key.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the backend. If the dead letter stays, the
-    /// steps may be forgotten nevertheless.
+    /// [`Error::Invalid`] if the job has no such [step](Self::steps), or the error of the backend.
+    /// If the dead letter stays, the steps may be forgotten nevertheless.
     pub async fn retry_from(&self, queue: &str, job: JobId, step: &str) -> Result<bool> {
         let queue = QueueName::new(queue)?;
         let store = self.store(capability::STEPS)?;
@@ -327,7 +337,8 @@ impl Queue {
     }
 }
 
-/// Returns a failure of each step that later runs get again. `names` are the names of records, not of steps.
+/// Returns a failure of each step that later runs get again. `names` are the names of records, not
+/// of steps.
 async fn failed_steps(
     store: Store<'_>,
     job: JobId,

@@ -21,12 +21,14 @@ use crate::{
     system::random_uuid,
 };
 
-/// A message from [`Queue::send`]. Awaiting it sends it, and returns false if its [id](Self::id) was sent before.
+/// A message from [`Queue::send`]. Awaiting it sends it, and returns false if its [id](Self::id)
+/// was sent before.
 ///
 /// # Errors
-/// An invalid key or id, a value of more than [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON, a key that has
-/// [`MAX_UNREAD`](super::MAX_UNREAD) unread messages, or the error of the state store. After an error of the store, the message may have been sent nevertheless. With
-/// an id, sending it again is safe.
+/// An invalid key or id, a value of more than [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as
+/// JSON, a key that has [`MAX_UNREAD`](super::MAX_UNREAD) unread messages, or the error of the
+/// state store. After an error of the store, the message may have been sent nevertheless. With an
+/// id, sending it again is safe.
 #[must_use = "a message is sent when this is awaited"]
 #[derive(Debug)]
 pub struct Message {
@@ -37,9 +39,9 @@ pub struct Message {
 }
 
 impl Queue {
-    /// Sends a value to one call of [`receive`](crate::JobContext::receive) with this key, now or within [`MESSAGE_KEEP`]. The
-    /// messages of a key are received in the order of sending. Keys have 1 to 128 bytes, are the same for all queues, and are
-    /// separate from those of signals.
+    /// Sends a value to one call of [`receive`](crate::JobContext::receive) with this key, now or
+    /// within [`MESSAGE_KEEP`]. The messages of a key are received in the order of sending. Keys
+    /// have 1 to 128 bytes, are the same for all queues, and are separate from those of signals.
     pub fn send(&self, key: impl AsRef<str>, value: impl Serialize) -> Message {
         Message {
             queue: self.clone(),
@@ -51,8 +53,9 @@ impl Queue {
 }
 
 impl Message {
-    /// Sets an id of 1 to 128 bytes, such as that of a webhook's event. Further messages with the same key and id are dropped while
-    /// this one is unread, and for [`MESSAGE_KEEP`] after it was received.
+    /// Sets an id of 1 to 128 bytes, such as that of a webhook's event. Further messages with the
+    /// same key and id are dropped while this one is unread, and for [`MESSAGE_KEEP`] after it was
+    /// received.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = Some(id.into());
         self
@@ -105,7 +108,8 @@ impl Message {
         let timer = Timer::new_key();
         let writes = [
             vec![Write::insert(entry.body_key(), &body).expires_in(MESSAGE_KEEP)],
-            // A repeated send writes the entry too, since the first sender may have crashed before writing it.
+            // A repeated send writes the entry too, since the first sender may have crashed before
+            // writing it.
             vec![
                 Write::insert(entry.key(), &entry)
                     .listed()

@@ -1,6 +1,9 @@
-//! Records the purges of queues whose jobs cannot be looked up. A parent reads these records to learn that its child may be gone.
+//! Records the purges of queues whose jobs cannot be looked up. A parent reads these records to
+//! learn that its child may be gone.
 //!
-//! A purge also removes jobs that arrive while it lasts, so its end is stored. The purging process may crash before that, so it also stores a heartbeat. If the heartbeat stops without an end, the last heartbeat counts as the end.
+//! A purge also removes jobs that arrive while it lasts, so its end is stored. The purging process
+//! may crash before that, so it also stores a heartbeat. If the heartbeat stops without an end, the
+//! last heartbeat counts as the end.
 
 use std::time::Duration;
 
@@ -94,7 +97,8 @@ pub(crate) async fn noted(
     };
 
     match purged {
-        // Restore the earlier heartbeat. This purge has removed nothing, but an earlier purge may have lost its caller.
+        // Restore the earlier heartbeat. This purge has removed nothing, but an earlier purge may
+        // have lost its caller.
         Err(Error::Unsupported { .. }) => set(store, beat_key(name), earlier).await,
         _ => set_now(store, end_key(name)).await,
     }
@@ -102,7 +106,8 @@ pub(crate) async fn noted(
     purged
 }
 
-/// Returns whether a purge may have removed a child unseen. Nothing tells which jobs were running, and have stayed.
+/// Returns whether a purge may have removed a child unseen. Nothing tells which jobs were running,
+/// and have stayed.
 pub(crate) async fn may_be_purged(queue: &Queue, child: &Child) -> Result<bool> {
     if queue.can_look_up() {
         return Ok(false);

@@ -1,7 +1,8 @@
 //! The records of a wait.
 //!
-//! The *start* says what the wait is for, and the *ending* is its result. Both are stored, kept and deleted like the steps of the job. Each is written only if it is
-//! absent, so a wait has one deadline and one result, however many processes try to end it.
+//! The *start* says what the wait is for, and the *ending* is its result. Both are stored, kept and
+//! deleted like the steps of the job. Each is written only if it is absent, so a wait has one
+//! deadline and one result, however many processes try to end it.
 
 use std::{
     marker::PhantomData,
@@ -40,7 +41,8 @@ pub(crate) const CALLER: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The suffix that turns the name of a wait into the name of its start. No handler can choose such a name.
+/// The suffix that turns the name of a wait into the name of its start. No handler can choose such
+/// a name.
 pub(crate) const START: char = '\u{7f}';
 
 pub(crate) fn start_name(name: &str) -> String {
@@ -52,8 +54,9 @@ pub(crate) fn second_chance_name(name: &str) -> String {
     format!("{name}{START}{START}")
 }
 
-/// When something has happened: milliseconds since the Unix epoch by the clock of the store, and a number that orders the events
-/// of one process within a millisecond. The events of earlier releases have the default.
+/// When something has happened: milliseconds since the Unix epoch by the clock of the store, and a
+/// number that orders the events of one process within a millisecond. The events of earlier
+/// releases have the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Stamp(pub(crate) u64, pub(crate) u64);
 
@@ -73,19 +76,23 @@ pub(crate) fn start_key(job: JobId, name: &str) -> RecordKey {
     step::key(job, &start_name(name))
 }
 
-/// Times are in milliseconds since the Unix epoch, by the clock of the store. A call uses the clock of its worker.
+/// Times are in milliseconds since the Unix epoch, by the clock of the store. A call uses the clock
+/// of its worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
     pub(crate) place: Place,
     pub(crate) since: u64,
     pub(crate) on: On,
-    /// Whether it gets a new deadline if the handler drops the wait and later begins it again. Not so in earlier releases.
+    /// Whether it gets a new deadline if the handler drops the wait and later begins it again. Not
+    /// so in earlier releases.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_renew: bool,
-    /// For a signal or a message, a hash of the position of the call in the source code. Releases before 0.1.5 do not store it.
+    /// For a signal or a message, a hash of the position of the call in the source code. Releases
+    /// before 0.1.5 do not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) site: Option<u32>,
-    /// For a wait that has got a new deadline, the number of its place and the time when it first began.
+    /// For a wait that has got a new deadline, the number of its place and the time when it first
+    /// began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) renews: Option<(u32, u64)>,
 }
@@ -172,8 +179,8 @@ pub(crate) struct Ending {
     /// When the code of a step began and ended, by the clock of its worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ran: Option<(u64, u64)>,
-    /// When the signal or the message was sent, the child has ended, or the deadline has passed. For a step, when
-    /// its code has ended, by the clock of its worker.
+    /// When the signal or the message was sent, the child has ended, or the deadline has passed.
+    /// For a step, when its code has ended, by the clock of its worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<Stamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -262,7 +269,8 @@ impl Ending {
     }
 }
 
-/// Lets others find a job that waits for a signal or a child. The job deletes it when it has read the ending.
+/// Lets others find a job that waits for a signal or a child. The job deletes it when it has read
+/// the ending.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Waiter {
     pub(crate) job: JobId,

@@ -1,7 +1,7 @@
 //! Sends signals.
 //!
-//! A sender ends the waits itself, instead of only waking the jobs. So a job gets the value even if it runs after the signal has
-//! expired.
+//! A sender ends the waits itself, instead of only waking the jobs. So a job gets the value even if
+//! it runs after the signal has expired.
 
 use std::{future::IntoFuture, time::Duration};
 
@@ -51,7 +51,8 @@ pub(crate) fn check_key(what: &'static str, key: &str) -> Result<()> {
     })
 }
 
-/// Checks and encodes the value of a signal or a message. `of` names the signal or message in errors.
+/// Checks and encodes the value of a signal or a message. `of` names the signal or message in
+/// errors.
 pub(super) fn encode_value(
     queue: &Queue,
     of: &str,
@@ -119,10 +120,13 @@ impl Sent {
     }
 }
 
-/// A signal from [`Queue::signal`]. Awaiting it sends it, and returns whether it is the first one with its key.
+/// A signal from [`Queue::signal`]. Awaiting it sends it, and returns whether it is the first one
+/// with its key.
 ///
 /// # Errors
-/// An invalid key or time to keep, a value of more than [`MAX_OUTPUT`] bytes as JSON, or the error of the state store. After an error of the store, the signal may have been sent nevertheless, and sending it again is safe.
+/// An invalid key or time to keep, a value of more than [`MAX_OUTPUT`] bytes as JSON, or the error
+/// of the state store. After an error of the store, the signal may have been sent nevertheless, and
+/// sending it again is safe.
 #[must_use = "a signal is sent when this is awaited"]
 #[derive(Debug)]
 pub struct Signal {
@@ -133,8 +137,9 @@ pub struct Signal {
 }
 
 impl Queue {
-    /// Sends a value to all jobs that [wait](crate::JobContext::wait_for) for this key, now or while the signal is kept. The
-    /// first value of a key wins. Keys have 1 to 128 bytes, and are the same for all queues.
+    /// Sends a value to all jobs that [wait](crate::JobContext::wait_for) for this key, now or
+    /// while the signal is kept. The first value of a key wins. Keys have 1 to 128 bytes, and are
+    /// the same for all queues.
     pub fn signal(&self, key: impl AsRef<str>, value: impl Serialize) -> Signal {
         Signal {
             queue: self.clone(),
@@ -144,8 +149,8 @@ impl Queue {
         }
     }
 
-    /// Deletes a signal, so that its key can get another value. Waits that have received it keep it. Returns whether there was
-    /// one.
+    /// Deletes a signal, so that its key can get another value. Waits that have received it keep
+    /// it. Returns whether there was one.
     ///
     /// # Errors
     /// An invalid key, or the error of the state store.
@@ -168,8 +173,8 @@ pub(super) struct Outgoing {
 }
 
 impl Signal {
-    /// Sets for how long jobs that begin to wait later still get the value: 1 ms to 10 years. Until then, further signals with
-    /// this key change nothing.
+    /// Sets for how long jobs that begin to wait later still get the value: 1 ms to 10 years. Until
+    /// then, further signals with this key change nothing.
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = keep;
         self

@@ -1,4 +1,5 @@
-//! Summaries of the records of steps. A finished job keeps the summaries, since the records are deleted with the job.
+//! Summaries of the records of steps. A finished job keeps the summaries, since the records are
+//! deleted with the job.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -15,7 +16,8 @@ use crate::{
     step::{Place, shown},
 };
 
-/// How much a finished job keeps of the value or the error of one step, and of those of all its steps, in bytes.
+/// How much a finished job keeps of the value or the error of one step, and of those of all its
+/// steps, in bytes.
 const KEPT_OF_ONE: usize = 1024;
 const KEPT_OF_ALL: usize = 32 * 1024;
 
@@ -34,7 +36,8 @@ pub(crate) struct StepSummary {
     pub(crate) ended_at: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     end: Option<End>,
-    /// Whether the handler has dropped it. Not a kind of end, since earlier releases could not read that.
+    /// Whether the handler has dropped it. Not a kind of end, since earlier releases could not read
+    /// that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_dropped: bool,
 }
@@ -122,7 +125,8 @@ impl StepSummary {
         }
     }
 
-    /// Sorts and shortens the steps for a finished job. `ended_at` is the end of the job, by the clock of its worker.
+    /// Sorts and shortens the steps for a finished job. `ended_at` is the end of the job, by the
+    /// clock of its worker.
     pub(crate) fn for_keeping(mut steps: Vec<Self>, ended_at: u64) -> Vec<Self> {
         steps.order_by_key(|step| step.place.number);
 
@@ -203,7 +207,8 @@ impl End {
             ) => {
                 if text.len() > most {
                     let start = &text[..text.floor_char_boundary(most)];
-                    // Cut at white space, since the password in half of a URL could not be recognized and hidden.
+                    // Cut at white space, since the password in half of a URL could not be
+                    // recognized and hidden.
                     *text = format!("{}…", start.trim_end_matches(|c: char| !c.is_whitespace()));
                 }
 

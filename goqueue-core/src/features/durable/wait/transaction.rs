@@ -1,9 +1,11 @@
 //! Sends signals and messages in the program's own transaction.
 //!
-//! The transaction stores the value and a timer, and takes no lock on a job. The queue is not notified of the commit, so the sending process
-//! watches for the timer for a while and fires it early. Otherwise a worker fires it.
+//! The transaction stores the value and a timer, and takes no lock on a job. The queue is not
+//! notified of the commit, so the sending process watches for the timer for a while and fires it
+//! early. Otherwise a worker fires it.
 //!
-//! The time of sending is by the clock of this process. Asking the store would need a second connection while the first is held.
+//! The time of sending is by the clock of this process. Asking the store would need a second
+//! connection while the first is held.
 
 use futures_util::{FutureExt, future::BoxFuture};
 
@@ -24,15 +26,17 @@ use crate::{
 };
 
 impl Signal {
-    /// Sends the signal if and only if `tx` commits, which is a transaction of any [client](crate::transaction) on the database of
-    /// the state store. While another open transaction has sent a signal with this key, the call waits for its end.
+    /// Sends the signal if and only if `tx` commits, which is a transaction of any
+    /// [client](crate::transaction) on the database of the state store. While another open
+    /// transaction has sent a signal with this key, the call waits for its end.
     ///
-    /// Jobs wake within a second of the commit. It may take a minute if this process ends first, or the transaction stays open
-    /// for more than a minute.
+    /// Jobs wake within a second of the commit. It may take a minute if this process ends first, or
+    /// the transaction stays open for more than a minute.
     ///
     /// # Errors
-    /// As for awaiting the signal, and [`Error::Unsupported`] if the state store is not on the transaction's kind of database.
-    /// Roll back after an error of the database, and if the future is dropped.
+    /// As for awaiting the signal, and [`Error::Unsupported`] if the state store is not on the
+    /// transaction's kind of database. Roll back after an error of the database, and if the future
+    /// is dropped.
     #[must_use = "the signal is sent when this is awaited"]
     pub fn store_in<Kind>(self, tx: &mut impl StoreIn<Kind>) -> BoxFuture<'_, Result<()>> {
         let mut sender = Sender {
@@ -65,11 +69,11 @@ impl Signal {
 }
 
 impl Message {
-    /// Sends the message if and only if `tx` commits, as [`Signal::store_in`] does for a signal. Returns false if its
-    /// [id](Self::id) was sent before.
+    /// Sends the message if and only if `tx` commits, as [`Signal::store_in`] does for a signal.
+    /// Returns false if its [id](Self::id) was sent before.
     ///
-    /// Its place among the messages of its key is by the clock of this process. It is not refused if the key has
-    /// [`MAX_UNREAD`](super::MAX_UNREAD) messages.
+    /// Its place among the messages of its key is by the clock of this process. It is not refused
+    /// if the key has [`MAX_UNREAD`](super::MAX_UNREAD) messages.
     ///
     /// # Errors
     /// As for [`Signal::store_in`].

@@ -29,7 +29,8 @@ pub struct WaitingJob {
 }
 
 impl Queue {
-    /// Returns up to `most` jobs that wait for the signal with this key, or with `for_message` for a message.
+    /// Returns up to `most` jobs that wait for the signal with this key, or with `for_message` for
+    /// a message.
     #[doc(hidden)]
     pub async fn waiting_for(
         &self,

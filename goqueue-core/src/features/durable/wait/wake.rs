@@ -1,4 +1,5 @@
-//! Wakes jobs whose waits have ended, by making them due. Timers repeat a wake that may have had no effect.
+//! Wakes jobs whose waits have ended, by making them due. Timers repeat a wake that may have had no
+//! effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +38,8 @@ pub(crate) const TIMER: RecordKind = RecordKind {
 
 /// When a timer is first due. The process that has set it is mostly done by then.
 pub(super) const REPEAT: Duration = Duration::from_secs(3);
-/// How long a due timer belongs to one worker. It is due again afterwards if one of its jobs is still running.
+/// How long a due timer belongs to one worker. It is due again afterwards if one of its jobs is
+/// still running.
 const HOLD: Duration = Duration::from_secs(15);
 /// The most waiters of one timer.
 const CHUNK: usize = 200;
@@ -111,7 +113,8 @@ impl Timer {
     }
 }
 
-/// Makes jobs due. Sets a timer for jobs that may be running, or that could not be woken because of an error.
+/// Makes jobs due. Sets a timer for jobs that may be running, or that could not be woken because of
+/// an error.
 pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
     if !queue.can_look_up() {
         return Ok(());
@@ -158,7 +161,8 @@ async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
         .map(drop)
 }
 
-/// Sets a timer that wakes these jobs if their waits have ended. A surplus copy has the id of its job, so the backend may have woken the copy instead.
+/// Sets a timer that wakes these jobs if their waits have ended. A surplus copy has the id of its
+/// job, so the backend may have woken the copy instead.
 pub(super) async fn wake_copied(queue: &Queue, jobs: &[JobId]) -> Result<()> {
     let timer = |jobs: &[JobId]| {
         let timer = Timer {
@@ -184,7 +188,8 @@ pub(crate) async fn run_now(queue: &Queue, name: &QueueName, jobs: &[JobId]) -> 
         .await
 }
 
-/// Fires the timers that are due, and that no other worker has. Returns the time until the next timer is due.
+/// Fires the timers that are due, and that no other worker has. Returns the time until the next
+/// timer is due.
 pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     let Some(store) = queue.optional_store() else {
         return Ok(None);

@@ -27,7 +27,8 @@ use crate::{
 const PROBES: u32 = 3;
 
 pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
-    // One bad job fails one call for each split. Twice that many failures in a row count as an outage.
+    // One bad job fails one call for each split. Twice that many failures in a row count as an
+    // outage.
     let most_failures = 2 * (jobs.len().ilog2() + 2);
     let mut failures = 0;
     let mut parts = vec![jobs];
@@ -82,7 +83,8 @@ fn may_be_outage(result: &JobResult) -> bool {
     matches!(kind, Some(JobErrorKind::Retry | JobErrorKind::RetryIn(_)))
 }
 
-/// Picks a single job for the next call, from a different region of the list for each `number`. The failures so far may come from a series of bad jobs and not from an outage.
+/// Picks a single job for the next call, from a different region of the list for each `number`. The
+/// failures so far may come from a series of bad jobs and not from an outage.
 fn probe(parts: &mut Vec<Vec<Waiting>>, number: u32) {
     let mut at = parts.iter().map(Vec::len).sum::<usize>() * number as usize / PROBES as usize;
     for part in &mut *parts {
@@ -94,8 +96,8 @@ fn probe(parts: &mut Vec<Vec<Waiting>>, number: u32) {
     }
 }
 
-/// Fails the jobs that have further attempts. Returns a call for each of the others: only a job that fails alone becomes a
-/// dead letter.
+/// Fails the jobs that have further attempts. Returns a call for each of the others: only a job
+/// that fails alone becomes a dead letter.
 fn give_up(parts: Vec<Vec<Waiting>>, result: &JobResult) -> Vec<Vec<Waiting>> {
     let mut calls = Vec::new();
     for job in parts.into_iter().flat_map(|part| part.into_iter().rev()) {
@@ -118,7 +120,8 @@ fn applies_to_all(result: &JobResult, jobs: &[Waiting]) -> bool {
     }
 }
 
-/// Returns `None` if the run of a job was dropped, for example with its lease. The call must not continue with that job.
+/// Returns `None` if the run of a job was dropped, for example with its lease. The call must not
+/// continue with that job.
 async fn call(
     shared: &Shared,
     kind: Kind,

@@ -1,5 +1,5 @@
-//! Gathers jobs for the calls of bulk handlers. A job keeps its slot until a call has room for it, so a worker never holds more jobs than its calls
-//! and slots can take.
+//! Gathers jobs for the calls of bulk handlers. A job keeps its slot until a call has room for it,
+//! so a worker never holds more jobs than its calls and slots can take.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -45,7 +45,8 @@ pub(crate) struct Gatherer {
 
 pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResult> {
     Box::pin(async move {
-        // The earlier attempts may have ended because of another job, through a layer's timeout or a crash.
+        // The earlier attempts may have ended because of another job, through a layer's timeout or
+        // a crash.
         if cx.is_last_attempt() && cx.running().run_number() > 1 {
             kind.most = 1;
         }

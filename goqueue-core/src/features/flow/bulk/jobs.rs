@@ -13,7 +13,8 @@ use crate::{
 /// The jobs of one call, each with the error that the handler has set.
 pub(super) type Members = Arc<[(JobContext, OnceLock<JobError>)]>;
 
-/// The jobs of one call of a [`BulkHandler`](super::BulkHandler). Dereferences to a slice, which is never empty.
+/// The jobs of one call of a [`BulkHandler`](super::BulkHandler). Dereferences to a slice, which is
+/// never empty.
 #[derive(Debug)]
 pub struct Jobs<T> {
     jobs: Vec<T>,
@@ -27,7 +28,8 @@ impl<T: Job> Jobs<T> {
         Ok(Self { jobs, members })
     }
 
-    /// Sets the result of one job, whatever the handler returns. Any [`JobError`] works, and the first one counts.
+    /// Sets the result of one job, whatever the handler returns. Any [`JobError`] works, and the
+    /// first one counts.
     ///
     /// # Panics
     /// If `index` is out of range.

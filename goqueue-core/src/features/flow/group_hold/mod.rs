@@ -1,8 +1,10 @@
-//! A *hold* pauses one group of a queue. Each queue has one record with its holds, which workers read with their regular poll.
+//! A *hold* pauses one group of a queue. Each queue has one record with its holds, which workers
+//! read with their regular poll.
 //!
-//! A worker *parks* a job of a held group: it releases the job with a delay, and the job keeps its place. So the backlog behind
-//! it stays blocked, and no claim has to know of holds. A resume makes the parked jobs due. If that call fails, the jobs come back by
-//! themselves after [`LONGEST_PARKING`].
+//! A worker *parks* a job of a held group: it releases the job with a delay, and the job keeps its
+//! place. So the backlog behind it stays blocked, and no claim has to know of holds. A resume makes
+//! the parked jobs due. If that call fails, the jobs come back by themselves after
+//! [`LONGEST_PARKING`].
 
 mod worker;
 
@@ -34,7 +36,8 @@ pub(crate) const GROUP_HOLDS: RecordKind = RecordKind {
 /// A parked job is delivered again after at most this time.
 const LONGEST_PARKING: Duration = Duration::from_secs(60);
 
-/// The hold of a group. Times are in milliseconds since the Unix epoch, by the clock of the state store.
+/// The hold of a group. Times are in milliseconds since the Unix epoch, by the clock of the state
+/// store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupHold {
@@ -76,16 +79,19 @@ fn write(entry: &Entry<Holds>, now: u64) -> Write {
 }
 
 impl Queue {
-    /// Keeps all workers from starting the jobs of a group for this long, at most 366 days, or with `None` until
-    /// [`resume_group`](Queue::resume_group). Workers apply the hold within two seconds. Running jobs and other groups continue, and no job
-    /// spends an attempt. A longer hold is not shortened.
+    /// Keeps all workers from starting the jobs of a group for this long, at most 366 days, or with
+    /// `None` until [`resume_group`](Queue::resume_group). Workers apply the hold within two
+    /// seconds. Running jobs and other groups continue, and no job spends an attempt. A longer hold
+    /// is not shortened.
     ///
-    /// A hold costs the same for any backlog, and no call while no group is held. It does not stop a job that a bulk handler
-    /// has gathered, or that waits in a layer. While the state store is unavailable, a hold does not end.
+    /// A hold costs the same for any backlog, and no call while no group is held. It does not stop
+    /// a job that a bulk handler has gathered, or that waits in a layer. While the state store is
+    /// unavailable, a hold does not end.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name or key, and if the holds of the queue would take more than 60 KiB, which are about 900
-    /// with short keys, and 200 with the longest. [`Error::Unsupported`] on SQS. Otherwise the error of the backend.
+    /// [`Error::Invalid`] for a name or key, and if the holds of the queue would take more than 60
+    /// KiB, which are about 900 with short keys, and 200 with the longest. [`Error::Unsupported`]
+    /// on SQS. Otherwise the error of the backend.
     pub async fn hold_group(
         &self,
         queue: &str,
@@ -97,11 +103,12 @@ impl Queue {
         self.store_hold(&queue, key, duration).await.map(drop)
     }
 
-    /// Ends the hold of a group, and returns whether it had one. Workers start its jobs within a few seconds, or within a
-    /// minute if they were moved from another backend.
+    /// Ends the hold of a group, and returns whether it had one. Workers start its jobs within a
+    /// few seconds, or within a minute if they were moved from another backend.
     ///
     /// # Errors
-    /// As for [`hold_group`](Queue::hold_group). The hold may have ended nevertheless, and its jobs then start within a minute.
+    /// As for [`hold_group`](Queue::hold_group). The hold may have ended nevertheless, and its jobs
+    /// then start within a minute.
     pub async fn resume_group(&self, queue: &str, key: &str) -> Result<bool> {
         let queue = QueueName::new(queue)?;
         let store = self.store_of_holds(key)?;
@@ -179,7 +186,8 @@ impl Queue {
         self.within_deadline("resume a group", wake).await
     }
 
-    /// Returns the driver's operations on blocked jobs if it supports group limits. Otherwise returns an error that names `feature`.
+    /// Returns the driver's operations on blocked jobs if it supports group limits. Otherwise
+    /// returns an error that names `feature`.
     pub(crate) fn with_groups(&self, feature: &'static str) -> Result<&dyn Blocking> {
         let has_places = self.driver().routing_for(Feature::GroupLimits).is_some();
         let blocking = self.driver().inspect().and_then(|all| all.blocking());

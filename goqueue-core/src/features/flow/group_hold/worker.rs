@@ -1,6 +1,8 @@
 //! Applies the holds of groups in a worker.
 //!
-//! A worker *parks* a job of a held group by releasing it with a delay. A resume ends the hold, and then makes the parked jobs due. It misses a job that a worker is parking at that moment. So after parking a job, the worker checks the hold again with its next poll.
+//! A worker *parks* a job of a held group by releasing it with a delay. A resume ends the hold, and
+//! then makes the parked jobs due. It misses a job that a worker is parking at that moment. So
+//! after parking a job, the worker checks the hold again with its next poll.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -47,7 +49,8 @@ pub(crate) struct HeldGroups {
 struct State {
     /// The records as they were last read, with their versions.
     read: BTreeMap<QueueName, (u64, Holds)>,
-    /// The holds that jobs of this worker have stored, and when. An earlier read does not have them.
+    /// The holds that jobs of this worker have stored, and when. An earlier read does not have
+    /// them.
     own: BTreeMap<(QueueName, String), (GroupHold, Instant)>,
     /// The holds for which jobs were parked since the last check.
     parked: BTreeSet<Parked>,
@@ -125,7 +128,8 @@ impl HeldGroups {
         Ok(Err(Refusal::InTurn(left)))
     }
 
-    /// Makes the jobs due whose holds were gone at the last read. After a transient error, the remaining groups stay in `parked`.
+    /// Makes the jobs due whose holds were gone at the last read. After a transient error, the
+    /// remaining groups stay in `parked`.
     async fn wake_resumed(&self, shared: &Shared, parked: &mut BTreeSet<Parked>) {
         for one in parked.clone() {
             let hold = self.state.lock().stored(&one.queue, &one.key);
@@ -230,11 +234,13 @@ impl Background for HeldGroups {
 }
 
 impl JobContext {
-    /// Keeps all workers from starting the jobs of this job's group for this long, for example after a response with status
-    /// 429 for its tenant. This worker starts no further one; the others follow within two seconds.
+    /// Keeps all workers from starting the jobs of this job's group for this long, for example
+    /// after a response with status 429 for its tenant. This worker starts no further one; the
+    /// others follow within two seconds.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the job has no group. Otherwise as for [`Queue::hold_group`](crate::Queue::hold_group).
+    /// [`Error::Invalid`] if the job has no group. Otherwise as for
+    /// [`Queue::hold_group`](crate::Queue::hold_group).
     pub async fn hold_group(&self, duration: Duration) -> Result<()> {
         let Some(group) = &self.envelope().group else {
             return Err(Error::Invalid {

@@ -1,4 +1,5 @@
-//! Checks the rate of a job's group before the job starts, and refunds the start if the handler is not called after all.
+//! Checks the rate of a job's group before the job starts, and refunds the start if the handler is
+//! not called after all.
 //!
 //! A job that would exceed the rate is postponed until its *turn*, the time at which it may start.
 
@@ -29,7 +30,8 @@ const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct GroupRates {
-    /// When the jobs are due that a drain has put off. The backend counts them as scheduled, so the drain would end without them.
+    /// When the jobs are due that a drain has put off. The backend counts them as scheduled, so the
+    /// drain would end without them.
     turns: Mutex<BTreeSet<Instant>>,
 }
 
@@ -40,7 +42,8 @@ struct PutOff(Duration);
 impl Attachment for PutOff {}
 
 impl AtEnd for GroupRates {
-    /// The wait counts from now, so the job is certainly due at its end, however long the release has taken.
+    /// The wait counts from now, so the job is certainly due at its end, however long the release
+    /// has taken.
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         if !shared.is_draining() || shared.settings.leaves_groups() {
             return;

@@ -1,10 +1,12 @@
 //! The rates of groups: one record for each group, with its recent starts.
 //!
-//! A job that comes too early gets a turn, and is released until then. It keeps its place in the group, so the backlog
-//! behind it stays blocked. So only the jobs with a place wait for the rate, and no driver needs a rate limiter.
+//! A job that comes too early gets a turn, and is released until then. It keeps its place in the
+//! group, so the backlog behind it stays blocked. So only the jobs with a place wait for the rate,
+//! and no driver needs a rate limiter.
 //!
-//! A turn is the time at which an earlier start stops counting. So jobs that have started together are followed by jobs that are
-//! due together, which one worker reserves and counts with one write. Evenly spaced turns would need a write each, and a record accepts only one write per round trip.
+//! A turn is the time at which an earlier start stops counting. So jobs that have started together
+//! are followed by jobs that are due together, which one worker reserves and counts with one write.
+//! Evenly spaced turns would need a write each, and a record accepts only one write per round trip.
 
 pub(crate) mod admission;
 
@@ -23,10 +25,11 @@ use crate::{
     system::random_number,
 };
 
-/// Starts within this fraction of the rate's time share an entry, which bounds the size of a record.
+/// Starts within this fraction of the rate's time share an entry, which bounds the size of a
+/// record.
 const SLICES: u64 = 64;
-/// A turn is at most this far away, or one window if that is longer, in microseconds: ten minutes. The jobs before it may
-/// never come back, if they are cancelled or purged.
+/// A turn is at most this far away, or one window if that is longer, in microseconds: ten minutes.
+/// The jobs before it may never come back, if they are cancelled or purged.
 const LONGEST_TURN: u64 = 600_000_000;
 /// The number of writes with refunds that a record remembers.
 const REFUNDS: usize = 16;
@@ -53,11 +56,12 @@ enum Request {
     Refund(Arc<Refund>),
 }
 
-/// A start that no handler has used. A write may take effect although it seems to fail, and removing a start twice would
-/// exceed the rate. So each write with refunds has a token.
+/// A start that no handler has used. A write may take effect although it seems to fail, and
+/// removing a start twice would exceed the rate. So each write with refunds has a token.
 struct Refund {
     until: u64,
-    /// The last write with this refund: its position among all such writes of the record, and its token.
+    /// The last write with this refund: its position among all such writes of the record, and its
+    /// token.
     sent: Mutex<Option<(u64, u32)>>,
 }
 
@@ -115,7 +119,8 @@ impl GroupRate {
         store: Store<'_>,
         requests: Vec<Request>,
     ) -> Result<Attempt<Vec<Turn>, Vec<Request>>> {
-        // Read the record and the clock concurrently, since any write of another worker between this read and the write below causes a conflict.
+        // Read the record and the clock concurrently, since any write of another worker between
+        // this read and the write below causes a conflict.
         let (mut starts, now) =
             try_join(store.entry::<Starts>(self.key.clone()), store.now()).await?;
         let now = now * 1_000;
@@ -144,7 +149,8 @@ impl GroupRate {
         let waiting = Duration::from_micros(starts.value.last_turn().saturating_sub(now));
         let write = starts.write().expires_in(waiting + self.time * 2);
 
-        // A turn that is not stored only costs its job its rank. That is not worth competing with jobs that can start.
+        // A turn that is not stored only costs its job its rank. That is not worth competing with
+        // jobs that can start.
         let all_wait = turns.iter().all(|turn| matches!(turn, Turn::In(_)));
         Ok(if store.write_one(write).await? || all_wait {
             Attempt::Done(turns)

@@ -21,7 +21,8 @@ use crate::{
 /// About the time that an autoscaler takes to add a worker.
 const SOON: Duration = Duration::from_secs(30);
 
-/// A limit and its use. Times are in milliseconds since the Unix epoch, by the clock of the state store.
+/// A limit and its use. Times are in milliseconds since the Unix epoch, by the clock of the state
+/// store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitInfo {
@@ -33,7 +34,8 @@ pub struct LimitInfo {
     pub is_set_at_run_time: bool,
     /// The number of permits that workers hold, for jobs that run or are about to.
     pub permits: u32,
-    /// The number of starts that count towards the rate now, including those that workers have taken in advance.
+    /// The number of starts that count towards the rate now, including those that workers have
+    /// taken in advance.
     pub starts: u32,
     /// When the rate allows the next start. `None` if it does now.
     pub next_start_at: Option<u64>,
@@ -104,11 +106,12 @@ async fn read_catalog(store: Store<'_>, now: u64) -> Result<Catalog> {
 }
 
 impl Queue {
-    /// Returns the limits by name, with their holders: those set at run time, those in the configurations of running workers,
-    /// and those in the configuration of this handle.
+    /// Returns the limits by name, with their holders: those set at run time, those in the
+    /// configurations of running workers, and those in the configuration of this handle.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] if the backend has no state store and `state.url` is not set, or the error of the backend.
+    /// [`Error::Unsupported`] if the backend has no state store and `state.url` is not set, or the
+    /// error of the backend.
     pub async fn limits(&self) -> Result<Vec<LimitInfo>> {
         let store = self.store(LIMITS)?;
         let now = store.now().await?;
@@ -127,11 +130,13 @@ impl Queue {
         Ok(infos.collect())
     }
 
-    /// Creates or replaces a limit. Workers follow within two seconds, and their running jobs continue. It survives restarts,
-    /// and overrides a configured limit of the same name until [`reset_limit`](Queue::reset_limit).
+    /// Creates or replaces a limit. Workers follow within two seconds, and their running jobs
+    /// continue. It survives restarts, and overrides a configured limit of the same name until
+    /// [`reset_limit`](Queue::reset_limit).
     ///
     /// # Errors
-    /// [`Error::Config`] if the limit is invalid or contradicts another one. Otherwise as for [`limits`](Queue::limits).
+    /// [`Error::Config`] if the limit is invalid or contradicts another one. Otherwise as for
+    /// [`limits`](Queue::limits).
     pub async fn set_limit(&self, name: &str, limit: Limit) -> Result<()> {
         limit.warn_of_misspelt_queues(name, &linked_queues());
 
@@ -150,7 +155,8 @@ impl Queue {
         self.within_deadline("set a limit", set).await
     }
 
-    /// Undoes [`set_limit`](Queue::set_limit): the configured limit applies again, or none. Returns whether one was set.
+    /// Undoes [`set_limit`](Queue::set_limit): the configured limit applies again, or none. Returns
+    /// whether one was set.
     ///
     /// # Errors
     /// As for [`limits`](Queue::limits).
@@ -160,8 +166,8 @@ impl Queue {
         self.within_deadline("reset a limit", reset).await
     }
 
-    /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. Workers apply the hold within two seconds. A
-    /// longer hold is not shortened.
+    /// Keeps all workers from starting jobs under a limit for this long, at most 366 days. Workers
+    /// apply the hold within two seconds. A longer hold is not shortened.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no such limit. Otherwise as for [`limits`](Queue::limits).
@@ -205,8 +211,9 @@ impl Queue {
 }
 
 impl JobContext {
-    /// Keeps all workers from starting jobs under a limit for this long, for example after a response with status 429. If this
-    /// job runs under the limit, its worker reserves no further one; the others follow within two seconds.
+    /// Keeps all workers from starting jobs under a limit for this long, for example after a
+    /// response with status 429. If this job runs under the limit, its worker reserves no further
+    /// one; the others follow within two seconds.
     ///
     /// # Errors
     /// As for [`Queue::hold_limit`].

@@ -1,6 +1,8 @@
-//! What one worker holds of a limit, and how much it asks for next. This module does not call the store. `mod.rs` defines the terms.
+//! What one worker holds of a limit, and how much it asks for next. This module does not call the
+//! store. `mod.rs` defines the terms.
 //!
-//! The worker never uses more than the store may say: a decrease applies before it is written, an increase afterwards.
+//! The worker never uses more than the store may say: a decrease applies before it is written, an
+//! increase afterwards.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -19,7 +21,8 @@ pub(super) const LINGER: Duration = Duration::from_millis(100);
 /// How long a worker remembers how many permits it has used at once.
 const PEAK: Duration = Duration::from_secs(1);
 
-/// The longest window in which a worker may take all starts in advance. If it is lost, they count as used for that long.
+/// The longest window in which a worker may take all starts in advance. If it is lost, they count
+/// as used for that long.
 pub(super) const SHORT_WINDOW: Duration = Duration::from_secs(10);
 
 /// Permits, which return when their job ends, or starts, which are used up.
@@ -27,7 +30,8 @@ pub(super) const SHORT_WINDOW: Duration = Duration::from_secs(10);
 pub(super) struct Counter {
     /// The number that the store has for this worker.
     granted: u32,
-    /// How many may be taken. Less than `granted` while running jobs have some that are to be returned.
+    /// How many may be taken. Less than `granted` while running jobs have some that are to be
+    /// returned.
     allowed: u32,
     /// The number in use for jobs that are reserved, or being reserved.
     taken: u32,
@@ -64,7 +68,8 @@ impl Counter {
         self.allowed.min(self.granted).saturating_sub(self.taken)
     }
 
-    /// Applies a decrease, and returns the increase. Reserved jobs keep their permits and starts, unless these have expired in the store.
+    /// Applies a decrease, and returns the increase. Reserved jobs keep their permits and starts,
+    /// unless these have expired in the store.
     fn lower(&mut self, allowed: u32, stored: u32, free: u32) -> Step {
         let granted = allowed.max(self.taken.min(stored)).max(self.active);
         debug_assert!(granted <= free.max(stored).max(self.active), "limit rule 3");
@@ -80,7 +85,8 @@ impl Counter {
         }
     }
 
-    /// Returns whether reserved jobs have all that the worker may hold, although the limit has more.
+    /// Returns whether reserved jobs have all that the worker may hold, although the limit has
+    /// more.
     fn is_capped(&self) -> bool {
         !self.was_full && self.taken > 0 && self.room() == 0
     }
@@ -235,7 +241,8 @@ impl Allowance {
         self.counters().map(Counter::room).min().unwrap_or(0)
     }
 
-    /// Returns when there is room, or asking for it may help. `None` while that depends on the store.
+    /// Returns when there is room, or asking for it may help. `None` while that depends on the
+    /// store.
     pub(super) fn ready_at(&self, now: Instant) -> Option<Instant> {
         if self.room(now) > 0 {
             return Some(now);
@@ -246,7 +253,8 @@ impl Allowance {
         (self.request.is_none() && !self.is_closed()).then_some(at)
     }
 
-    /// Asks for room for this many jobs, unless it is there or cannot be had. Returns whether it did.
+    /// Asks for room for this many jobs, unless it is there or cannot be had. Returns whether it
+    /// did.
     pub(super) fn ask(&mut self, queue: &QueueName, jobs: u32, now: Instant) -> bool {
         let full = self.counters().filter(|counter| counter.full_until > now);
         let possible = full.map(Counter::room).fold(jobs, u32::min);
@@ -300,14 +308,16 @@ impl Allowance {
         self.starts.active -= 1;
     }
 
-    /// Delays the next request until a reserved job starts, or until `retry_at`. An earlier request would get no further start.
+    /// Delays the next request until a reserved job starts, or until `retry_at`. An earlier request
+    /// would get no further start.
     pub(super) fn wait_if_capped(&mut self, retry_at: Instant) {
         if self.starts.is_capped() && self.starts.taken >= self.most_starts() {
             self.starts.full_until = retry_at;
         }
     }
 
-    /// Ends the delay from `wait_if_capped`, since a start is about to be used or returned. Returns whether there was one.
+    /// Ends the delay from `wait_if_capped`, since a start is about to be used or returned. Returns
+    /// whether there was one.
     pub(super) fn lift_cap(&mut self, now: Instant) -> bool {
         let was_waiting = self.starts.is_capped() && self.starts.full_until > now;
         if was_waiting {
@@ -371,7 +381,8 @@ impl Allowance {
             || !self.started.is_empty()
     }
 
-    /// Returns whether to keep starts in stock. Below the rate, a worker also keeps them between the ends of its jobs.
+    /// Returns whether to keep starts in stock. Below the rate, a worker also keeps them between
+    /// the ends of its jobs.
     fn keeps_stock(&self, now: Instant) -> bool {
         !self.is_idle(now)
             || (self.permits.taken > 0 && !self.starts.was_full && now < self.kept_until + PEAK)
@@ -391,8 +402,8 @@ impl Allowance {
             || !(keeps_stock || self.started.is_empty() || (self.reuse.is_on && self.has_jobs()))
     }
 
-    /// Returns the most starts to hold for jobs that are not reserved yet: in a long window, those of one second or a few
-    /// exchanges.
+    /// Returns the most starts to hold for jobs that are not reserved yet: in a long window, those
+    /// of one second or a few exchanges.
     fn most_in_advance(&self) -> u32 {
         let Some(rate) = self.limit.rate.filter(|rate| rate.window() > SHORT_WINDOW) else {
             return u32::MAX;
@@ -402,7 +413,8 @@ impl Allowance {
         ((f64::from(rate.count()) * part) as u32).max(1)
     }
 
-    /// Returns the most starts to hold. Jobs in the middleware have theirs in addition, so that a slow layer delays no other job.
+    /// Returns the most starts to hold. Jobs in the middleware have theirs in addition, so that a
+    /// slow layer delays no other job.
     fn most_starts(&self) -> u32 {
         self.most_in_advance().saturating_add(self.starts.active)
     }
@@ -412,8 +424,8 @@ impl Allowance {
         self.request.is_some() && starts <= self.starts.taken
     }
 
-    /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, how many more starts it has a
-    /// `claim` to, and how many it has `used` since the last time.
+    /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, how
+    /// many more starts it has a `claim` to, and how many it has `used` since the last time.
     pub(super) fn plan(
         &mut self,
         stored: Amount,
@@ -466,7 +478,8 @@ impl Allowance {
 
             starts = needed
                 .max(starting + stock)
-                // The starts that a claim in progress has taken count too, or each exchange during a claim would add more.
+                // The starts that a claim in progress has taken count too, or each exchange during
+                // a claim would add more.
                 .min(starting.max(self.most_starts()))
                 .min(free.starts);
 

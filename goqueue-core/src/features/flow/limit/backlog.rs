@@ -1,4 +1,5 @@
-//! Decides how often a worker polls a limited queue. A *probe* is a claim of one job whose permit is taken afterwards (`reserve.rs`).
+//! Decides how often a worker polls a limited queue. A *probe* is a claim of one job whose permit
+//! is taken afterwards (`reserve.rs`).
 
 use std::time::Duration;
 
@@ -13,11 +14,12 @@ const FASTEST: Duration = Duration::from_millis(25);
 const SLOWEST_BILLED: Duration = Duration::from_secs(5);
 /// The longest time without a claim, unless `worker.idle_poll` is longer.
 const LONGEST: Duration = Duration::from_secs(20);
-/// How many probes in a row have to find a job until the queue counts as having a backlog. One probe is not enough, since some drivers report more jobs whenever a claim is full.
+/// How many probes in a row have to find a job until the queue counts as having a backlog. One
+/// probe is not enough, since some drivers report more jobs whenever a claim is full.
 const PROBES: u8 = 2;
 
-/// What a worker knows about the jobs of a limited queue. An empty queue is asked less and less often, and so is one whose
-/// notifications bring no job.
+/// What a worker knows about the jobs of a limited queue. An empty queue is asked less and less
+/// often, and so is one whose notifications bring no job.
 #[derive(Debug)]
 pub(super) struct Backlog {
     /// When a claim left the queue empty, and when to poll it.
@@ -110,14 +112,16 @@ impl Backlog {
         }
 
         if !claim.has_more && !claim.jobs.is_empty() {
-            // Only after an empty claim does a driver have to notify the worker, and know when the next job is due.
+            // Only after an empty claim does a driver have to notify the worker, and know when the
+            // next job is due.
             self.empty = Some((now, now));
         } else if !claim.has_more {
             self.poll_pause = longer(self.poll_pause, self.slowest_poll);
             let next = claim.next.unwrap_or(Duration::ZERO);
             let mut pause = next.clamp(self.poll_pause, self.longest);
 
-            // If jobs cannot be put back, each poll takes a permit and returns it, so the writes of many idle workers conflict.
+            // If jobs cannot be put back, each poll takes a permit and returns it, so the writes of
+            // many idle workers conflict.
             if !self.can_put_back {
                 pause += spread + jitter(spread * 2, now);
             }

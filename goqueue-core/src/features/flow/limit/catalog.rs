@@ -78,8 +78,8 @@ impl Catalog {
     }
 }
 
-/// Stores the limits of the configuration, and removes those that no worker renews. A worker that has just started
-/// overwrites the values that other workers have declared.
+/// Stores the limits of the configuration, and removes those that no worker renews. A worker that
+/// has just started overwrites the values that other workers have declared.
 pub(super) async fn declare(queue: &Queue, is_start: bool) -> Result<()> {
     let store = queue.store(LIMITS)?;
     let now = store.now().await?;

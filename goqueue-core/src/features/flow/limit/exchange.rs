@@ -1,6 +1,8 @@
-//! One exchange of a pool with the store: it reads the record of the limit, decides what the worker holds, writes that, and adopts it.
+//! One exchange of a pool with the store: it reads the record of the limit, decides what the worker
+//! holds, writes that, and adopts it.
 //!
-//! The worker's allowance is lowered before the write and raised only after it, so the worker never counts on more than the store has granted.
+//! The worker's allowance is lowered before the write and raised only after it, so the worker never
+//! counts on more than the store has granted.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -26,7 +28,8 @@ const MOST_SPREAD: Duration = Duration::from_millis(1_500);
 const OPEN_FOR: Duration = Duration::from_secs(3);
 /// How long a reading of the store's clock is used.
 const TRUSTED_FOR: Duration = Duration::from_secs(10);
-/// How much later permits expire in the store than in their worker, in milliseconds. Handlers have ended by then.
+/// How much later permits expire in the store than in their worker, in milliseconds. Handlers have
+/// ended by then.
 const MARGIN: u64 = 1_000;
 
 /// What one exchange leaves for the next.
@@ -39,12 +42,15 @@ pub(super) struct Notes {
     gained_at: Option<Instant>,
     /// The longest random pause before the worker asks a full limit again.
     ///
-    /// Grows with each conflict, and shrinks with each other exchange. The workers that wait for a limit would otherwise
-    /// all write at the moment when it has room, and keep those that hold it from reporting their starts.
+    /// Grows with each conflict, and shrinks with each other exchange. The workers that wait for a
+    /// limit would otherwise all write at the moment when it has room, and keep those that hold it
+    /// from reporting their starts.
     spread: Duration,
-    /// The record from the worker's poll. The pool's task sets it, and the next exchange takes it instead of reading.
+    /// The record from the worker's poll. The pool's task sets it, and the next exchange takes it
+    /// instead of reading.
     pub(super) polled: Option<Polled>,
-    /// When a worker that reuses its starts renews its entry. The period is fixed, so workers whose writes did not conflict stay apart.
+    /// When a worker that reuses its starts renews its entry. The period is fixed, so workers whose
+    /// writes did not conflict stay apart.
     pub(super) renew_at: Option<Instant>,
 }
 
@@ -100,7 +106,8 @@ impl Pool {
         Ok(Attempt::Done(()))
     }
 
-    /// Reads the record, unless the worker's poll has brought it and the limit's numbers are unchanged.
+    /// Reads the record, unless the worker's poll has brought it and the limit's numbers are
+    /// unchanged.
     async fn read_usage(&self, store: Store<'_>, notes: &mut Notes) -> Result<Snapshot> {
         let mut began = Instant::now();
         let key = usage_key(&self.name);
@@ -147,7 +154,8 @@ impl Pool {
         }
     }
 
-    /// Adds the starts that the worker has used to the record, unless it keeps them for the next window.
+    /// Adds the starts that the worker has used to the record, unless it keeps them for the next
+    /// window.
     fn count_starts(&self, own: &mut Allowance, snapshot: &mut Snapshot, notes: &mut Notes) {
         let Snapshot { clock, time, .. } = *snapshot;
         let usage = &mut snapshot.entry.value;
@@ -212,7 +220,8 @@ impl Pool {
         own.confirmed = snapshot.revision;
     }
 
-    /// Sets until when the worker's permits are valid and its jobs may start, from its entry in the record.
+    /// Sets until when the worker's permits are valid and its jobs may start, from its entry in the
+    /// record.
     fn adopt_deadlines(&self, own: &mut Allowance, snapshot: &Snapshot) {
         let holder = snapshot.entry.value.holder(self.identity.id);
         let stored = holder.map_or(0, |holder| holder.permits);
@@ -278,7 +287,8 @@ impl Pool {
         let time = clock.latest(Instant::now());
         let after = |duration| time + millis(duration) + MARGIN;
 
-        // If the worker is lost, its starts count as used until then. With a small part of the rate, rare writes matter more.
+        // If the worker is lost, its starts count as used until then. With a small part of the
+        // rate, rare writes matter more.
         let is_small = own.reuse.is_on && starts <= Amount::of(&own.limit).starts / 8;
         let lasts = if is_small { self.owner.lease } else { open_for };
 
@@ -298,7 +308,8 @@ impl Pool {
 }
 
 impl Snapshot {
-    /// Returns when to ask for starts again if the rate is used up. The worker last got some at `gained_at`.
+    /// Returns when to ask for starts again if the rate is used up. The worker last got some at
+    /// `gained_at`.
     fn next_starts_at(&self, limit: &Limit, gained_at: Option<Instant>, now: Instant) -> Instant {
         let next_start = self.entry.value.next_start(limit, self.time);
         let wait = Duration::from_millis(next_start.saturating_sub(self.time) + 1);

@@ -13,26 +13,30 @@
 //!
 //! # How jobs are counted
 //!
-//! A [`Limit`] names queues, and says how many of their jobs may run at once and start in a window. It comes from the
-//! configuration (`[limits.NAME]`) or from [`Queue::set_limit`](crate::Queue::set_limit). A worker takes *permits* in the state
-//! store before it reserves jobs, so a job over the limit stays in its queue.
+//! A [`Limit`] names queues, and says how many of their jobs may run at once and start in a window.
+//! It comes from the configuration (`[limits.NAME]`) or from
+//! [`Queue::set_limit`](crate::Queue::set_limit). A worker takes *permits* in the state store
+//! before it reserves jobs, so a job over the limit stays in its queue.
 //!
-//! A rate counts calls of the handler. A job that is cancelled before that, or that a layer snoozes or skips, does not
-//! count. Two limits on the same set of queues must not have different concurrencies, or different counts for one window.
+//! A rate counts calls of the handler. A job that is cancelled before that, or that a layer snoozes
+//! or skips, does not count. Two limits on the same set of queues must not have different
+//! concurrencies, or different counts for one window.
 //!
-//! While a deploy lowers a concurrency from 10 to 5, old workers start jobs until 10 run over all workers, and new ones
-//! until 5 do. Jobs that started before their queue had the limit are not counted.
+//! While a deploy lowers a concurrency from 10 to 5, old workers start jobs until 10 run over all
+//! workers, and new ones until 5 do. Jobs that started before their queue had the limit are not
+//! counted.
 //!
 //! # Sharing a limit
 //!
-//! A worker keeps its permits while it has jobs, so one machine may run them all. It gives up some when a worker of another
-//! queue of the limit has waited for two seconds. While it waits for one limit, it holds no permit of another. At most 250
-//! workers hold permits of one limit.
+//! A worker keeps its permits while it has jobs, so one machine may run them all. It gives up some
+//! when a worker of another queue of the limit has waited for two seconds. While it waits for one
+//! limit, it holds no permit of another. At most 250 workers hold permits of one limit.
 //!
-//! If the queues of a limit have different workers, those with a backlog get equal parts of a rate. What one queue cannot use goes to the other queues.
+//! If the queues of a limit have different workers, those with a backlog get equal parts of a rate.
+//! What one queue cannot use goes to the other queues.
 //!
-//! [`Worker::drain`](crate::Worker::drain) waits for a limit while its queues have ready jobs. On a driver without
-//! `Inspect`, it also needs a permit to see that they are empty.
+//! [`Worker::drain`](crate::Worker::drain) waits for a limit while its queues have ready jobs. On a
+//! driver without `Inspect`, it also needs a permit to see that they are empty.
 //!
 //! # Failures
 //!
@@ -44,36 +48,45 @@
 //! | A process is frozen for longer than its lease. | Its jobs may run beside their successors for a moment when it wakes. |
 //! | The store loses data. | The counts start over, and workers store their configured limits again. Those set at run time are gone. |
 //!
-//! In a window of more than ten seconds, a worker reserves at most one second's worth of the rate, or one job, and more if
-//! the store is slow. If eight or more workers with long jobs share a rate, each also keeps a small part for later windows,
-//! which is free again when its permits are.
+//! In a window of more than ten seconds, a worker reserves at most one second's worth of the rate,
+//! or one job, and more if the store is slow. If eight or more workers with long jobs share a rate,
+//! each also keeps a small part for later windows, which is free again when its permits are.
 //!
 //! # Cost
 //!
-//! A busy worker reuses its permits, so short jobs share a few calls to the store each second. At a full limit, a worker
-//! reads about three times a second, and less often if many workers compete. An idle queue costs no write, except on SQS
-//! FIFO queues. A job of a limited queue is never dispatched directly to a waiting worker.
+//! A busy worker reuses its permits, so short jobs share a few calls to the store each second. At a
+//! full limit, a worker reads about three times a second, and less often if many workers compete.
+//! An idle queue costs no write, except on SQS FIFO queues. A job of a limited queue is never
+//! dispatched directly to a waiting worker.
 
 // # One limit
 //
 // Take a limit of 10 running jobs and 90 starts in 10 seconds.
 //
 // 1. The limit is one record, with an entry for each worker and the recent starts (`usage.rs`).
-// 2. Before a worker claims jobs, it takes *permits* and starts with a conditional write (`exchange.rs`). It then claims at most that
-//    many jobs (`reserve.rs`). So a job over the limit stays in its queue, in its place. From a queue that may be empty, it claims
-//    one job first, so that idle workers write nothing.
-// 3. Each job gets a permit as an attachment (`permit.rs`). When the job ends, the worker uses the permit for the next one without a
-//    call. It returns what it no longer needs, or what other workers wait for (`allowance.rs`, `share.rs`).
-// 4. A start counts from when it is granted until one window after it was used. So no delay between the store and the handler can
-//    put more than 90 starts into one window. It is used when the handler is called, so a job that a layer refuses returns it. Among many
-//    workers with long jobs, each keeps its starts and uses them again in the next window, without a write (`reuse.rs`).
-// 5. A worker renews its entry as it does its leases. The entry of a killed worker expires, and its permits are free again.
+// 2. Before a worker claims jobs, it takes *permits* and starts with a conditional write
+//    (`exchange.rs`). It then claims at most that many jobs (`reserve.rs`). So a job over the limit
+//    stays in its queue, in its place. From a queue that may be empty, it claims one job first, so
+//    that idle workers write nothing.
+// 3. Each job gets a permit as an attachment (`permit.rs`). When the job ends, the worker uses the
+//    permit for the next one without a call. It returns what it no longer needs, or what other
+//    workers wait for (`allowance.rs`, `share.rs`).
+// 4. A start counts from when it is granted until one window after it was used. So no delay between
+//    the store and the handler can put more than 90 starts into one window. It is used when the
+//    handler is called, so a job that a layer refuses returns it. Among many workers with long
+//    jobs, each keeps its starts and uses them again in the next window, without a write
+//    (`reuse.rs`).
+// 5. A worker renews its entry as it does its leases. The entry of a killed worker expires, and its
+//    permits are free again.
 
-// A *permit* lets one job run, and a *start* is one unit of a rate. A worker's *room* is the number of jobs that it may still reserve with the permits and starts that it holds. Its *pool* for a limit gets and returns them in an *exchange* with the store. Debug builds assert these rules:
+// A *permit* lets one job run, and a *start* is one unit of a rate. A worker's *room* is the number
+// of jobs that it may still reserve with the permits and starts that it holds. Its *pool* for a
+// limit gets and returns them in an *exchange* with the store. Debug builds assert these rules:
 //
 // 1. A job takes room before it is reserved, and only room that the store has granted.
 // 2. Each permit begins once, so the active jobs never outnumber those that have taken room.
-// 3. A worker's part of a limit grows only by what is free. The exception is a running job whose permit has expired in the store.
+// 3. A worker's part of a limit grows only by what is free. The exception is a running job whose
+//    permit has expired in the store.
 // 4. A worker never counts on more permits than its entry in the store has.
 
 mod admin;

@@ -19,7 +19,8 @@ pub(super) struct Permit {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Phase {
     Reserved,
-    /// A layer may still refuse the job. The worker keeps its start, which counts in every window until it is used or returned.
+    /// A layer may still refuse the job. The worker keeps its start, which counts in every window
+    /// until it is used or returned.
     InLayers,
     /// The handler is being called.
     Starting,
@@ -80,7 +81,8 @@ impl Attachment for Permit {
         true
     }
 
-    /// Refuses if the start has expired in a layer, or was returned while a layer kept the job in a task of its own.
+    /// Refuses if the start has expired in a layer, or was returned while a layer kept the job in a
+    /// task of its own.
     fn start(&self) -> bool {
         let mut phase = self.phase.lock();
         let now = Instant::now();
@@ -116,7 +118,8 @@ impl Attachment for Permit {
             .map_or(usize::MAX, |most| most as usize)
     }
 
-    /// Counts the start. Called after the first poll of the handler, so that the counted time is never too early.
+    /// Counts the start. Called after the first poll of the handler, so that the counted time is
+    /// never too early.
     fn started(&self) {
         let mut phase = self.phase.lock();
         if *phase == Phase::Starting {

@@ -1,4 +1,5 @@
-//! Keeps a worker's [`Allowance`] of one limit in step with the store. This file decides when an exchange is due, and `exchange.rs` makes it.
+//! Keeps a worker's [`Allowance`] of one limit in step with the store. This file decides when an
+//! exchange is due, and `exchange.rs` makes it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +22,8 @@ use crate::{
 
 /// How often a worker asks whether a full limit has room.
 pub(super) const POLL: Duration = Duration::from_millis(350);
-/// A pool with permits reads its record itself if the worker's poll has not brought it for this long. The record says whether the limit is held or other workers wait.
+/// A pool with permits reads its record itself if the worker's poll has not brought it for this
+/// long. The record says whether the limit is held or other workers wait.
 const REFRESH: Duration = Duration::from_millis(1_500);
 
 /// What the pools of a worker have in common.
@@ -99,8 +101,9 @@ impl Pool {
         Pinned(self)
     }
 
-    /// Asks for room for this many jobs, and returns whether there is any. Waits for the answer only while there is none, and
-    /// not for a store that fails or hangs, since other queues wait as well.
+    /// Asks for room for this many jobs, and returns whether there is any. Waits for the answer
+    /// only while there is none, and not for a store that fails or hangs, since other queues wait
+    /// as well.
     pub(super) async fn ask(&self, queue: &QueueName, jobs: u32) -> bool {
         if self.lock().ask(queue, jobs, Instant::now()) {
             self.wanted.notify_one();
@@ -149,7 +152,8 @@ impl Pool {
         }
     }
 
-    /// Stops the jobs whose permits could not be renewed, since other workers are about to get them.
+    /// Stops the jobs whose permits could not be renewed, since other workers are about to get
+    /// them.
     async fn stop_expired(&self, running: &RunningSet) {
         loop {
             let now = Instant::now();
@@ -198,7 +202,8 @@ impl Pool {
         }
     }
 
-    /// Waits until there is something to ask for, to return or to renew. Returns the record if the poll has read it.
+    /// Waits until there is something to ask for, to return or to renew. Returns the record if the
+    /// poll has read it.
     async fn until_due(&self, renew_at: Option<Instant>) -> Option<Polled> {
         let interval = REFRESH.min(self.owner.lease / 4);
         let since = Instant::now();

@@ -1,9 +1,11 @@
-//! Reservations of a worker with limits. Limited queues are claimed as far as there are permits. They never take part in a
-//! waiting reservation, to which a push or a long poll could deliver a job at any time.
+//! Reservations of a worker with limits. Limited queues are claimed as far as there are permits.
+//! They never take part in a waiting reservation, to which a push or a long poll could deliver a
+//! job at any time.
 //!
-//! A permit costs two writes, which is too much for a queue that may well be empty. So such a queue gets a *probe*: a claim of one
-//! job, whose permit is taken afterwards. Of many idle workers, only the one that has the job then writes. If the limit has
-//! become full in the meantime, the job is put back at the front, and the worker takes its next permit first.
+//! A permit costs two writes, which is too much for a queue that may well be empty. So such a queue
+//! gets a *probe*: a claim of one job, whose permit is taken afterwards. Of many idle workers, only
+//! the one that has the job then writes. If the limit has become full in the meantime, the job is
+//! put back at the front, and the worker takes its next permit first.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -35,7 +37,8 @@ use crate::{
 };
 
 impl Limited {
-    /// Returns when a claim is due and may get a permit. `None` while that depends on an answer of the store.
+    /// Returns when a claim is due and may get a permit. `None` while that depends on an answer of
+    /// the store.
     fn ready_at(&self, now: Instant) -> Option<Instant> {
         let due = self.backlog.lock().due_at(now);
         let mut pools = self.pools.iter();
@@ -57,7 +60,8 @@ impl Limited {
         self.backlog.lock().is_quiet() && self.pools.iter().all(is_open)
     }
 
-    /// Asks all limits for room. A limit that was full is asked first, so that the others are not held in vain.
+    /// Asks all limits for room. A limit that was full is asked first, so that the others are not
+    /// held in vain.
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
         let mut pools = Vec::from_iter(&*self.pools);
         let mut pins = Vec::new();
@@ -171,7 +175,8 @@ impl Rationing for Limits {
         }
     }
 
-    /// An idle worker asks the backend, so that it does not wait for a permit only to find the queue empty.
+    /// An idle worker asks the backend, so that it does not wait for a permit only to find the
+    /// queue empty.
     fn withholds_jobs<'a>(
         &'a self,
         shared: &'a Shared,
@@ -261,7 +266,8 @@ impl Limits {
         Ok(jobs)
     }
 
-    /// Returns for how many jobs to get permits. A queue gets no permits if other queues take all slots.
+    /// Returns for how many jobs to get permits. A queue gets no permits if other queues take all
+    /// slots.
     fn wanted(&self, queue: &Limited, request: &ReserveRequest) -> u32 {
         let backlog = queue.backlog.lock();
         let last = backlog.wanted.min(count(request.max));
@@ -281,7 +287,8 @@ impl Limits {
         }
     }
 
-    /// Puts each queue first with a probability that follows its weight, since the first one may take all permits.
+    /// Puts each queue first with a probability that follows its weight, since the first one may
+    /// take all permits.
     fn shuffle(&self, shares: &mut [QueueShare]) {
         let Some(weights) = &self.weights else { return };
         let seed = self.shuffles.fetch_add(1, Ordering::Relaxed);

@@ -1,7 +1,9 @@
-//! Lets a worker use its *starts* (units of a rate) again without a write, where many workers share a rate and their jobs are long.
+//! Lets a worker use its *starts* (units of a rate) again without a write, where many workers share
+//! a rate and their jobs are long.
 //!
-//! Each such job would otherwise cost two writes of the same record, and most of them would fail. So the worker does not report
-//! a start that it has used. The store goes on counting it as held, and one window later the worker may use it again.
+//! Each such job would otherwise cost two writes of the same record, and most of them would fail.
+//! So the worker does not report a start that it has used. The store goes on counting it as held,
+//! and one window later the worker may use it again.
 
 use std::time::Duration;
 
@@ -20,7 +22,8 @@ pub(super) struct Reuse {
     pub(super) is_on: bool,
     /// The number of starts that became free last.
     pub(super) freed: u32,
-    /// When a job last ended within half a window of its reservation. For such jobs, a stock of starts saves the writes.
+    /// When a job last ended within half a window of its reservation. For such jobs, a stock of
+    /// starts saves the writes.
     brief_at: Option<Instant>,
     /// When the limit last had no free start.
     full_at: Option<Instant>,
@@ -42,7 +45,8 @@ impl Allowance {
         }
     }
 
-    /// Decides whether to keep the used starts, given how many are `stored` for this worker and `free` for it.
+    /// Decides whether to keep the used starts, given how many are `stored` for this worker and
+    /// `free` for it.
     pub(super) fn decide_reuse(&mut self, usage: &Usage, stored: u32, free: u32, now: Instant) {
         let window = self.window();
         self.reuse.is_on = window <= SHORT_WINDOW
@@ -54,8 +58,9 @@ impl Allowance {
             && self.unreported() <= stored.min(free);
     }
 
-    /// Returns how many of the `free` starts the worker may hold. Of a rate that is used up, it takes enough for half
-    /// of its slots. With more, it would fill them all at once, and have no use for the starts in the next window.
+    /// Returns how many of the `free` starts the worker may hold. Of a rate that is used up, it
+    /// takes enough for half of its slots. With more, it would fill them all at once, and have no
+    /// use for the starts in the next window.
     pub(super) fn fair_part(&mut self, stored: u32, free: u32, now: Instant) -> u32 {
         if free <= stored {
             self.reuse.full_at = Some(now);
@@ -73,7 +78,8 @@ impl Allowance {
         free.min(share.max(stored))
     }
 
-    /// Frees the used starts whose window has passed. Returns when to call this again, and whether there were any.
+    /// Frees the used starts whose window has passed. Returns when to call this again, and whether
+    /// there were any.
     pub(super) fn reuse_starts(&mut self, now: Instant) -> (Option<Instant>, bool) {
         let window = self.window();
         if !self.reuse.is_on || window > SHORT_WINDOW {

@@ -1,7 +1,8 @@
 //! Divides a rate among queues that have different workers.
 //!
-//! Starts often become free in a burst, and the worker with the most slots would take nearly all. So a worker with a backlog
-//! notes how many starts of the window it has yet to get, and the other workers leave these starts to it. A worker claims no more than it can use.
+//! Starts often become free in a burst, and the worker with the most slots would take nearly all.
+//! So a worker with a backlog notes how many starts of the window it has yet to get, and the other
+//! workers leave these starts to it. A worker claims no more than it can use.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -20,8 +21,8 @@ use crate::{job::QueueName, sorted::set_of};
 
 /// The time between two exchanges of a busy worker, with a margin.
 const AHEAD: Duration = Duration::from_millis(1_500);
-/// From this window on, a queue gets a share before its worker has seen a job. Shorter ones would lose too much of the rate to
-/// empty queues.
+/// From this window on, a queue gets a share before its worker has seen a job. Shorter ones would
+/// lose too much of the rate to empty queues.
 const LONG_WINDOW: Duration = Duration::from_secs(5);
 
 /// The starts that other workers leave to one worker for one queue.
@@ -39,7 +40,8 @@ pub(super) struct Demand {
     backlogs: BTreeSet<QueueName>,
     /// Its starts in the window, in groups. The oldest first.
     recent: VecDeque<(Instant, u32)>,
-    /// Its pace: this many starts in this much time with a backlog, not counting the waits for the rate.
+    /// Its pace: this many starts in this much time with a backlog, not counting the waits for the
+    /// rate.
     starts: f64,
     time: Duration,
     measured_at: Option<Instant>,
@@ -183,7 +185,8 @@ pub(super) fn divide(
     part
 }
 
-/// Gives a worker an entry for each of these queues, unless the queue has `most` entries already. Removes the worker's entries for other queues.
+/// Gives a worker an entry for each of these queues, unless the queue has `most` entries already.
+/// Removes the worker's entries for other queues.
 fn enter(shares: &mut Vec<Share>, id: u64, queues: &BTreeSet<QueueName>, most: usize) {
     shares.retain(|share| share.id != id || queues.contains(&share.queue));
 

@@ -1,10 +1,13 @@
-//! The record of one limit: who holds how much of it, and when jobs have started. Times are by the clock of the store.
+//! The record of one limit: who holds how much of it, and when jobs have started. Times are by the
+//! clock of the store.
 //!
-//! The record has an entry per worker, not per job. A worker reuses its permits and takes starts in advance, so the number of
-//! calls does not grow with the jobs. Entries hold totals and expire, so a lost reply or a lost worker leaks nothing.
+//! The record has an entry per worker, not per job. A worker reuses its permits and takes starts in
+//! advance, so the number of calls does not grow with the jobs. Entries hold totals and expire, so
+//! a lost reply or a lost worker leaks nothing.
 //!
-//! A start counts from when it is granted until one window after it was used. So no delay between the store and the handler
-//! lets two windows overlap. A token bucket would allow twice the rate in one window.
+//! A start counts from when it is granted until one window after it was used. So no delay between
+//! the store and the handler lets two windows overlap. A token bucket would allow twice the rate in
+//! one window.
 
 use std::time::Duration;
 
@@ -17,7 +20,8 @@ use crate::{
     store::{Entry, Labels, OnMove, Owner, RecordKind, Setting, Write, millis},
 };
 
-/// The window is divided into this many parts. Starts within one part share an entry, which has the time of the last start.
+/// The window is divided into this many parts. Starts within one part share an entry, which has the
+/// time of the last start.
 pub(super) const PARTS: u32 = 100;
 /// The maximum numbers of entries, so that the record fits the store.
 const MAX_HOLDERS: usize = 250;
@@ -67,8 +71,8 @@ pub(super) struct Holder {
     pub(super) starts_until: u64,
 }
 
-/// A worker that has less than its share. Without this entry, a backlog in one queue would keep all permits from the workers of the
-/// limit's other queues.
+/// A worker that has less than its share. Without this entry, a backlog in one queue would keep all
+/// permits from the workers of the limit's other queues.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Waiter {
     id: u64,
@@ -108,7 +112,8 @@ impl Usage {
 
         let window = window(limit);
         for holder in &mut self.holders {
-            // A lost worker may have used its starts at the last moment. A worker that is only late can still return them.
+            // A lost worker may have used its starts at the last moment. A worker that is only late
+            // can still return them.
             let held_until = holder.until.min(holder.starts_until.saturating_add(window));
             if holder.starts > 0 && held_until <= now {
                 let starts = std::mem::take(&mut holder.starts);
@@ -168,7 +173,8 @@ impl Usage {
             return Amount::default();
         }
 
-        // Passing permits between workers of the same queue would only leave them unused for a while.
+        // Passing permits between workers of the same queue would only leave them unused for a
+        // while.
         let ahead = || {
             let earlier = self.waiting.iter().take_while(|waiter| waiter.id != id);
             earlier.filter(|one| {
@@ -189,7 +195,8 @@ impl Usage {
         }
     }
 
-    /// Notes what a worker lacks for a queue. Each queue has at most one entry, which stands for all its workers.
+    /// Notes what a worker lacks for a queue. Each queue has at most one entry, which stands for
+    /// all its workers.
     pub(super) fn set_waiting(&mut self, id: u64, queue: &QueueName, lacks: Amount, now: u64) {
         let until = now + WAITS_FOR;
         let is_own = |waiter: &Waiter| waiter.id == id && waiter.queue == *queue;
@@ -217,7 +224,8 @@ impl Usage {
         }
     }
 
-    /// Returns when the oldest starts stop counting. Those that follow closely are included, to save a call for each.
+    /// Returns when the oldest starts stop counting. Those that follow closely are included, to
+    /// save a call for each.
     pub(super) fn next_start(&self, limit: &Limit, now: u64) -> u64 {
         let window = window(limit);
 

@@ -97,7 +97,8 @@ impl Limits {
         Ok(limits)
     }
 
-    /// Applies the record of the catalog. Returns whether the limits of the worker's queues have changed.
+    /// Applies the record of the catalog. Returns whether the limits of the worker's queues have
+    /// changed.
     fn apply(&self, record: Option<&Record>) -> bool {
         let mut known = self.known.lock();
         let version = record.map(|record| record.version);
@@ -170,7 +171,8 @@ impl Limits {
         }
     }
 
-    /// Runs all pools, including those that are added later, and listens for jobs in the limited queues.
+    /// Runs all pools, including those that are added later, and listens for jobs in the limited
+    /// queues.
     async fn run_pools(&self, running: &RunningSet) {
         let mut changes = self.queues.subscribe();
         let mut pools = FuturesUnordered::new();

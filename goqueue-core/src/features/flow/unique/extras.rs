@@ -1,7 +1,10 @@
-//! Merges the *extra jobs* that overlapping transactions store for one key with `unique_until_started`.
+//! Merges the *extra jobs* that overlapping transactions store for one key with
+//! `unique_until_started`.
 //!
-//! Extra jobs have no unique key in the backend, and wait behind each other because of their ordering key. When an extra job starts, its worker removes the extra jobs with the same name and unique key, except the newest. The starting job does their work before any job that waits behind them. It
-//! cannot replace the newest too: it may be a retry, whose steps do not run again.
+//! Extra jobs have no unique key in the backend, and wait behind each other because of their
+//! ordering key. When an extra job starts, its worker removes the extra jobs with the same name and
+//! unique key, except the newest. The starting job does their work before any job that waits behind
+//! them. It cannot replace the newest too: it may be a retry, whose steps do not run again.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -36,11 +39,14 @@ pub(super) async fn merge(
     }
 }
 
-/// Returns the extra jobs whose work is covered by a newer job. A tracked job stays, since its caller may wait for its result.
+/// Returns the extra jobs whose work is covered by a newer job. A tracked job stays, since its
+/// caller may wait for its result.
 ///
-/// The newer job has the same priority. It also has the same delay, or both are due, as are jobs that were enqueued for one time.
+/// The newer job has the same priority. It also has the same delay, or both are due, as are jobs
+/// that were enqueued for one time.
 fn redundant(bodies: &[Bytes], starting: &Envelope, now: u64) -> Vec<JobId> {
-    // The starting job is due, even if this worker's clock is behind. Due times are rounded to a millisecond.
+    // The starting job is due, even if this worker's clock is behind. Due times are rounded to a
+    // millisecond.
     let now = now.max(starting.first_due_at().saturating_add(1));
 
     let extras = bodies.iter().filter(|body| is_extra(body));

@@ -1,13 +1,16 @@
 //! The start and the end of a job that has a unique key.
 //!
-//! A transaction that drops its job as a duplicate relies on the holder of the key to see its changes. So the driver *pins* the holder
-//! until that transaction ends, and a worker asks for pins before the start. With `unique_until_started`, the same call frees the key.
+//! A transaction that drops its job as a duplicate relies on the holder of the key to see its
+//! changes. So the driver *pins* the holder until that transaction ends, and a worker asks for pins
+//! before the start. With `unique_until_started`, the same call frees the key.
 //!
-//! A pin is a row lock, so deleting a pinned job would block the call that settles all jobs of the worker. The worker therefore asks
-//! again before it ends such a job, for example one that was cancelled.
+//! A pin is a row lock, so deleting a pinned job would block the call that settles all jobs of the
+//! worker. The worker therefore asks again before it ends such a job, for example one that was
+//! cancelled.
 //!
-//! An acknowledgement leaves the hold of `unique_for`, while a removal ends it. So a worker frees the key of a job that it drops as
-//! cancelled, and the result is the same whether or not a worker had the job.
+//! An acknowledgement leaves the hold of `unique_for`, while a removal ends it. So a worker frees
+//! the key of a job that it drops as cancelled, and the result is the same whether or not a worker
+//! had the job.
 
 mod extras;
 
@@ -50,7 +53,8 @@ pub(crate) struct KeyStarts {
     has_pins: bool,
 }
 
-/// Marks a job that keeps its key while it runs. Without an attachment, a first attempt that succeeds skips all recorders.
+/// Marks a job that keeps its key while it runs. Without an attachment, a first attempt that
+/// succeeds skips all recorders.
 #[derive(Debug, Default)]
 struct KeepsKey;
 
@@ -79,8 +83,9 @@ impl KeyStarts {
 
         let queue = queue.clone();
         let job = [job.clone()];
-        // The task goes on after the job has been postponed. On MySQL, overlapping transactions pass the lock on the key from
-        // one to the next, so only a call that queues for that lock ever gets to free the key.
+        // The task goes on after the job has been postponed. On MySQL, overlapping transactions
+        // pass the lock on the key from one to the next, so only a call that queues for that lock
+        // ever gets to free the key.
         let wait = tokio::spawn(async move {
             let _place = place;
             let began = Instant::now();
@@ -199,7 +204,8 @@ impl Recorder for KeyStarts {
             let queue = &shared.queue;
             let pass_on = |run: Run| async move {
                 if let Some(job) = holder(&run.running) {
-                    // After an error the settler takes over, which retries while the backend is unreachable.
+                    // After an error the settler takes over, which retries while the backend is
+                    // unreachable.
                     let check =
                         || queue.within_deadline("check a job", self.is_unpinned(queue, &job));
                     while self.has_pins

@@ -46,7 +46,8 @@ impl<'a> Editor<'a> {
         }
     }
 
-    /// Stores the record that `edit` returns for the stored one, with a timer. `None` leaves it as it is.
+    /// Stores the record that `edit` returns for the stored one, with a timer. `None` leaves it as
+    /// it is.
     pub(crate) async fn change(
         &self,
         name: &str,
@@ -55,8 +56,9 @@ impl<'a> Editor<'a> {
         let key = &record_key(name);
         let edit = &edit;
 
-        // `timers` has the ids of the timers that this call has written or replaced. A write that reports a conflict may be a repeated
-        // one that took effect, so only the last record tells which of them is needed.
+        // `timers` has the ids of the timers that this call has written or replaced. A write that
+        // reports a conflict may be a repeated one that took effect, so only the last record tells
+        // which of them is needed.
         let attempt = |mut timers: Vec<String>| async move {
             let stored = self.store.read_shared(key).await?;
             let before = decode::<Record>(key, stored.as_ref())?;
@@ -80,7 +82,8 @@ impl<'a> Editor<'a> {
         Ok(())
     }
 
-    /// Writes a timer and returns its id, unless the record already has a timer that is early enough.
+    /// Writes a timer and returns its id, unless the record already has a timer that is early
+    /// enough.
     async fn set_timer(
         &self,
         name: &str,
@@ -92,7 +95,8 @@ impl<'a> Editor<'a> {
         };
 
         if let Some(id) = &record.timer {
-            // The timer is missing if its writer was stalled for so long that the timer seemed stale.
+            // The timer is missing if its writer was stalled for so long that the timer seemed
+            // stale.
             let key = TIMER.key(id);
             if !is_after(id, due.max(self.now)) && self.store.read_shared(&key).await?.is_some() {
                 return Ok(None);
@@ -148,7 +152,8 @@ impl<'a> Editor<'a> {
             self.spend(TIMER.key(id));
         }
 
-        // A schedule that was set again at this moment may be missing in that list, until its next write.
+        // A schedule that was set again at this moment may be missing in that list, until its next
+        // write.
         if let Some(again) = self.store.read_shared(&key).await? {
             let write = Write::renew(key, &again).listed();
             self.writes.write(write, self.since).await?;
@@ -162,7 +167,8 @@ impl<'a> Editor<'a> {
         self.spent.lock().insert(timer);
     }
 
-    /// Deletes the timers that are no longer needed. After an error, a worker does so when they are due.
+    /// Deletes the timers that are no longer needed. After an error, a worker does so when they are
+    /// due.
     pub(crate) async fn finish(self) {
         let spent = Vec::from_iter(self.spent.into_inner());
         if let Err(error) = self.store.forget(&spent).await {

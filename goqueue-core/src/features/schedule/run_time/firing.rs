@@ -51,7 +51,8 @@ pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
     }
 }
 
-/// Fires the schedules that are due, and that no other worker has. Returns how long to wait for the next one.
+/// Fires the schedules that are due, and that no other worker has. Returns how long to wait for the
+/// next one.
 pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Result<Duration> {
     let queue = &shared.queue;
     let mut pause = LONGEST_PAUSE;
@@ -122,7 +123,8 @@ async fn fire(
 
     let is_deleted = stored.is_none() && !timer.is_first;
     let Some(before) = stored.filter(|record| record.timer == id) else {
-        // Only delete a timer that is certainly stale. The writer of a new timer may be about to name it in the record.
+        // Only delete a timer that is certainly stale. The writer of a new timer may be about to
+        // name it in the record.
         if is_deleted || timer.is_taken || editor.now > timer.written_at + GRACE {
             editor.spend(hold.key);
         }
@@ -170,7 +172,8 @@ async fn fire(
         }
     }
 
-    // Keeps what others have changed meanwhile. Starting over instead would never end while a schedule is set in a loop.
+    // Keeps what others have changed meanwhile. Starting over instead would never end while a
+    // schedule is set in a loop.
     let note = |current: Option<Record>| {
         let current = current.filter(|current| current.timer == id);
         Ok(current.map(|current| with_run(current, &before, &after)))
@@ -181,7 +184,8 @@ async fn fire(
     Ok(())
 }
 
-/// Adds to the current record what a worker has done between `before` and `after`, and takes away its timer.
+/// Adds to the current record what a worker has done between `before` and `after`, and takes away
+/// its timer.
 fn with_run(current: Record, before: &Record, after: &Record) -> Record {
     Record {
         last: current.last.max(after.last),

@@ -1,12 +1,14 @@
 //! Schedules that are set at run time. Their record has the job, so any worker can fire them.
 //!
-//! Workers cannot ask for each of 100,000 schedules. So each has one *timer*, whose key begins with its time, and workers read
-//! only the first timers. The record names its timer, and all other timers with its name are stale. To move the timer, a process
-//! writes a new one, then the record, and then deletes the former one. At whichever point the process is killed, the record names a timer that
-//! exists and is not late. A stale timer is deleted when it is due.
+//! Workers cannot ask for each of 100,000 schedules. So each has one *timer*, whose key begins with
+//! its time, and workers read only the first timers. The record names its timer, and all other
+//! timers with its name are stale. To move the timer, a process writes a new one, then the record,
+//! and then deletes the former one. At whichever point the process is killed, the record names a
+//! timer that exists and is not late. A stale timer is deleted when it is due.
 //!
-//! The worker that holds the timer is the only one that fires the schedule. A timer that is due is therefore replaced by no
-//! other process. A timer that is early does no harm: the worker finds nothing to run, and moves it.
+//! The worker that holds the timer is the only one that fires the schedule. A timer that is due is
+//! therefore replaced by no other process. A timer that is early does no harm: the worker finds
+//! nothing to run, and moves it.
 //!
 //! Earlier releases do not know these kinds of records, and leave them alone.
 

@@ -14,17 +14,20 @@ use crate::{
 const MAX_SIZE: usize = MAX_RECORD - 4 * 1024;
 
 impl Queue {
-    /// Creates a schedule, or replaces the one with this name. Any worker then enqueues `job` at its times, even a worker that has no handler for it. `job` is a [`Job`](crate::Job), or one with options as [`enqueue`](Queue::enqueue) returns it.
+    /// Creates a schedule, or replaces the one with this name. Any worker then enqueues `job` at
+    /// its times, even a worker that has no handler for it. `job` is a [`Job`](crate::Job), or one
+    /// with options as [`enqueue`](Queue::enqueue) returns it.
     ///
-    /// Setting the same again changes nothing. A new rule or job applies from the next time, and a paused schedule stays paused.
-    /// Each job passes the [hooks](Queue::with_hook) of the worker that enqueues it, not those of this handle.
+    /// Setting the same again changes nothing. A new rule or job applies from the next time, and a
+    /// paused schedule stays paused. Each job passes the [hooks](Queue::with_hook) of the worker
+    /// that enqueues it, not those of this handle.
     ///
-    /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares the same name later, its
-    /// schedule replaces this one. An option of the call wins over later changes of the job type. `at`, `replace`, an
-    /// expiry, and a batch or workflow are refused.
+    /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares
+    /// the same name later, its schedule replaces this one. An option of the call wins over later
+    /// changes of the job type. `at`, `replace`, an expiry, and a batch or workflow are refused.
     ///
-    /// Workers learn of a change within ten seconds, so a time that comes sooner may run that much later. These schedules
-    /// have no metrics of their own.
+    /// Workers learn of a change within ten seconds, so a time that comes sooner may run that much
+    /// later. These schedules have no metrics of their own.
     ///
     /// ```
     /// # use goqueue_core::{Job, Queue, Result, Schedule};
@@ -35,8 +38,9 @@ impl Queue {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that is invalid or that a worker declares. [`Error::InvalidSetting`] for an invalid
-    /// schedule, and for a job that has more than 60 KiB or cannot be repeated, such as one with a fixed time. Otherwise as for
+    /// [`Error::Invalid`] for a name that is invalid or that a worker declares.
+    /// [`Error::InvalidSetting`] for an invalid schedule, and for a job that has more than 60 KiB
+    /// or cannot be repeated, such as one with a fixed time. Otherwise as for
     /// [`enqueue`](Queue::enqueue). After an error of the backend, the call can be repeated.
     pub fn set_schedule<N: AsRef<str>, J: IntoEnqueue>(
         &self,
@@ -130,8 +134,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Takes over a schedule from another backend, with its pause and its missed times, and deletes it there. Returns false,
-    /// and changes nothing, if this backend has another schedule with the name.
+    /// Takes over a schedule from another backend, with its pause and its missed times, and deletes
+    /// it there. Returns false, and changes nothing, if this backend has another schedule with the
+    /// name.
     pub(crate) async fn take_schedule(
         &self,
         source: &Self,

@@ -1,7 +1,8 @@
 //! The list of a queue's cancelled jobs.
 //!
-//! A waiting job is cancelled by removing it from its queue. Only jobs that are running, or that the backend cannot find, are
-//! put on the list. Each further cancellation checks some older entries, so the list stays short.
+//! A waiting job is cancelled by removing it from its queue. Only jobs that are running, or that
+//! the backend cannot find, are put on the list. Each further cancellation checks some older
+//! entries, so the list stays short.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +20,22 @@ use crate::{
     wait::family,
 };
 
-/// The maximum number of running jobs of one queue that can be cancelled at the same time, each by its id. On SQS, which
-/// cannot tell whether a job has ended, each one counts for at least 15 days.
+/// The maximum number of running jobs of one queue that can be cancelled at the same time, each by
+/// its id. On SQS, which cannot tell whether a job has ended, each one counts for at least 15 days.
 pub const MAX_CANCELLED: usize = 1_000;
 
-/// Names of cancelled jobs are forgotten after this time, in milliseconds: 400 days, since jobs can be delayed
-/// by up to a year.
+/// Names of cancelled jobs are forgotten after this time, in milliseconds: 400 days, since jobs can
+/// be delayed by up to a year.
 pub(super) const FORGET_NAME: u64 = 400 * 24 * 3_600_000;
-/// If the backend cannot tell whether a job still exists, its id is kept as long as a name. A full list forgets the oldest
-/// ones after this time: 15 days, since SQS keeps a job that is due for up to 14.
+/// If the backend cannot tell whether a job still exists, its id is kept as long as a name. A full
+/// list forgets the oldest ones after this time: 15 days, since SQS keeps a job that is due for up
+/// to 14.
 const FORGET_ID: u64 = 15 * 24 * 3_600_000;
-/// How long a cancelled job stays in the list in any case, in milliseconds. Until then, workers that have not
-/// read the list yet may put it back into its queue.
+/// How long a cancelled job stays in the list in any case, in milliseconds. Until then, workers
+/// that have not read the list yet may put it back into its queue.
 pub(super) const FRESH: u64 = 10_000;
-/// The number of earlier entries that each cancellation checks. More than one, so that the list shrinks.
+/// The number of earlier entries that each cancellation checks. More than one, so that the list
+/// shrinks.
 const CHECKED: usize = 3;
 
 pub(crate) const CANCELLATIONS: RecordKind = RecordKind {
@@ -46,8 +49,8 @@ pub(crate) fn cancellations_key(queue: &QueueName) -> RecordKey {
     CANCELLATIONS.key(queue.as_str())
 }
 
-/// The cancelled jobs of a queue that cannot be removed from it, because they are running or the backend cannot
-/// find them. Workers read the list every second, and end these jobs.
+/// The cancelled jobs of a queue that cannot be removed from it, because they are running or the
+/// backend cannot find them. Workers read the list every second, and end these jobs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cancellations {
     /// Single jobs, and when they were cancelled, in milliseconds since the Unix epoch.
@@ -56,10 +59,12 @@ pub(crate) struct Cancellations {
     /// Job names. All jobs are cancelled that were enqueued before this time.
     #[serde(default)]
     names: BTreeMap<String, u64>,
-    /// Whether a dead letter with a cancelled name was requeued. Otherwise workers need not check for that.
+    /// Whether a dead letter with a cancelled name was requeued. Otherwise workers need not check
+    /// for that.
     #[serde(default)]
     pub(crate) has_requeued: bool,
-    /// Jobs whose runs are to fail, if they began before this time of the state store. See [`stop`](super::stop).
+    /// Jobs whose runs are to fail, if they began before this time of the state store. See
+    /// [`stop`](super::stop).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) stops: BTreeMap<JobId, u64>,
 }
@@ -101,7 +106,8 @@ impl Cancellations {
         before.filter(|before| job.enqueued_at < *before)
     }
 
-    /// Like [`by_name`](Self::by_name), for stored bytes. Only decodes them if there are cancelled names.
+    /// Like [`by_name`](Self::by_name), for stored bytes. Only decodes them if there are cancelled
+    /// names.
     pub(crate) fn by_name_in(&self, body: &[u8]) -> Option<u64> {
         if !self.has_names() {
             return None;
@@ -180,8 +186,8 @@ pub(crate) async fn cancel_running(queue: &Queue, name: &QueueName, id: JobId) -
     })
 }
 
-/// Adds a job if it fits into the list, with one write for all callers in this process. Returns whether it fits, and the
-/// entries that this caller is to check.
+/// Adds a job if it fits into the list, with one write for all callers in this process. Returns
+/// whether it fits, and the entries that this caller is to check.
 async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<JobId>)> {
     let store = queue.store(capability::CANCEL)?;
     let key = cancellations_key(name);
@@ -197,7 +203,8 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
                 _ => list.oldest(FORGET_NAME, MAX_CANCELLED),
             };
 
-            // The first caller checks the old entries for all callers. So does each caller whose job did not fit.
+            // The first caller checks the old entries for all callers. So does each caller whose
+            // job did not fit.
             let reply = |(at, fits): (usize, bool)| {
                 if at == 0 || !fits {
                     (fits, to_check.clone())
@@ -212,7 +219,8 @@ async fn add(queue: &Queue, name: &QueueName, id: JobId) -> Result<(bool, Vec<Jo
     store.combiner(&key).submit(id, serve).await
 }
 
-/// Removes the entries of those jobs that have ended, as far as it gets in a quarter of the timeout.
+/// Removes the entries of those jobs that have ended, as far as it gets in a quarter of the
+/// timeout.
 async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Result<()> {
     let began = Instant::now();
     let mut ended = Vec::new();
@@ -243,8 +251,9 @@ async fn forget_ended(queue: &Queue, name: &QueueName, jobs: Vec<JobId>) -> Resu
         .await
 }
 
-/// Removes the entries that no job can need any more, and deletes the list when it is empty. Otherwise workers would read it for
-/// good. The caller has known the list `old` for at least [`FRESH`], whatever the clocks of its writers say.
+/// Removes the entries that no job can need any more, and deletes the list when it is empty.
+/// Otherwise workers would read it for good. The caller has known the list `old` for at least
+/// [`FRESH`], whatever the clocks of its writers say.
 pub(super) async fn tidy_cancellations(
     queue: &Queue,
     name: &QueueName,
@@ -283,22 +292,26 @@ pub(super) async fn tidy_cancellations(
 }
 
 impl Queue {
-    /// Cancels all jobs of a queue that have this name and were enqueued before now, by the clocks of their
-    /// producers: waiting jobs do not start, and running ones are stopped within two seconds. Takes one small
-    /// write, however many they are. Dead letters that are requeued later run.
+    /// Cancels all jobs of a queue that have this name and were enqueued before now, by the clocks
+    /// of their producers: waiting jobs do not start, and running ones are stopped within two
+    /// seconds. Takes one small write, however many they are. Dead letters that are requeued later
+    /// run.
     ///
-    /// If the job type has [aliases](crate::Job::ALIASES), any of its names cancels the jobs of all of them.
+    /// If the job type has [aliases](crate::Job::ALIASES), any of its names cancels the jobs of all
+    /// of them.
     ///
-    /// A waiting job stays in its queue until a worker removes it. Workers begin to look for such jobs within a few seconds.
-    /// A new job with the same unique key removes the cancelled one, unless it is enqueued in a transaction. If a worker has the
-    /// cancelled job, the enqueue waits up to three seconds for it to stop.
+    /// A waiting job stays in its queue until a worker removes it. Workers begin to look for such
+    /// jobs within a few seconds. A new job with the same unique key removes the cancelled one,
+    /// unless it is enqueued in a transaction. If a worker has the cancelled job, the enqueue waits
+    /// up to three seconds for it to stop.
     ///
-    /// Each worker searches about the first 100 waiting jobs: after this call, a few seconds after its start, and every ten
-    /// minutes. One worker searches all others, after this call and once a day. These searches also remove cancelled jobs
-    /// that a crash has left behind.
+    /// Each worker searches about the first 100 waiting jobs: after this call, a few seconds after
+    /// its start, and every ten minutes. One worker searches all others, after this call and once a
+    /// day. These searches also remove cancelled jobs that a crash has left behind.
     ///
     /// # Errors
-    /// An invalid name, [`Error::Unsupported`] if there is no store for it, or the error of the backend.
+    /// An invalid name, [`Error::Unsupported`] if there is no store for it, or the error of the
+    /// backend.
     pub async fn cancel_named(&self, queue: &str, name: &str) -> Result<()> {
         check_job_name(name)?;
         let key = cancellations_key(&QueueName::new(queue)?);
@@ -309,7 +322,8 @@ impl Queue {
                 let now = self.now_millis();
                 list.names.retain(|_, before| *before + FORGET_NAME > now);
 
-                // Jobs that were enqueued in this millisecond are meant as well. Each cancellation has a time of its own.
+                // Jobs that were enqueued in this millisecond are meant as well. Each cancellation
+                // has a time of its own.
                 let before = list.names.entry(name.into()).or_default();
                 *before = now.max(*before) + 1;
                 let before = *before;
@@ -319,7 +333,8 @@ impl Queue {
             });
         let before = self.within_deadline("cancel", cancel).await?;
 
-        // A job that is enqueued after this call must have a later time. A larger gap comes from the clock of another machine.
+        // A job that is enqueued after this call must have a later time. A larger gap comes from
+        // the clock of another machine.
         if let gap @ 1..=10 = before.saturating_sub(self.now_millis()) {
             tokio::time::sleep(std::time::Duration::from_millis(gap)).await;
         }

@@ -1,10 +1,12 @@
 //! Ends a cancelled job when a new job needs its unique key.
 //!
-//! A job that is cancelled by name or with its batch stays in its queue until a worker removes it, and a running one until it has
-//! stopped. A single enqueue checks for that only when it meets a duplicate. Many jobs are also checked before they are stored, since
-//! a job that is stored later loses its place among those with its ordering key.
+//! A job that is cancelled by name or with its batch stays in its queue until a worker removes it,
+//! and a running one until it has stopped. A single enqueue checks for that only when it meets a
+//! duplicate. Many jobs are also checked before they are stored, since a job that is stored later
+//! loses its place among those with its ordering key.
 //!
-//! Taking only the key away would not do: a worker that has not read the cancellation yet could start the job beside the new one.
+//! Taking only the key away would not do: a worker that has not read the cancellation yet could
+//! start the job beside the new one.
 
 use std::{collections::BTreeMap, iter, slice, sync::Arc, time::Duration};
 
@@ -28,13 +30,16 @@ use crate::{
     store::decode,
 };
 
-/// How long an enqueue waits for the cancellations. An enqueue has to succeed even if the state store is unreachable.
+/// How long an enqueue waits for the cancellations. An enqueue has to succeed even if the state
+/// store is unreachable.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// For how long after a cancellation by name the check is made, in milliseconds. Workers have removed the jobs by then.
+/// For how long after a cancellation by name the check is made, in milliseconds. Workers have
+/// removed the jobs by then.
 const RECENT: u64 = 3_600_000;
 /// The number of keys that are checked at the same time.
 const AT_ONCE: usize = 16;
-/// How long an enqueue waits for a worker to drop a cancelled job, and the pause between two checks.
+/// How long an enqueue waits for a worker to drop a cancelled job, and the pause between two
+/// checks.
 const STOPPING: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -60,8 +65,8 @@ impl Known {
 }
 
 impl Queue {
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does, after it has ended those holders of their keys that are
-    /// cancelled by id or by name.
+    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does, after it has ended those
+    /// holders of their keys that are cancelled by id or by name.
     async fn push_past_listed(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
         for queue in set_of(with_keys().map(|job| &job.queue)) {
@@ -76,7 +81,8 @@ impl Queue {
         self.push_jobs(jobs).await
     }
 
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. No new job is dropped as the duplicate of a cancelled job, provided that the cancelled job stops in time.
+    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. No new job is dropped as
+    /// the duplicate of a cancelled job, provided that the cancelled job stops in time.
     pub(crate) async fn push_past_cancelled(
         &self,
         mut jobs: Vec<NewJob>,
@@ -146,8 +152,8 @@ impl Queue {
         Ok(outcome)
     }
 
-    /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Returns an empty result if the read fails, or if the backend
-    /// cannot find the holder of a key.
+    /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Returns
+    /// an empty result if the read fails, or if the backend cannot find the holder of a key.
     async fn cancellations(&self, queue: &QueueName, jobs: &[JobId]) -> Known {
         let can_find = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
         let Some(store) = self.optional_store().filter(|_| can_find) else {
@@ -178,7 +184,8 @@ impl Queue {
         }
     }
 
-    /// Removes the holders of these keys that are cancelled. Waits a while for holders that a worker is running.
+    /// Removes the holders of these keys that are cancelled. Waits a while for holders that a
+    /// worker is running.
     fn end_holders<'a>(
         &'a self,
         known: &'a Known,
@@ -258,8 +265,8 @@ impl Queue {
     }
 }
 
-/// Returns whether to check if the holder belongs to a cancelled batch. A new job of a batch has its own rules for that, which
-/// `batch/running/push.rs` applies.
+/// Returns whether to check if the holder belongs to a cancelled batch. A new job of a batch has
+/// its own rules for that, which `batch/running/push.rs` applies.
 fn may_yield_for_batch(holder: JobId, new: &NewJob) -> bool {
     BatchId::of_job(holder).is_some() && member_in(&new.body).is_none()
 }

@@ -1,4 +1,5 @@
-//! Pausing queues, cancelling and replacing jobs, stopping runs, and requeueing dead letters. The public types are exported by [`state`](crate::state).
+//! Pausing queues, cancelling and replacing jobs, stopping runs, and requeueing dead letters. The
+//! public types are exported by [`state`](crate::state).
 
 mod cancel;
 mod keys;

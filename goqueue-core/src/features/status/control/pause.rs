@@ -107,8 +107,8 @@ impl IntoFuture for Pause {
 }
 
 impl Queue {
-    /// Pauses a queue: within two seconds, no worker starts another of its jobs. Running jobs continue, and
-    /// jobs can be enqueued. The pause survives restarts.
+    /// Pauses a queue: within two seconds, no worker starts another of its jobs. Running jobs
+    /// continue, and jobs can be enqueued. The pause survives restarts.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -127,8 +127,8 @@ impl Queue {
         }
     }
 
-    /// Resumes a paused queue. Workers start its jobs within two seconds. Does nothing if the queue is not
-    /// paused.
+    /// Resumes a paused queue. Workers start its jobs within two seconds. Does nothing if the queue
+    /// is not paused.
     ///
     /// # Errors
     /// As for [`pause`](Queue::pause).
@@ -140,8 +140,8 @@ impl Queue {
             .map(drop)
     }
 
-    /// Returns the pause of a queue, or `None` if it is not paused. If this program cannot read the details, the reason
-    /// says why.
+    /// Returns the pause of a queue, or `None` if it is not paused. If this program cannot read the
+    /// details, the reason says why.
     ///
     /// # Errors
     /// As for [`pause`](Queue::pause).
@@ -151,7 +151,8 @@ impl Queue {
         Ok(self.pauses(&names).await?.remove(0))
     }
 
-    /// Like [`paused`](Queue::paused), for several queues with one call. Without a state store, none is paused.
+    /// Like [`paused`](Queue::paused), for several queues with one call. Without a state store,
+    /// none is paused.
     #[doc(hidden)]
     pub async fn pauses(&self, names: &[QueueName]) -> Result<Vec<Option<PauseInfo>>> {
         let Some(store) = self.optional_store() else {

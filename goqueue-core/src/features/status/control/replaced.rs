@@ -1,4 +1,5 @@
-//! Ends a job that was running when another one replaced it. Its retries and snoozes would block the new job.
+//! Ends a job that was running when another one replaced it. Its retries and snoozes would block
+//! the new job.
 
 use futures_util::future::BoxFuture;
 

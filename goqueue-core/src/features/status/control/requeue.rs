@@ -1,6 +1,8 @@
-//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them. Dead letters of a cancelled batch, and expired ones, are not requeued.
+//! Lifts the cancellations of dead letters that are requeued. Otherwise a worker would drop them.
+//! Dead letters of a cancelled batch, and expired ones, are not requeued.
 //!
-//! A cancellation by id is removed from the queue's list. A cancellation by name still applies to other jobs, so the dead letter gets a record of its own.
+//! A cancellation by id is removed from the queue's list. A cancellation by name still applies to
+//! other jobs, so the dead letter gets a record of its own.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -49,8 +51,8 @@ pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) 
     Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
-/// Returns the selected dead letters, except those that a worker would not run: expired jobs, and those of cancelled batches.
-/// Also returns the error for the first one that is left out.
+/// Returns the selected dead letters, except those that a worker would not run: expired jobs, and
+/// those of cancelled batches. Also returns the error for the first one that is left out.
 pub(crate) async fn only_runnable(
     queue: &Queue,
     dead: &DeadLetters<'_>,
@@ -137,7 +139,8 @@ pub(crate) async fn lift_cancellations(
     store.edit(key, change).await
 }
 
-/// Lets jobs run in a queue although their names are cancelled there. Each id comes with the time of that cancellation.
+/// Lets jobs run in a queue although their names are cancelled there. Each id comes with the time
+/// of that cancellation.
 pub(crate) async fn exempt_from_names(
     store: Store<'_>,
     queue: &QueueName,
@@ -164,7 +167,8 @@ pub(crate) async fn exempt_from_names(
 pub(crate) struct DeadLetters<'a> {
     pub(crate) inspect: &'a dyn Inspect,
     pub(crate) name: &'a QueueName,
-    /// Whether the backend finds a dead letter by its id. Otherwise each lookup scans all dead letters.
+    /// Whether the backend finds a dead letter by its id. Otherwise each lookup scans all dead
+    /// letters.
     pub(crate) can_look_up: bool,
 }
 

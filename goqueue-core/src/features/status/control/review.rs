@@ -1,7 +1,10 @@
-//! Removes waiting jobs that are cancelled or replaced, so that they do not keep their keys until they are due.
+//! Removes waiting jobs that are cancelled or replaced, so that they do not keep their keys until
+//! they are due.
 //!
-//! A caller first stores its decision and then tries to remove the job. A worker first puts the job back and then reads the
-//! decision. So one of them sees both. Workers also scan the waiting jobs in regular *passes*. These find the jobs that a lost or older worker has put back, and the jobs that are cancelled by name.
+//! A caller first stores its decision and then tries to remove the job. A worker first puts the job
+//! back and then reads the decision. So one of them sees both. Workers also scan the waiting jobs
+//! in regular *passes*. These find the jobs that a lost or older worker has put back, and the jobs
+//! that are cancelled by name.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -34,16 +37,20 @@ const SOONEST: Duration = Duration::from_secs(3);
 const LATEST: Duration = Duration::from_secs(600);
 /// The most time before a pass that has failed is repeated.
 const LATEST_RETRY: Duration = Duration::from_secs(30);
-/// The most time between the end of [`FRESH`] and the removal of entries, which every worker reads until then.
+/// The most time between the end of [`FRESH`] and the removal of entries, which every worker reads
+/// until then.
 const TIDY_SPREAD: Duration = Duration::from_secs(20);
-/// The size of the first page. Every worker reads the first two pages of a queue. One worker a day reads the remaining pages, with `PAGE_PAUSE` between them. The sizes of the jobs on a page decide how many jobs the next page has.
+/// The size of the first page. Every worker reads the first two pages of a queue. One worker a day
+/// reads the remaining pages, with `PAGE_PAUSE` between them. The sizes of the jobs on a page
+/// decide how many jobs the next page has.
 const FIRST_PAGE: usize = 4;
 const PAGE: usize = 100;
 const PAGE_BYTES: usize = 256 * 1024;
 const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// The ready jobs are included if the oldest has waited this long.
 const STALLED: Duration = Duration::from_secs(24 * 3600);
-/// How often a job is checked again whose key is free. While one job replaces another, none has the key.
+/// How often a job is checked again whose key is free. While one job replaces another, none has the
+/// key.
 const RECHECKS: u8 = 10;
 const REVIEW: &str = "review waiting jobs";
 
@@ -128,7 +135,8 @@ async fn check_returned(shared: &Shared, controls: &Controls) {
     }
 }
 
-/// Checks jobs that were waiting before the call, from the last one. Those that are left after an error stay in `jobs`.
+/// Checks jobs that were waiting before the call, from the last one. Those that are left after an
+/// error stay in `jobs`.
 async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiting>) -> Result<()> {
     // An earlier list may lack a cancellation, or have one that a requeue has lifted.
     while !jobs.is_empty() && shared.queue.state_store().is_some() && !shared.next_read().await {}
@@ -289,7 +297,8 @@ async fn pass(
     Ok(())
 }
 
-/// Returns whether a ready job has waited for very long, or may be from before a cancellation by name.
+/// Returns whether a ready job has waited for very long, or may be from before a cancellation by
+/// name.
 async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName) -> Result<bool> {
     let stats = shared.queue.inspect()?.quick_stats(queue);
     let stats = shared.patient.within_deadline(REVIEW, stats).await?.stats;

@@ -1,7 +1,8 @@
 //! Stops the run of a job, so that the job is retried.
 //!
-//! The request is an entry in the queue's list of cancellations, which workers read anyway. It has the time of the state store, and
-//! applies only to a run that began before then. So it cannot hit the retry, and no worker has to remove it.
+//! The request is an entry in the queue's list of cancellations, which workers read anyway. It has
+//! the time of the state store, and applies only to a run that began before then. So it cannot hit
+//! the retry, and no worker has to remove it.
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ impl Cancellations {
 }
 
 impl Queue {
-    /// Asks the workers to stop the current runs of these jobs. If the list has no room for all jobs, the first ones are added.
+    /// Asks the workers to stop the current runs of these jobs. If the list has no room for all
+    /// jobs, the first ones are added.
     pub(crate) async fn stop_runs(&self, queue: &QueueName, jobs: &[JobId]) -> Result<()> {
         let store = self.store("stopping a run")?;
 
@@ -70,7 +72,8 @@ pub(super) async fn apply(shared: &Shared, lists: &Lists) -> Result<()> {
         return Ok(());
     }
 
-    // Measured before the clock is read, so that a slow reply cannot make a retry look older than the request.
+    // Measured before the clock is read, so that a slow reply cannot make a retry look older than
+    // the request.
     let ages = Vec::from_iter(listed.iter().map(|job| millis(job.started.elapsed())));
     let now = shared.patient.store("stopping a run")?.now().await?;
 

@@ -1,7 +1,8 @@
 //! Applies pauses and cancellations in a worker.
 //!
-//! They are read with the worker's poll, and once more before a job fails or is dropped as cancelled. So a job that was
-//! cancelled a moment ago is neither retried nor dead-lettered, and one that was requeued a moment ago runs.
+//! They are read with the worker's poll, and once more before a job fails or is dropped as
+//! cancelled. So a job that was cancelled a moment ago is neither retried nor dead-lettered, and
+//! one that was requeued a moment ago runs.
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +56,8 @@ struct State {
     cancelled: Arc<Lists>,
     /// The lists for which the running jobs were last checked.
     applied: Arc<Lists>,
-    /// The queues whose stored lists lack aliases, since a program without the job types has written them.
+    /// The queues whose stored lists lack aliases, since a program without the job types has
+    /// written them.
     incomplete: Vec<QueueName>,
     /// Held while any job may be paused or cancelled.
     attention: Option<Attention>,
@@ -158,7 +160,8 @@ impl Watch for Controls {
             });
             listed.retain(|job| self.may_be_cancelled(job));
             if !listed.is_empty() {
-                // One of these jobs may have been requeued and reserved while the reply was on its way.
+                // One of these jobs may have been requeued and reserved while the reply was on its
+                // way.
                 shared.read_watched().await?;
             }
 
@@ -186,7 +189,8 @@ impl Controls {
         Arc::clone(&self.state.lock().cancelled)
     }
 
-    /// Adds the aliases of cancelled names to the stored lists, for the programs that lack the types.
+    /// Adds the aliases of cancelled names to the stored lists, for the programs that lack the
+    /// types.
     async fn store_aliases(&self, shared: &Shared) -> Result<()> {
         let incomplete = self.state.lock().incomplete.clone();
         for queue in incomplete {
@@ -218,8 +222,8 @@ impl Controls {
         Ok(())
     }
 
-    /// Returns whether the list that was last read has the id or the name of a job. This makes no call, so it cannot tell whether the
-    /// job has been requeued since its cancellation.
+    /// Returns whether the list that was last read has the id or the name of a job. This makes no
+    /// call, so it cannot tell whether the job has been requeued since its cancellation.
     fn may_be_cancelled(&self, job: &RunningJob) -> bool {
         self.lists().get(&job.lease().queue).is_some_and(|list| {
             list.has_job(job.lease().id)
@@ -236,7 +240,8 @@ impl Controls {
             .await
     }
 
-    /// Returns whether the list that was last read cancels a job. An undecodable job has no envelope.
+    /// Returns whether the list that was last read cancels a job. An undecodable job has no
+    /// envelope.
     pub(super) async fn list_cancels(
         &self,
         shared: &Shared,

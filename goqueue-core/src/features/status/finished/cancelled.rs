@@ -25,7 +25,8 @@ use crate::{
     wait::summary::StepSummary,
 };
 
-/// For how long callers skip the store after it has failed, so that cancelling many jobs does not wait for it each time.
+/// For how long callers skip the store after it has failed, so that cancelling many jobs does not
+/// wait for it each time.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct CancelledJobs;
@@ -86,7 +87,8 @@ async fn add(queue: &Queue, ends: &Ends, jobs: &[Ties]) -> Result<()> {
     let ids = Vec::from_iter(jobs.iter().filter(may_have_ended).map(|job| job.id));
     let mut ended = queue.finished_jobs(&ids).await?;
 
-    // A job that is stored as dead must have been requeued, since it has just been removed from its queue.
+    // A job that is stored as dead must have been requeued, since it has just been removed from its
+    // queue.
     ended.retain(|job| job.outcome != FinishedOutcome::Dead || !ends.is_certain);
 
     let mut known = set_of(ended.iter().map(|job| job.id));

@@ -76,11 +76,13 @@ impl FromStr for FinishedOutcome {
     }
 }
 
-/// One attempt of a job. The runs before and after a [wait](crate::wait) are the same attempt. Times are in milliseconds since the Unix epoch, by the clock of its worker.
+/// One attempt of a job. The runs before and after a [wait](crate::wait) are the same attempt.
+/// Times are in milliseconds since the Unix epoch, by the clock of its worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FinishedAttempt {
-    /// The number of the attempt. A snooze repeats it, and it starts at 1 again when a dead letter is requeued.
+    /// The number of the attempt. A snooze repeats it, and it starts at 1 again when a dead letter
+    /// is requeued.
     pub attempt: u32,
     /// Its outcome, as [`JobOutcome::as_str`](crate::JobOutcome::as_str) returns it.
     pub outcome: String,
@@ -149,17 +151,21 @@ pub struct FinishedJob {
     pub enqueued_at: Option<u64>,
     /// When it ended.
     pub ended_at: u64,
-    /// The last [`MAX_ATTEMPTS`] attempts, the oldest first. An attempt whose worker was lost is missing.
+    /// The last [`MAX_ATTEMPTS`] attempts, the oldest first. An attempt whose worker was lost is
+    /// missing.
     pub attempts: Vec<FinishedAttempt>,
-    /// Its steps and waits, in the order in which they began. Values of up to 1 KiB are kept, and 32 KiB of them in all.
+    /// Its steps and waits, in the order in which they began. Values of up to 1 KiB are kept, and
+    /// 32 KiB of them in all.
     pub steps: Vec<StepInfo>,
-    /// The first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes of the payload's JSON. `None` if it cannot be read.
+    /// The first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes of the payload's JSON. `None` if it
+    /// cannot be read.
     pub payload: Option<String>,
     /// The length of the whole payload, in bytes.
     pub payload_size: u64,
     /// The output of a job that has succeeded, unless it has more than 48 KiB.
     pub output: Option<Box<RawValue>>,
-    /// Why the payload or the output is missing although it is stored: above all, since this program lacks the key.
+    /// Why the payload or the output is missing although it is stored: above all, since this
+    /// program lacks the key.
     pub unreadable: Option<DecodeError>,
     pub(super) position: RunPosition,
     options: Option<Box<Envelope>>,
@@ -182,9 +188,9 @@ impl FinishedJob {
 }
 
 impl Queue {
-    /// Returns a new job like a finished one, to await: with its name, queue, payload, tags, headers and options. It has a new
-    /// id, is due at once, and belongs to no batch or workflow. `None` unless the job
-    /// [can run again](FinishedJob::can_run_again).
+    /// Returns a new job like a finished one, to await: with its name, queue, payload, tags,
+    /// headers and options. It has a new id, is due at once, and belongs to no batch or workflow.
+    /// `None` unless the job [can run again](FinishedJob::can_run_again).
     #[must_use = "a job is enqueued when this is awaited"]
     pub fn enqueue_again(&self, job: &FinishedJob) -> Option<Enqueue> {
         let payload = job.payload.clone().filter(|_| job.can_run_again())?;
@@ -215,7 +221,8 @@ impl Runs {
         let mut all: Vec<(StoredRun, Details)> = Vec::with_capacity(runs.len());
         for run in runs {
             let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
-            // A run is added again after a lost reply, and if its outcome has changed before it was settled.
+            // A run is added again after a lost reply, and if its outcome has changed before it was
+            // settled.
             all.retain(|(_, known)| known.run != details.run);
             all.push((run, details));
         }
@@ -267,7 +274,8 @@ impl Runs {
     pub(super) fn into_job(self, codecs: &Codecs) -> Option<FinishedJob> {
         let attempts = self.attempts();
 
-        // The output may be in an earlier run: if a worker is lost just before it settles a job, the next worker ends the job without running it.
+        // The output may be in an earlier run: if a worker is lost just before it settles a job,
+        // the next worker ends the job without running it.
         let output = self
             .0
             .iter()
@@ -277,7 +285,8 @@ impl Runs {
         let ends = self.0.into_iter().filter_map(|(run, details)| {
             Some((FinishedOutcome::of(&run.head.outcome)?, run, details))
         });
-        // Choose the last end by the start of its run, since a worker that has lost its lease may add its run after that of the next one.
+        // Choose the last end by the start of its run, since a worker that has lost its lease may
+        // add its run after that of the next one.
         let (outcome, run, details) = ends.max_by_key(|(_, run, details)| {
             details.started_at.unwrap_or(run.head.position.ended_at)
         })?;

@@ -7,7 +7,8 @@ use super::{
 use crate::{codec::Encoded, driver::RunPosition, error::Result, queue::Queue};
 
 impl Queue {
-    /// Returns the labels of the encoded values of some runs before a position, and the position to continue at.
+    /// Returns the labels of the encoded values of some runs before a position, and the position to
+    /// continue at.
     pub(crate) async fn labels_of_runs(
         &self,
         before: Option<RunPosition>,

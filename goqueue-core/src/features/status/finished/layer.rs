@@ -1,6 +1,7 @@
 //! The `tracing` layer that keeps what handlers log.
 //!
-//! An event belongs to the handler that its thread is polling. That needs no span, which a filter could disable.
+//! An event belongs to the handler that its thread is polling. That needs no span, which a filter
+//! could disable.
 
 use std::{
     fmt::{self, Write},
@@ -24,11 +25,12 @@ use crate::system::now_millis;
 /// The longest text of a line, in bytes.
 const MAX_LINE: usize = 4 * 1024;
 
-/// A layer for `tracing_subscriber` that keeps what a handler logs with its [finished job](crate::finished).
-/// Needs the Cargo feature `job-logs`.
+/// A layer for `tracing_subscriber` that keeps what a handler logs with its
+/// [finished job](crate::finished). Needs the Cargo feature `job-logs`.
 ///
-/// It keeps the first and the last 8 KiB of each attempt. A task that a handler spawns is included if it runs in a span
-/// that the handler has created. The log of a bulk handler belongs to no single job, and is not kept.
+/// It keeps the first and the last 8 KiB of each attempt. A task that a handler spawns is included
+/// if it runs in a span that the handler has created. The log of a bulk handler belongs to no
+/// single job, and is not kept.
 ///
 /// ```
 /// use goqueue_core::finished::JobLogs;

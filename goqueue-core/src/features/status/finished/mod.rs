@@ -1,7 +1,8 @@
 //! Finished jobs: what has happened to each job, with the times, errors and logs of its attempts.
 //!
-//! With `finished.keep` in the configuration, workers store each run of each job. [`Queue::finished`](crate::Queue::finished)
-//! finds them by id, tag, name, queue, outcome and time.
+//! With `finished.keep` in the configuration, workers store each run of each job.
+//! [`Queue::finished`](crate::Queue::finished) finds them by id, tag, name, queue, outcome and
+//! time.
 //!
 //! ```
 //! # use goqueue_core::{Job, Queue, Result};
@@ -27,17 +28,19 @@
 //!
 //! - An attempt whose worker was killed.
 //! - A job of a workflow that was skipped, and so was never enqueued.
-//! - The jobs of a purge of more than 10,000 while no batch is kept, on SQS or while the state store refuses writes.
+//! - The jobs of a purge of more than 10,000 while no batch is kept, on SQS or while the state
+//!   store refuses writes.
 //!
 //! # If the store is unreachable
 //!
-//! A worker stores a run before it settles the job, so the entry is there when `result` or a batch's `wait` returns. If that
-//! call fails or takes more than two seconds, jobs go on, and the worker keeps up to 16 MiB of runs in memory until the
-//! store is back. Further runs, and those left when it stops, are logged as `missed` and counted in
+//! A worker stores a run before it settles the job, so the entry is there when `result` or a
+//! batch's `wait` returns. If that call fails or takes more than two seconds, jobs go on, and the
+//! worker keeps up to 16 MiB of runs in memory until the store is back. Further runs, and those
+//! left when it stops, are logged as `missed` and counted in
 //! [`Queue::missed_finished`](crate::Queue::missed_finished).
 //!
-//! A job is still found if its attempts are stored after its end, unless 4,096 or more attempts are stored that late. A program starts even while
-//! `finished.url` is unreachable.
+//! A job is still found if its attempts are stored after its end, unless 4,096 or more attempts are
+//! stored that late. A program starts even while `finished.url` is unreachable.
 
 pub(crate) mod cancelled;
 mod entry;
@@ -60,6 +63,6 @@ pub use query::FinishedQuery;
 
 /// How much of a payload is kept, in bytes.
 pub const MAX_PAYLOAD: usize = 4 * 1024;
-/// How many of the last attempts of a job are returned, out of its last 4,096 runs. Runs that ended in a snooze are left out
-/// first.
+/// How many of the last attempts of a job are returned, out of its last 4,096 runs. Runs that ended
+/// in a snooze are left out first.
 pub const MAX_ATTEMPTS: usize = 32;

@@ -29,13 +29,16 @@ const MAX_SEARCHED: usize = 4_096;
 pub(super) const CHUNK: usize = 100;
 pub(super) const READ: &str = "read finished jobs";
 
-/// A query for finished jobs, from [`Queue::finished`]. Awaiting it returns a page of those that match all filters, the latest
-/// end first.
+/// A query for finished jobs, from [`Queue::finished`]. Awaiting it returns a page of those that
+/// match all filters, the latest end first.
 ///
-/// One filter uses an index: the id, else the tag, an outcome other than success, the name, or the queue. For the other filters, a page scans up to 20,000 runs. So a page may be short or empty although there is a next page.
+/// One filter uses an index: the id, else the tag, an outcome other than success, the name, or the
+/// queue. For the other filters, a page scans up to 20,000 runs. So a page may be short or empty
+/// although there is a next page.
 ///
 /// # Errors
-/// An invalid filter, limit or cursor, [`Error::Unsupported`] if there is no store for finished jobs, or its error.
+/// An invalid filter, limit or cursor, [`Error::Unsupported`] if there is no store for finished
+/// jobs, or its error.
 #[must_use = "the query runs when this is awaited"]
 #[derive(Clone, Debug)]
 pub struct FinishedQuery {
@@ -105,7 +108,8 @@ impl Queue {
         Ok(runs.map(|runs| runs.attempts()).unwrap_or_default())
     }
 
-    /// Returns how many runs this handle, its clones and their workers have not stored, since the store was away for too long.
+    /// Returns how many runs this handle, its clones and their workers have not stored, since the
+    /// store was away for too long.
     #[must_use]
     pub fn missed_finished(&self) -> u64 {
         self.finished_backend().missed.load(Ordering::Relaxed)
@@ -135,7 +139,8 @@ impl Queue {
 
             ids.retain(|id| {
                 let outcomes = || jobs[id].iter().map(|run| run.head.outcome.as_str());
-                // After an outage, one worker may add earlier attempts when another has already added the end.
+                // After an outage, one worker may add earlier attempts when another has already
+                // added the end.
                 let has_end = outcomes().any(|outcome| FinishedOutcome::of(outcome).is_some());
                 let attempts = outcomes().filter(|outcome| *outcome != SNOOZED).count();
                 outcomes().len() >= most && (!has_end || attempts < MAX_ATTEMPTS)

@@ -1,6 +1,7 @@
 //! Collects what each run of a worker does, and stores the run before its job is settled.
 //!
-//! This is the first recorder. So a caller that has waited for a result or a batch finds the finished jobs.
+//! This is the first recorder. So a caller that has waited for a result or a batch finds the
+//! finished jobs.
 
 use std::sync::{Arc, OnceLock};
 
@@ -61,7 +62,8 @@ impl Attachment for Trace {
 }
 
 impl JobContext {
-    /// Keeps an output for the finished job. Ignores one that cannot be kept, since the job does not depend on it.
+    /// Keeps an output for the finished job. Ignores one that cannot be kept, since the job does
+    /// not depend on it.
     pub(crate) fn keep_output(&self, output: &impl Serialize) {
         if let Some(trace) = self.running().attachments.get::<Trace>() {
             *trace.output.lock() =
@@ -105,7 +107,8 @@ impl FinishedJobs {
         Ok(())
     }
 
-    /// Passes a run to the writer and returns its number there, unless its handler was not called and the job goes on.
+    /// Passes a run to the writer and returns its number there, unless its handler was not called
+    /// and the job goes on.
     fn add(&self, run: &Run, steps: Option<Vec<StepSummary>>) -> Option<u64> {
         let trace: &Trace = run.running.attachments.get_or_default();
         let running = &run.running;
@@ -160,7 +163,8 @@ impl FinishedJobs {
         Some(number)
     }
 
-    /// Adds cancelled jobs once more if they have steps from earlier runs. Returns the last number of the writer.
+    /// Adds cancelled jobs once more if they have steps from earlier runs. Returns the last number
+    /// of the writer.
     async fn add_stored_steps(&self, runs: &[Run]) -> Option<u64> {
         let lacks_steps = |run: &&Run| {
             run.decision.outcome == JobOutcome::Cancelled && steps_of(&run.running).is_none()
@@ -195,7 +199,8 @@ impl AtEnd for FinishedJobs {
         self.add(run, is_final.then(|| steps_of(&run.running)).flatten());
     }
 
-    /// Adds the runs that passed no recorder, and those to which a later recorder has given another end.
+    /// Adds the runs that passed no recorder, and those to which a later recorder has given another
+    /// end.
     fn settled(&self, _: &Shared, runs: &[Run]) {
         for run in runs {
             let outcome = run.decision.outcome;

@@ -57,7 +57,8 @@ pub(super) struct Details {
     pub(super) batch: Option<BatchId>,
     #[serde(skip_serializing_if = "is_zero")]
     pub(super) payload_size: u64,
-    /// Whether the payload and the output are stored as the text of an [`Encoded`](crate::codec::Encoded).
+    /// Whether the payload and the output are stored as the text of an
+    /// [`Encoded`](crate::codec::Encoded).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) payload_is_encoded: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -154,8 +155,8 @@ fn bytes(text: &str) -> Bytes {
 }
 
 impl Details {
-    /// Returns the beginning of the payload as it is stored. `None` without the key, or if a codec fails. A packed batch has the payloads of other jobs, with
-    /// other tags, and keeps none.
+    /// Returns the beginning of the payload as it is stored. `None` without the key, or if a codec
+    /// fails. A packed batch has the payloads of other jobs, with other tags, and keeps none.
     fn keep_payload(&mut self, job: &Envelope, codecs: &Codecs) -> Option<Bytes> {
         if job.batch.as_ref().is_some_and(|of| of.role == Role::Start) {
             return None;

@@ -12,7 +12,8 @@ use crate::{
 
 const AT_ONCE: usize = 16;
 
-/// Returns the steps of those jobs that have some. If the state store is unreachable, the jobs are kept without their steps.
+/// Returns the steps of those jobs that have some. If the state store is unreachable, the jobs are
+/// kept without their steps.
 pub(super) async fn stored_steps(
     queue: &Queue,
     jobs: &[JobId],

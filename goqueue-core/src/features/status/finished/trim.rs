@@ -1,7 +1,7 @@
 //! Deletes old runs, in small steps.
 //!
-//! A worker does that whenever it has stored a step's worth of runs, so that deleting keeps up with any load, and otherwise
-//! once a minute.
+//! A worker does that whenever it has stored a step's worth of runs, so that deleting keeps up with
+//! any load, and otherwise once a minute.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},

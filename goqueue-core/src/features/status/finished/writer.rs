@@ -1,7 +1,8 @@
 //! Stores the runs of a worker, many per call.
 //!
-//! A job waits for its run to be stored, but not for a store that is *away* (unreachable or slow). Runs are then kept in memory until the store is back, and
-//! counted as missed once there are too many.
+//! A job waits for its run to be stored, but not for a store that is *away* (unreachable or slow).
+//! Runs are then kept in memory until the store is back, and counted as missed once there are too
+//! many.
 
 use std::{collections::VecDeque, sync::atomic::Ordering, time::Duration};
 
@@ -119,7 +120,8 @@ impl Writer {
         }
     }
 
-    /// Stores runs until the worker has settled its last job. Calls `stored` with the number of runs that each call has stored.
+    /// Stores runs until the worker has settled its last job. Calls `stored` with the number of
+    /// runs that each call has stored.
     pub(super) async fn run(&self, shared: &Shared, stored: impl Fn(u64)) {
         // Counts the remaining runs as missed, even if this future is dropped.
         let _rest = Rest(self, &shared.queue);
@@ -184,7 +186,8 @@ impl Writer {
         true
     }
 
-    /// Takes the runs of the next call, unless the last one has to be repeated. Returns whether there are any.
+    /// Takes the runs of the next call, unless the last one has to be repeated. Returns whether
+    /// there are any.
     fn fill(&self, runs: &mut Vec<StoredRun>) -> bool {
         if runs.is_empty() {
             let mut state = self.state.lock();

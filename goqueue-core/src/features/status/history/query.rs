@@ -49,7 +49,8 @@ pub struct Point {
 pub struct JobRuns {
     /// The queue. `None` for the rarest ones if there are too many to store.
     pub queue: Option<QueueName>,
-    /// The name. `None` for the rarest ones if there are too many to store, and for jobs without a handler.
+    /// The name. `None` for the rarest ones if there are too many to store, and for jobs without a
+    /// handler.
     pub name: Option<String>,
     /// The runs.
     pub runs: Runs,
@@ -105,11 +106,12 @@ pub struct Runs {
     pub refused: u64,
     /// The runs among `other` that a layer for a rate or a concurrency has snoozed.
     pub throttled: u64,
-    /// The time from when a job was first due to the start of attempt 1. Compares the clocks of producer and worker.
-    /// A snoozed job and a requeued dead letter have attempt 1 again, and count from the original time.
+    /// The time from when a job was first due to the start of attempt 1. Compares the clocks of
+    /// producer and worker. A snoozed job and a requeued dead letter have attempt 1 again, and
+    /// count from the original time.
     pub wait: Option<Percentiles>,
-    /// How long handlers and their middleware took. Includes the checks before a tracked job or a member starts, and
-    /// the wait for a bulk to fill.
+    /// How long handlers and their middleware took. Includes the checks before a tracked job or a
+    /// member starts, and the wait for a bulk to fill.
     pub duration: Option<Percentiles>,
 }
 
@@ -153,10 +155,12 @@ pub struct HistoryQuery {
 }
 
 impl Queue {
-    /// Reads what all workers have run: outcomes, waiting times and durations. It is up to 15 seconds behind.
+    /// Reads what all workers have run: outcomes, waiting times and durations. It is up to 15
+    /// seconds behind.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) without a state store, or its error.
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) without a state
+    /// store, or its error.
     pub fn history(&self, period: Period) -> HistoryQuery {
         HistoryQuery {
             backend: self.clone(),

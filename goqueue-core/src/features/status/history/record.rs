@@ -1,7 +1,9 @@
-//! The stored form: one record for each step of each period, which expires when the step leaves the period.
+//! The stored form: one record for each step of each period, which expires when the step leaves the
+//! period.
 //!
-//! No process collects the history. Each worker adds its runs to the records of the current minute, half hour and day, and the
-//! records expire. A record has the ids of its last reports, so a report whose reply was lost is not added again.
+//! No process collects the history. Each worker adds its runs to the records of the current minute,
+//! half hour and day, and the records expire. A record has the ids of its last reports, so a report
+//! whose reply was lost is not added again.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -82,7 +84,8 @@ impl Table {
         })
     }
 
-    /// Merges the rarest names within their queues, or the rarest queues if no name is left. Returns `None` if all is merged.
+    /// Merges the rarest names within their queues, or the rarest queues if no name is left.
+    /// Returns `None` if all is merged.
     fn coarser(&self) -> Option<Self> {
         let has_names = self.rows().any(|(_, name, _)| name != OTHER);
         let (mut rows, mut kept): (Vec<_>, Vec<_>) = self
@@ -140,7 +143,8 @@ impl RunReport {
         }
     }
 
-    /// Adds this report to the records of these periods, and removes each period from the list once its record has the report.
+    /// Adds this report to the records of these periods, and removes each period from the list once
+    /// its record has the report.
     pub(super) async fn send(&self, store: Store<'_>, periods: &mut Vec<Period>) -> Result<()> {
         store
             .update_all(
@@ -151,8 +155,8 @@ impl RunReport {
             .await
     }
 
-    /// Returns the write that adds this report to a record, unless that includes it or belongs to a newer version.
-    /// Replaces a damaged record.
+    /// Returns the write that adds this report to a record, unless that includes it or belongs to a
+    /// newer version. Replaces a damaged record.
     fn write(&self, period: Period, stored: Option<&Record>) -> Option<RecordWrite> {
         let key = period.key(self.at);
         let known = stored.and_then(|stored| Versioned::<Step>::decode_or_warn(&key, stored));

@@ -32,7 +32,8 @@ impl JobContext {
 
     /// Makes the history count this run as [refused](super::Runs::refused) if its job is put back.
     ///
-    /// Call it when a job is turned away because a service that it needs is unavailable. The history [keeps the reason](super::JobRuns::refusal), such as "its circuit breaker is open".
+    /// Call it when a job is turned away because a service that it needs is unavailable. The
+    /// history [keeps the reason](super::JobRuns::refusal), such as "its circuit breaker is open".
     pub fn note_refusal(&self, reason: &'static str) {
         self.running().attachments.add(Box::new(Refused(reason)));
     }

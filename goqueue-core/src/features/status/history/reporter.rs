@@ -54,9 +54,11 @@ pub(crate) struct Reporter {
     /// The names of the worker's handlers, sorted.
     names: Vec<String>,
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
-    /// The queues with runs since the ready jobs were last counted, and whether those began [`LATE`].
+    /// The queues with runs since the ready jobs were last counted, and whether those began
+    /// [`LATE`].
     recent: Mutex<BTreeMap<QueueName, bool>>,
-    /// The current report. It stays here until it is stored, so that sending may fail or be dropped at any point.
+    /// The current report. It stays here until it is stored, so that sending may fail or be dropped
+    /// at any point.
     unsent: tokio::sync::Mutex<Option<Unsent>>,
 }
 
@@ -88,7 +90,8 @@ impl AtEnd for Reporter {
             let totals = names.entry(timing.handler).or_default();
 
             *match outcome {
-                // One of the job's steps has failed, and the job waits for the next attempt of that step or for its other branches.
+                // One of the job's steps has failed, and the job waits for the next attempt of that
+                // step or for its other branches.
                 JobOutcome::Snoozed(_) if run.decision.error.is_some() => &mut totals.retried,
                 JobOutcome::Succeeded => &mut totals.succeeded,
                 JobOutcome::Retried(_) => &mut totals.retried,

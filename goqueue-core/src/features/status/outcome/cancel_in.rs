@@ -29,13 +29,13 @@ impl JobRef {
     /// # Ok(()) }
     /// ```
     ///
-    /// The job's batch, parent and children learn of the cancellation within a second of the commit.
-    /// Until then, its status is `Gone`. That may take ten minutes if this process ends first, or the
-    /// transaction stays open for more than a minute.
+    /// The job's batch, parent and children learn of the cancellation within a second of the
+    /// commit. Until then, its status is `Gone`. That may take ten minutes if this process ends
+    /// first, or the transaction stays open for more than a minute.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for a job with an ordering key or a group, for one that still waits for
-    /// other jobs of its workflow, and if the queue or its state store is on another backend.
+    /// [`Error::Unsupported`] for a job with an ordering key or a group, for one that still waits
+    /// for other jobs of its workflow, and if the queue or its state store is on another backend.
     /// Nothing has changed then. Roll back after any other error, and if the future is dropped.
     #[must_use = "the job is cancelled when this is awaited"]
     pub fn cancel_in<'a, Kind>(

@@ -16,13 +16,14 @@ use crate::{
 const AT_ONCE: usize = 16;
 
 impl Queue {
-    /// Cancels each of up to a few hundred jobs like [`JobRef::cancel`](super::JobRef::cancel), with fewer calls. The results are in no order.
+    /// Cancels each of up to a few hundred jobs like [`JobRef::cancel`](super::JobRef::cancel),
+    /// with fewer calls. The results are in no order.
     ///
-    /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering key is removed last, since that
-    /// lets the next one start.
+    /// It follows the stages of `ending/order.rs`. Within a stage, the oldest job of each ordering
+    /// key is removed last, since that lets the next one start.
     ///
-    /// `were_live` says that the ids come from a list of live jobs. A job that is now in no queue has then ended, and gets no result.
-    /// Otherwise such a job may be waiting in a workflow.
+    /// `were_live` says that the ids come from a list of live jobs. A job that is now in no queue
+    /// has then ended, and gets no result. Otherwise such a job may be waiting in a workflow.
     pub(crate) async fn cancel_each(
         &self,
         name: &QueueName,

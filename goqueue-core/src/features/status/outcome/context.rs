@@ -6,10 +6,10 @@ use super::Progress;
 use crate::{codec::StoredValue, context::JobContext, job::JobError};
 
 impl JobContext {
-    /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as JSON. It is kept if the job is
-    /// [`tracked`](crate::queue::Enqueue::tracked) and succeeds; see [`JobRef::result`](crate::JobRef::result).
-    /// In a workflow, later jobs get it from [`output_of`](Self::output_of).
-    /// A later value replaces it.
+    /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT)
+    /// bytes as JSON. It is kept if the job is [`tracked`](crate::queue::Enqueue::tracked) and
+    /// succeeds; see [`JobRef::result`](crate::JobRef::result). In a workflow, later jobs get it
+    /// from [`output_of`](Self::output_of). A later value replaces it.
     ///
     /// Prefer an [`OutputHandler`](crate::OutputHandler), whose value the compiler checks.
     ///
@@ -31,12 +31,14 @@ impl JobContext {
         Ok(())
     }
 
-    /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to 1,024 bytes. It
-    /// is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
-    /// [`JobRef::progress`](crate::JobRef::progress). Cheap to call often: a worker stores the latest progress of
-    /// all its jobs once a second, and that of one job when it begins to [wait](crate::wait).
+    /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to
+    /// 1,024 bytes. It is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
+    /// [`JobRef::progress`](crate::JobRef::progress). Cheap to call often: a worker stores the
+    /// latest progress of all its jobs once a second, and that of one job when it begins to
+    /// [wait](crate::wait).
     ///
-    /// The last value stays during waits and retries. It does not go back while a later run repeats the stored steps.
+    /// The last value stays during waits and retries. It does not go back while a later run repeats
+    /// the stored steps.
     pub fn progress(&self, done: u64, total: u64, text: impl Into<String>) {
         let mut attachments = self.running().attachments.iter();
         if let Some(tracked) = self.running().tracked()

@@ -1,8 +1,12 @@
 //! Notes in the outcome of a dead job that it has left its queue.
 //!
-//! Until that note exists, a later delivery adopts the stored outcome and does not run. Afterwards every delivery comes from a retry of the dead letter, and runs even if earlier deliveries were lost. The worker writes the note. A retry writes it too, in case that worker was lost just before.
+//! Until that note exists, a later delivery adopts the stored outcome and does not run. Afterwards
+//! every delivery comes from a retry of the dead letter, and runs even if earlier deliveries were
+//! lost. The worker writes the note. A retry writes it too, in case that worker was lost just
+//! before.
 //!
-//! Where jobs cannot be looked up, only the outcome can tell callers that a dead job is waiting again. So a retry notes that instead.
+//! Where jobs cannot be looked up, only the outcome can tell callers that a dead job is waiting
+//! again. So a retry notes that instead.
 
 use std::time::Duration;
 
@@ -29,7 +33,8 @@ const CHUNK: usize = 200;
 /// A job, the number of the delivery that has died, and how long its outcome is kept.
 type Dead = (JobId, u32, Duration);
 
-/// Changes a record, given the number of the delivery that has died. Returns whether anything has changed.
+/// Changes a record, given the number of the delivery that has died. Returns whether anything has
+/// changed.
 type Note = fn(&mut JobRecord, u32) -> bool;
 
 const ANY_DELIVERY: u32 = u32::MAX - 1;
@@ -73,7 +78,8 @@ impl AtEnd for Outcomes {
     }
 }
 
-/// Adds the note to the outcome of a delivery that has died, or of an earlier one. Returns whether it was missing.
+/// Adds the note to the outcome of a delivery that has died, or of an earlier one. Returns whether
+/// it was missing.
 fn note_left_queue(record: &mut JobRecord, delivery: u32) -> bool {
     match &mut record.outcome {
         Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = u32::MAX,

@@ -24,13 +24,14 @@ pub struct JobDetails {
     pub output: Option<Box<RawValue>>,
     /// Why there is no `output`, although the job has one.
     pub unreadable_output: Option<DecodeError>,
-    /// The last ten attempts that failed and led to a retry, oldest first. Workers store them in the background, and leave
-    /// some out rather than wait for the store or fill it.
+    /// The last ten attempts that failed and led to a retry, oldest first. Workers store them in
+    /// the background, and leave some out rather than wait for the store or fill it.
     pub errors: Vec<FailedAttempt>,
 }
 
 impl JobRef {
-    /// Returns the errors of earlier attempts, and what remains of a tracked job. Empty without a state store.
+    /// Returns the errors of earlier attempts, and what remains of a tracked job. Empty without a
+    /// state store.
     ///
     /// # Errors
     /// The error of the backend.

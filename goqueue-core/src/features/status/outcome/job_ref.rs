@@ -37,9 +37,10 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
-/// The outcome of a tracked job is stored before the job leaves its queue. If the worker is lost in between, the next one
-/// finds the outcome, and does not run the job. Tracking costs one read of the state store before the job starts, and one
-/// write and a notification at its end. Jobs that end together share these calls.
+/// The outcome of a tracked job is stored before the job leaves its queue. If the worker is lost in
+/// between, the next one finds the outcome, and does not run the job. Tracking costs one read of
+/// the state store before the job starts, and one write and a notification at its end. Jobs that
+/// end together share these calls.
 #[derive(Clone, Debug)]
 pub struct JobRef {
     pub(crate) queue: Queue,
@@ -52,8 +53,8 @@ pub struct JobRef {
 pub enum Cancelled {
     /// The job was waiting. It does not run, and its keys are free.
     Cancelled,
-    /// The job is running. Its handler is told within two seconds and dropped shortly afterwards. On a backend
-    /// that cannot look up jobs, the job may also be waiting, and then does not start.
+    /// The job is running. Its handler is told within two seconds and dropped shortly afterwards.
+    /// On a backend that cannot look up jobs, the job may also be waiting, and then does not start.
     Stopping,
     /// The job has ended already.
     Ended(JobStatus),
@@ -80,16 +81,19 @@ impl JobRef {
         self.id
     }
 
-    /// Returns the job as it is stored, if it is waiting or running, also in a queue to which it has moved.
+    /// Returns the job as it is stored, if it is waiting or running, also in a queue to which it
+    /// has moved.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`] if the backend cannot look up jobs, or its error.
+    /// An invalid queue name, [`Error::Unsupported`] if the backend cannot look up jobs, or its
+    /// error.
     pub async fn info(&self) -> Result<Option<JobInfo>> {
         let name = QueueName::new(&self.name)?;
         Ok(self.locate(&name).await?.map(|(_, job)| job))
     }
 
-    /// Like [`info`](Self::info), and also returns the queue that the job is in. `name` is the queue of the reference.
+    /// Like [`info`](Self::info), and also returns the queue that the job is in. `name` is the
+    /// queue of the reference.
     pub(crate) async fn locate(&self, name: &QueueName) -> Result<Option<(QueueName, JobInfo)>> {
         if !self.queue.can_look_up() {
             return Err(self.queue.unsupported("looking up a job"));
@@ -112,15 +116,17 @@ impl JobRef {
 
     /// Cancels the job, also if it still waits for other jobs of its workflow.
     ///
-    /// A job that has succeeded keeps that outcome, even if its worker was lost before it left its queue. If a job fails or
-    /// snoozes at the moment of its cancellation, its worker removes it within two seconds. It has its keys until then.
+    /// A job that has succeeded keeps that outcome, even if its worker was lost before it left its
+    /// queue. If a job fails or snoozes at the moment of its cancellation, its worker removes it
+    /// within two seconds. It has its keys until then.
     ///
-    /// If the caller is lost after it has removed the job, a worker does the rest about 20 seconds later, such as cancelling
-    /// its children. The metrics of workers do not count a job that is removed while it waits.
+    /// If the caller is lost after it has removed the job, a worker does the rest about 20 seconds
+    /// later, such as cancelling its children. The metrics of workers do not count a job that is
+    /// removed while it waits.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or the error of
-    /// the backend.
+    /// An invalid queue name, [`Error::Unsupported`] if there is no store to tell other workers, or
+    /// the error of the backend.
     pub async fn cancel(&self) -> Result<Cancelled> {
         let name = QueueName::new(&self.name)?;
         let can_remove = self.queue.can_look_up();
@@ -169,24 +175,27 @@ impl JobRef {
         }
 
         cancel_running(&self.queue, &name, self.id).await?;
-        // The job may have failed before its worker could know. After an error, the list still keeps it from running.
+        // The job may have failed before its worker could know. After an error, the list still
+        // keeps it from running.
         match remove().await {
             Ok(Removal::Removed(body)) => self.removed(&body).await,
             _ => Ok(Cancelled::Stopping),
         }
     }
 
-    /// Stops the current run of the job, for example because its handler hangs. Returns false if the job is not running. A backend
-    /// that cannot look up jobs always returns true.
+    /// Stops the current run of the job, for example because its handler hangs. Returns false if
+    /// the job is not running. A backend that cannot look up jobs always returns true.
     ///
-    /// The handler is told within two seconds, and dropped shortly afterwards. Unless it still succeeds, the run counts as a failed
-    /// attempt with the error `the run was stopped by an operator`. So the job is retried after its backoff, or becomes a dead letter
-    /// if that was its last attempt. A job with a [thread](crate::JobContext::blocking) waits for that to end. Workers of 0.1.5 ignore
-    /// the request.
+    /// The handler is told within two seconds, and dropped shortly afterwards. Unless it still
+    /// succeeds, the run counts as a failed attempt with the error
+    /// `the run was stopped by an operator`. So the job is retried after its backoff, or becomes a
+    /// dead letter if that was its last attempt. A job with a [thread](crate::JobContext::blocking)
+    /// waits for that to end. Workers of 0.1.5 ignore the request.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`] if there is no state store, [`Error::InvalidSetting`] after 1,000 runs of one
-    /// queue within a minute, or the error of the backend.
+    /// An invalid queue name, [`Error::Unsupported`] if there is no state store,
+    /// [`Error::InvalidSetting`] after 1,000 runs of one queue within a minute, or the error of the
+    /// backend.
     pub async fn stop_run(&self) -> Result<bool> {
         let mut name = QueueName::new(&self.name)?;
         if self.queue.can_look_up() {
@@ -200,7 +209,8 @@ impl JobRef {
         Ok(true)
     }
 
-    /// Returns the result for a job that was removed. Its last worker may have been lost after it had stored an outcome.
+    /// Returns the result for a job that was removed. Its last worker may have been lost after it
+    /// had stored an outcome.
     async fn removed(&self, body: &[u8]) -> Result<Cancelled> {
         if Envelope::decode(body).is_ok_and(|job| job.tracked_for.is_some())
             && let Some(ended @ (JobStatus::Done | JobStatus::Discarded(_))) =
@@ -253,7 +263,8 @@ impl JobRef {
             });
         }
 
-        // No job has ever moved out of most queues. The move targets and the status are read concurrently, so the check costs these queues no time.
+        // No job has ever moved out of most queues. The move targets and the status are read
+        // concurrently, so the check costs these queues no time.
         let targets = self.queue.move_targets(std::slice::from_ref(&name));
         let targets = self.queue.within_deadline("look up a job", targets);
         let (targets, outside) =
@@ -269,7 +280,8 @@ impl JobRef {
         self.status_outside(&name, in_workflow.is_some()).await
     }
 
-    /// Returns whether a worker will drop a waiting job. Until its batch has ended, a worker may not know of the cancellation.
+    /// Returns whether a worker will drop a waiting job. Until its batch has ended, a worker may
+    /// not know of the cancellation.
     async fn is_in_cancelled_batch(&self, job: &JobInfo) -> Result<bool> {
         let member = member_in(&job.body).filter(|_| self.queue.optional_store().is_some());
         let Some((batch, role)) = member else {
@@ -296,7 +308,8 @@ impl JobRef {
             });
         }
 
-        // A job of a workflow is in no queue between its release and its push. Read again, since it may have ended by now.
+        // A job of a workflow is in no queue between its release and its push. Read again, since it
+        // may have ended by now.
         if is_in_workflow
             && let Some(job) = WorkflowJob::find(&self.queue, name, self.id, false).await?
             && job.is_enqueued
@@ -363,17 +376,19 @@ impl JobRef {
     }
 
     /// Waits for the result of a tracked job: the value that its handler passed to
-    /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns after `wait` at
-    /// the latest, and immediately if the outcome is stored. A job without an outcome, because it is not tracked or its outcome has
-    /// expired, is only looked for at the end.
+    /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns
+    /// after `wait` at the latest, and immediately if the outcome is stored. A job without an
+    /// outcome, because it is not tracked or its outcome has expired, is only looked for at the
+    /// end.
     ///
-    /// It polls, with pauses that double from 20 ms to half a second. A notification ends the pause, and the result then
-    /// arrives three round trips after the handler has returned. If the notification is lost, the next poll finds the
-    /// outcome.
+    /// It polls, with pauses that double from 20 ms to half a second. A notification ends the
+    /// pause, and the result then arrives three round trips after the handler has returned. If the
+    /// notification is lost, the next poll finds the outcome.
     ///
     /// # Errors
-    /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed, or is gone;
-    /// [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be decoded; or the error of the backend.
+    /// [`Error::NoResult`] with the status of the job if it has not ended in time, did not succeed,
+    /// or is gone; [`Error::Record`] if the output is not a `T`; [`Error::Codec`] if it cannot be
+    /// decoded; or the error of the backend.
     pub async fn result<T: DeserializeOwned>(&self, wait: Duration) -> Result<T> {
         self.queue.store(capability::RESULTS)?;
 
@@ -397,8 +412,8 @@ impl JobRef {
         }
     }
 
-    /// Reads the record. Looks for the job itself only the last time, or if it was a dead letter, which may have been
-    /// requeued.
+    /// Reads the record. Looks for the job itself only the last time, or if it was a dead letter,
+    /// which may have been requeued.
     async fn poll_result(&self, is_last: bool) -> Result<Polled> {
         let record = self.record().await?.unwrap_or_default();
         let status = match record.outcome {

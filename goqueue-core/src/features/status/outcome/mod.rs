@@ -1,4 +1,5 @@
-//! The status, progress and result of tracked jobs. The public types are exported by [`state`](crate::state).
+//! The status, progress and result of tracked jobs. The public types are exported by
+//! [`state`](crate::state).
 
 mod cancel_in;
 mod cancel_many;

@@ -12,7 +12,8 @@ use crate::{
 };
 
 impl JobRef {
-    /// Returns the last progress that the handler of a tracked job has reported, whether the job runs, waits or has ended.
+    /// Returns the last progress that the handler of a tracked job has reported, whether the job
+    /// runs, waits or has ended.
     ///
     /// # Errors
     /// As for [`status`](Self::status).
@@ -20,8 +21,8 @@ impl JobRef {
         Ok(self.progress_and_end().await?.0)
     }
 
-    /// Returns a stream of the job's [progress](Self::progress): the current value if there is one, and then each change. It
-    /// ends with the job.
+    /// Returns a stream of the job's [progress](Self::progress): the current value if there is one,
+    /// and then each change. It ends with the job.
     ///
     /// ```
     /// # async fn example(job: goqueue_core::JobRef) -> goqueue_core::Result<()> {

@@ -1,8 +1,9 @@
 //! The record of a tracked job.
 //!
-//! A worker stores the outcome before the job leaves its queue, and looks for one before it runs a job. So a job has one
-//! outcome, whenever its worker is lost. Only a waiting job that is cancelled is removed first.
-//! `tests/runtime/outcome_model.rs` tries all orders of these steps, with a crash at any point.
+//! A worker stores the outcome before the job leaves its queue, and looks for one before it runs a
+//! job. So a job has one outcome, whenever its worker is lost. Only a waiting job that is cancelled
+//! is removed first. `tests/runtime/outcome_model.rs` tries all orders of these steps, with a crash
+//! at any point.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +24,8 @@ use crate::{
 /// The maximum length of the text of a [`Progress`] in bytes.
 const MAX_TEXT: usize = 1024;
 
-/// How long the progress of a job is kept if its worker reports no more, beyond the time for its outcome.
+/// How long the progress of a job is kept if its worker reports no more, beyond the time for its
+/// outcome.
 const KEEP_PROGRESS: Duration = Duration::from_secs(24 * 3600);
 
 /// For how long a waiting job keeps its progress at most. A longer wait takes several runs.
@@ -56,7 +58,8 @@ pub(crate) enum Outcome {
         reason: String,
     },
     Cancelled,
-    /// Also has the number of the delivery: if the dead letter is requeued, the job starts over. See `dead.rs`.
+    /// Also has the number of the delivery: if the dead letter is requeued, the job starts over.
+    /// See `dead.rs`.
     Dead {
         reason: DeadReason,
         error: String,
@@ -86,7 +89,8 @@ pub(crate) struct JobRecord {
     /// The batch or workflow that the job has unpacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) batch: Option<BatchId>,
-    /// Whether the dead letter of this outcome was requeued. Only noted if jobs cannot be looked up.
+    /// Whether the dead letter of this outcome was requeued. Only noted if jobs cannot be looked
+    /// up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_requeued: bool,
     /// Whether the next run repeats stored steps before it gets to this progress.
@@ -112,7 +116,8 @@ impl JobRecord {
 }
 
 impl Outcome {
-    /// Returns whether the job was requeued after this outcome, given the number of a later delivery.
+    /// Returns whether the job was requeued after this outcome, given the number of a later
+    /// delivery.
     pub(crate) fn is_former(&self, delivery: u32) -> bool {
         matches!(self, Self::Dead { attempt, .. } if delivery <= *attempt)
     }
@@ -175,7 +180,8 @@ impl Tracked {
         let outcome = record.as_ref().and_then(|record| record.outcome.clone());
 
         let mut report = self.report.lock();
-        // Keep the stored progress. This run may report none, if the earlier run has reported it inside a step.
+        // Keep the stored progress. This run may report none, if the earlier run has reported it
+        // inside a step.
         if report.progress.is_none() && outcome.is_none() {
             report.has_steps = record.as_ref().is_some_and(|record| record.has_steps);
             report.progress = record.and_then(|record| record.into_progress(&self.codecs));
@@ -207,7 +213,8 @@ impl Tracked {
         self.keep
     }
 
-    /// Returns whether the stored outcome is kept. It must not be written again, since that would replace the output.
+    /// Returns whether the stored outcome is kept. It must not be written again, since that would
+    /// replace the output.
     pub(crate) fn keeps_outcome(&self) -> bool {
         self.report.lock().keeps_outcome
     }
@@ -236,14 +243,15 @@ impl Tracked {
         is_new.then(|| self.write(id, None))
     }
 
-    /// Returns whether a value that the handler reports now is older than the stored one. `is_replaying` is `None` until the run
-    /// has read its steps.
+    /// Returns whether a value that the handler reports now is older than the stored one.
+    /// `is_replaying` is `None` until the run has read its steps.
     pub(crate) fn is_outdated(&self, is_replaying: Option<bool>) -> bool {
         let report = self.report.lock();
         report.has_steps && is_replaying.unwrap_or(true)
     }
 
-    /// Returns the write that keeps the progress while the job is in its queue for this long, if there is any.
+    /// Returns the write that keeps the progress while the job is in its queue for this long, if
+    /// there is any.
     pub(crate) fn keep_progress(
         &self,
         id: JobId,
@@ -283,7 +291,8 @@ impl Tracked {
 
         let mut progress = report.progress.clone();
         let mut encoded_text = None;
-        // The text is encoded only now, since a handler may report far more often than its progress is stored.
+        // The text is encoded only now, since a handler may report far more often than its progress
+        // is stored.
         if let Some(Progress { text, .. }) = &mut progress
             && !text.is_empty()
             && let Some(encoded) = self.codecs.encode_text(text).transpose()

@@ -1,7 +1,8 @@
 //! Stores the outcomes and the progress of tracked jobs.
 //!
-//! An outcome is stored before its job leaves the queue, and a worker that gets a tracked job looks for one first. So a job does
-//! not run again if its worker is lost between the two steps. `tests/runtime/outcome_model.rs` tries all orders of them.
+//! An outcome is stored before its job leaves the queue, and a worker that gets a tracked job looks
+//! for one first. So a job does not run again if its worker is lost between the two steps.
+//! `tests/runtime/outcome_model.rs` tries all orders of them.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -50,8 +51,8 @@ pub(crate) struct Outcomes {
 
 impl BeforeRun for Outcomes {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
-        // If this worker is lost before it acknowledges the job, the next one has to find the outcome. It only gets the job once
-        // the lease has expired.
+        // If this worker is lost before it acknowledges the job, the next one has to find the
+        // outcome. It only gets the job once the lease has expired.
         let keep = job.envelope().tracked_for?.max(shared.settings.lease * 2);
         let queue = job.running().lease().queue.clone();
         let reported = Arc::clone(&self.reported);
@@ -71,7 +72,8 @@ impl BeforeRun for Outcomes {
     }
 }
 
-/// Keeps a job from running if it has an outcome. Its last worker may have been lost after storing it, or it was enqueued twice.
+/// Keeps a job from running if it has an outcome. Its last worker may have been lost after storing
+/// it, or it was enqueued twice.
 pub(crate) struct StoredOutcomes;
 
 impl BeforeRun for StoredOutcomes {
@@ -136,7 +138,8 @@ impl Recorder for Outcomes {
     }
 }
 
-/// Takes one run of each job. A job that was enqueued twice may end twice, and no call may contain a key twice.
+/// Takes one run of each job. A job that was enqueued twice may end twice, and no call may contain
+/// a key twice.
 fn take_distinct(group: &mut Vec<Run>) -> Vec<Run> {
     let mut ids = HashSet::with_capacity_and_hasher(group.len(), RandomState::default());
     let copies = group
@@ -167,7 +170,8 @@ async fn record_progress(shared: &Shared) {
         for ((job, write), outcome) in jobs.iter().zip(&writes).zip(outcomes) {
             match (outcome, job.tracked()) {
                 (true, Some(tracked)) => tracked.stored(write),
-                // An earlier write took effect although it seemed to fail, or another worker has the job.
+                // An earlier write took effect although it seemed to fail, or another worker has
+                // the job.
                 _ => drop(recorded_outcome(shared, job).await?),
             }
         }
@@ -178,7 +182,8 @@ async fn record_progress(shared: &Shared) {
     }
 }
 
-/// Stores the progress of a job that goes back to its queue for this long. Errors are ignored, since the next run stores it too.
+/// Stores the progress of a job that goes back to its queue for this long. Errors are ignored,
+/// since the next run stores it too.
 pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Duration) {
     let (Some(tracked), Some(store)) = (job.tracked(), shared.queue.optional_store()) else {
         return;
@@ -191,7 +196,8 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
     let will_replay = job.attachments.iter().any(|value| value.will_replay());
 
     let keep = async {
-        // Once more after a conflict, since the progress of all jobs may have been stored at the same time.
+        // Once more after a conflict, since the progress of all jobs may have been stored at the
+        // same time.
         for _ in 0..2 {
             let Some(write) = tracked.keep_progress(id, delay, will_replay) else {
                 break;
@@ -253,7 +259,8 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     recorded
 }
 
-/// Moves the jobs whose outcomes are stored from `group` to `recorded`. If another worker has stored an outcome after this worker lost the lease, the job adopts that outcome.
+/// Moves the jobs whose outcomes are stored from `group` to `recorded`. If another worker has
+/// stored an outcome after this worker lost the lease, the job adopts that outcome.
 async fn keep_to_stored(
     shared: &Shared,
     group: &mut Vec<Run>,
@@ -267,7 +274,8 @@ async fn keep_to_stored(
                 Ok(Some(outcome)) if !is_superseded(&outcome, &run.running) => {
                     run.decision = decision_of(outcome);
                 }
-                // The conflicting record had only progress, or the outcome from before the job was requeued.
+                // The conflicting record had only progress, or the outcome from before the job was
+                // requeued.
                 Ok(_) => {
                     group.push(run);
                     continue;
@@ -301,8 +309,8 @@ fn write_of(run: &Run) -> Option<RecordWrite> {
     Some(running.tracked()?.end(running.lease().id, outcome))
 }
 
-/// Returns whether a stored outcome is from before the job was requeued. Without a lease it can also be that of a later
-/// delivery.
+/// Returns whether a stored outcome is from before the job was requeued. Without a lease it can
+/// also be that of a later delivery.
 fn is_superseded(outcome: &Outcome, running: &RunningJob) -> bool {
     let has_lease = running.interruption() != Some(Interruption::LeaseLost)
         && Instant::now() < running.expires_at();
@@ -318,7 +326,8 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     let store = shared.patient.store(capability::TRACKED)?;
     let key = outcome_key(running.lease().id);
     let record = match store.read_all_shared(vec![key.clone()]).await {
-        // A shared read first waits for the one in progress. On a slow backend, the two together exceed the deadline.
+        // A shared read first waits for the one in progress. On a slow backend, the two together
+        // exceed the deadline.
         Err(Error::Timeout { .. }) => store.read_one(&key).await?,
         records => records?.pop().flatten(),
     };
@@ -338,7 +347,8 @@ async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Optio
     Ok(tracked.found(record))
 }
 
-/// Ends a job that has a stored outcome. If the job was requeued since, removes the outcome instead, so that no later delivery adopts it.
+/// Ends a job that has a stored outcome. If the job was requeued since, removes the outcome
+/// instead, so that no later delivery adopts it.
 async fn admit(shared: &Shared, running: &RunningJob, tracked: &Tracked) -> Result<Admission> {
     let Some(outcome) = recorded_outcome(shared, running).await? else {
         return Ok(Ok(()));

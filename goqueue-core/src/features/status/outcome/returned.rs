@@ -18,7 +18,8 @@ pub fn run_with_output<J: OutputHandler>(job: J, cx: JobContext) -> BoxFuture<'s
 }
 
 impl WorkerBuilder {
-    /// Like [`handle`](Self::handle), with a function that returns the [output](HasOutput) of the job.
+    /// Like [`handle`](Self::handle), with a function that returns the [output](HasOutput) of the
+    /// job.
     ///
     /// ```
     /// # use goqueue_core::{HasOutput, Job, JobError, Queue, Worker};

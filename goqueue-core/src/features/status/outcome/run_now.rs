@@ -8,23 +8,25 @@ use crate::{
 };
 
 impl Queue {
-    /// Makes jobs due now that wait for their time or for a retry, and returns their number. Ignores jobs that are ready,
-    /// running or gone.
+    /// Makes jobs due now that wait for their time or for a retry, and returns their number.
+    /// Ignores jobs that are ready, running or gone.
     ///
-    /// A job keeps its attempts. It still waits for the jobs that are ready, for earlier ones with its ordering key, and while its
-    /// queue is paused. The delay between two attempts of a [step](crate::JobContext::step_with) ends too, but the handler's own
-    /// [waits](crate::wait) keep their deadlines.
+    /// A job keeps its attempts. It still waits for the jobs that are ready, for earlier ones with
+    /// its ordering key, and while its queue is paused. The delay between two attempts of a
+    /// [step](crate::JobContext::step_with) ends too, but the handler's own [waits](crate::wait)
+    /// keep their deadlines.
     ///
     /// # Errors
-    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the error of the backend. Some
-    /// of the jobs may be due after an error.
+    /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the
+    /// error of the backend. Some of the jobs may be due after an error.
     pub async fn run_now(&self, queue: &str, ids: &[JobId]) -> Result<u64> {
         self.inspect()?.run_now(&QueueName::new(queue)?, ids).await
     }
 }
 
 impl JobRef {
-    /// Makes the job due now, as [`Queue::run_now`] does, also in a queue to which it has moved. Returns false if it is ready, running or gone.
+    /// Makes the job due now, as [`Queue::run_now`] does, also in a queue to which it has moved.
+    /// Returns false if it is ready, running or gone.
     ///
     /// # Errors
     /// As for [`Queue::run_now`].

@@ -16,8 +16,9 @@ use crate::{
 };
 
 impl JobRef {
-    /// Returns a stream of the job's status, with the progress of a tracked job. A job that is not tracked ends as
-    /// [`Gone`](JobStatus::Gone) or [`Dead`](JobStatus::Dead). The errors are those of [`status`](Self::status).
+    /// Returns a stream of the job's status, with the progress of a tracked job. A job that is not
+    /// tracked ends as [`Gone`](JobStatus::Gone) or [`Dead`](JobStatus::Dead). The errors are those
+    /// of [`status`](Self::status).
     ///
     /// ```
     /// # async fn example(job: goqueue_core::JobRef) -> goqueue_core::Result<()> {
@@ -34,7 +35,8 @@ impl JobRef {
     }
 }
 
-/// How long after the removal of a tracked job its outcome may follow, and the pause between two reads.
+/// How long after the removal of a tracked job its outcome may follow, and the pause between two
+/// reads.
 const OUTCOME_FOLLOWS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(100));
 
 #[derive(Clone)]

@@ -1,4 +1,5 @@
-//! Collects the batch and the workflow of a job for a handler in another process, which cannot ask its `JobContext` for them.
+//! Collects the batch and the workflow of a job for a handler in another process, which cannot ask
+//! its `JobContext` for them.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use crate::{
 
 /// The most bytes of all outputs.
 const MOST_BYTES: usize = 4 << 20;
-/// The limits for indirect dependencies: how many of their outputs are added, and up to which total size of all outputs. Web frameworks limit bodies to as little as 100 kB.
+/// The limits for indirect dependencies: how many of their outputs are added, and up to which total
+/// size of all outputs. Web frameworks limit bodies to as little as 100 kB.
 const FARTHER: (usize, usize) = (100, 64 << 10);
 /// The number of outputs per call.
 const CHUNK: usize = 32;
@@ -113,7 +115,8 @@ impl Part {
     }
 }
 
-/// Returns the jobs that the job `own` depends on, the nearest first, and how many of them are direct dependencies. A callback (`None`) waits for all jobs.
+/// Returns the jobs that the job `own` depends on, the nearest first, and how many of them are
+/// direct dependencies. A callback (`None`) waits for all jobs.
 fn earlier(graph: &Graph, own: Option<usize>) -> (Vec<usize>, usize) {
     let Some(own) = own else {
         return (Vec::from_iter((0..graph.0.len()).rev()), graph.0.len());
@@ -151,7 +154,8 @@ impl JobContext {
 
         match (member.head.kind, member.role, member.head.parent) {
             (Kind::Workflow, Role::Dependent(at), _) => {
-                // Read the head again, since the copy from the start of this job may lack the ends of the earlier jobs.
+                // Read the head again, since the copy from the start of this job may lack the ends
+                // of the earlier jobs.
                 let head = ledger.head().await?;
                 let head = head.as_ref().unwrap_or(&member.head);
                 own.add_outputs(ledger, head, at).await?;

@@ -54,7 +54,8 @@ pub(crate) const NEW_NOTES: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The key with which `goqueue-serve` signs the URLs of callbacks. Endpoints still have the URLs of the jobs that move.
+/// The key with which `goqueue-serve` signs the URLs of callbacks. Endpoints still have the URLs of
+/// the jobs that move.
 pub(crate) const CALLBACK_KEY: RecordKind = RecordKind {
     name: "callbacks",
     owner: Owner::None,

@@ -1,4 +1,5 @@
-//! Limits the number of jobs that an endpoint works on, over all workers. Each of them holds a *place*, which is a record that expires.
+//! Limits the number of jobs that an endpoint works on, over all workers. Each of them holds a
+//! *place*, which is a record that expires.
 
 use std::time::Duration;
 

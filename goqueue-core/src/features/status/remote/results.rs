@@ -1,8 +1,10 @@
-//! Ends forwarded jobs whose result has arrived, without waiting until they are reserved again. `mod.rs` defines the terms.
+//! Ends forwarded jobs whose result has arrived, without waiting until they are reserved again.
+//! `mod.rs` defines the terms.
 //!
-//! A callback makes its job due, and mostly a worker reserves it at once. But a limit, a backlog or an endpoint that is away may
-//! keep the job waiting. So the callback also leaves a note, and changes a record that the workers of the queue watch. The
-//! worker that takes the note runs the job [in place](Shared::run_in_place). If that fails, the job ends when it is next reserved.
+//! A callback makes its job due, and mostly a worker reserves it at once. But a limit, a backlog or
+//! an endpoint that is away may keep the job waiting. So the callback also leaves a note, and
+//! changes a record that the workers of the queue watch. The worker that takes the note runs the
+//! job [in place](Shared::run_in_place). If that fails, the job ends when it is next reserved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,7 +40,8 @@ const AT_ONCE: usize = 16;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) job: JobId,
-    /// Whether the result ends the job. Otherwise the job is retried: it is only made due, and is then reserved as usual.
+    /// Whether the result ends the job. Otherwise the job is retried: it is only made due, and is
+    /// then reserved as usual.
     pub(super) is_final: bool,
     pub(super) tries: u8,
 }
@@ -110,7 +113,8 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
         page.retain(|(key, _)| key.id.starts_with(&prefix));
         let keys = Vec::from_iter(page.iter().map(|(key, _)| key.clone()));
 
-        // Deleting a note would succeed for each worker that has read it, but only one can change it.
+        // Deleting a note would succeed for each worker that has read it, but only one can change
+        // it.
         let mut notes = Vec::new();
         let mut claims = Vec::new();
         for (key, record) in &page {

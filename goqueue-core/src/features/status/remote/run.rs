@@ -1,4 +1,5 @@
-//! The run of a job whose handler is in another process. The run only counts towards rates and its timeout from [`JobContext::start`] on.
+//! The run of a job whose handler is in another process. The run only counts towards rates and its
+//! timeout from [`JobContext::start`] on.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -33,7 +34,8 @@ impl JobContext {
         }
     }
 
-    /// Uses the job's turn under its rates. The error is for the handler to return, and puts the job back.
+    /// Uses the job's turn under its rates. The error is for the handler to return, and puts the
+    /// job back.
     #[doc(hidden)]
     pub fn start(&self) -> JobResult {
         let attachments = &self.running().attachments;
@@ -49,7 +51,8 @@ impl JobContext {
         Ok(())
     }
 
-    /// Returns whether the job runs without having been reserved as usual, and so may only take a result.
+    /// Returns whether the job runs without having been reserved as usual, and so may only take a
+    /// result.
     #[doc(hidden)]
     #[must_use]
     pub fn is_in_place(&self) -> bool {
@@ -65,8 +68,8 @@ impl JobContext {
         JobError::snooze(delay.min(longest.unwrap_or(delay)))
     }
 
-    /// Like [`put_back`](Self::put_back), for an endpoint that is away for at least this long. The job stays at the front of a
-    /// queue that the worker leaves alone meanwhile.
+    /// Like [`put_back`](Self::put_back), for an endpoint that is away for at least this long. The
+    /// job stays at the front of a queue that the worker leaves alone meanwhile.
     #[doc(hidden)]
     #[must_use]
     pub fn leave_for_endpoint(&self, least: Duration) -> JobError {

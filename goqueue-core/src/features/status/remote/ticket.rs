@@ -1,7 +1,8 @@
 //! The callbacks of a job that its endpoint has accepted.
 //!
-//! The result is the value of a signal, for which the job waits. A heartbeat is a record that expires with the time for the next
-//! callback. So a job whose wait has timed out only has to look for that record, however long it has been running.
+//! The result is the value of a signal, for which the job waits. A heartbeat is a record that
+//! expires with the time for the next callback. So a job whose wait has timed out only has to look
+//! for that record, however long it has been running.
 
 use std::time::Duration;
 
@@ -26,13 +27,15 @@ use crate::{
 };
 
 const FEATURE: &str = "callbacks";
-/// For how long a result is kept once its job has taken it, so that further results are refused. Until then it is kept as long as a step: a job whose wait
-/// has timed out gets no copy, and a pause may keep that job from running.
+/// For how long a result is kept once its job has taken it, so that further results are refused.
+/// Until then it is kept as long as a step: a job whose wait has timed out gets no copy, and a
+/// pause may keep that job from running.
 const KEEP: Duration = Duration::from_secs(24 * 3600);
 /// How often a job that nothing can wake looks for its result.
 const POLL: Duration = Duration::from_secs(5);
 
-/// What a callback has to know of its request. Nothing is stored about a request until it is answered, so the ticket is part of the callback's URL.
+/// What a callback has to know of its request. Nothing is stored about a request until it is
+/// answered, so the ticket is part of the callback's URL.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Ticket {
     #[serde(skip)]
@@ -148,7 +151,8 @@ impl Ticket {
     }
 
     async fn standing(&self, queue: &Queue) -> Result<Standing> {
-        // Look up the job before the records. If the job ends in between, the later read finds its result.
+        // Look up the job before the records. If the job ends in between, the later read finds its
+        // result.
         let found = if queue.can_look_up() {
             queue
                 .follow(&self.queue, self.job)
@@ -180,7 +184,8 @@ impl Ticket {
         })
     }
 
-    /// Lets the next worker take up the request, if the current worker is lost before it has stored the step.
+    /// Lets the next worker take up the request, if the current worker is lost before it has stored
+    /// the step.
     async fn note_heard(&self, queue: &Queue, time: Duration) -> Result<()> {
         let heard = Heard {
             request: self.request,
@@ -191,7 +196,8 @@ impl Ticket {
         queue.store(FEATURE)?.write_one(write).await.map(drop)
     }
 
-    /// Gives the job its whole time for the next callback again. Without `progress`, the last one stays.
+    /// Gives the job its whole time for the next callback again. Without `progress`, the last one
+    /// stays.
     ///
     /// # Errors
     /// The error of the backend.
@@ -239,7 +245,8 @@ impl Ticket {
         Ok(Answer::Stored)
     }
 
-    /// Stores the result, and has a worker end the job. `may_retry` if it is an error that is not permanent.
+    /// Stores the result, and has a worker end the job. `may_retry` if it is an error that is not
+    /// permanent.
     ///
     /// # Errors
     /// The error of the backend. A repeated call completes this one.
@@ -327,7 +334,8 @@ impl JobContext {
         }
     }
 
-    /// Returns the request of a lost worker that the endpoint is known to have accepted, although this step was not stored.
+    /// Returns the request of a lost worker that the endpoint is known to have accepted, although
+    /// this step was not stored.
     #[doc(hidden)]
     pub async fn lost_request(&self, step: &str) -> Result<Option<JobId>> {
         if self.running().lost() == 0 {
@@ -346,7 +354,8 @@ impl JobContext {
             .map(|heard| heard.request))
     }
 
-    /// Returns when to look again for the result of a request whose wait has timed out, if a heartbeat has given it more time.
+    /// Returns when to look again for the result of a request whose wait has timed out, if a
+    /// heartbeat has given it more time.
     #[doc(hidden)]
     pub async fn time_for(&self, request: JobId) -> Result<Option<Duration>> {
         let queue = self.queue_handle();

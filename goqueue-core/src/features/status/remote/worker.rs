@@ -1,7 +1,7 @@
 //! Keeps a worker from reserving jobs for endpoints that are away.
 //!
-//! A claim cannot choose by name. So a queue is only left alone if all of its handlers are away. From a queue that others
-//! share, the jobs are reserved and put back.
+//! A claim cannot choose by name. So a queue is only left alone if all of its handlers are away.
+//! From a queue that others share, the jobs are reserved and put back.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,7 +21,8 @@ use crate::{
     },
 };
 
-/// The bounds of the delay of a job that is put back, and the time between two such jobs within these bounds.
+/// The bounds of the delay of a job that is put back, and the time between two such jobs within
+/// these bounds.
 const DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 const SPACING: Duration = Duration::from_millis(1);
 
@@ -56,7 +57,8 @@ impl Endpoints {
         })
     }
 
-    /// Returns the delay for the next job that is put back. The delay grows with the number of such jobs, which limits the calls to the backend.
+    /// Returns the delay for the next job that is put back. The delay grows with the number of such
+    /// jobs, which limits the calls to the backend.
     pub(super) fn next_delay(&self) -> Duration {
         let now = Instant::now();
         let mut last = self.last_due.lock();

@@ -1,4 +1,5 @@
-//! The planner's decisions for a worker with ten slots. Its claims take 10 ms, so it reserves the jobs of 40 ms ahead.
+//! The planner's decisions for a worker with ten slots. Its claims take 10 ms, so it reserves the
+//! jobs of 40 ms ahead.
 
 use super::*;
 

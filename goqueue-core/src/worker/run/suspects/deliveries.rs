@@ -1,7 +1,8 @@
 //! Finds the [suspects](super) on a backend that counts deliveries, and not how they ended.
 //!
-//! A job that fails its last attempt becomes a dead letter. So one that is delivered once more has lost its worker, and
-//! repeats that attempt alone. Running every last attempt alone would let ordinary failures hold up healthy workers.
+//! A job that fails its last attempt becomes a dead letter. So one that is delivered once more has
+//! lost its worker, and repeats that attempt alone. Running every last attempt alone would let
+//! ordinary failures hold up healthy workers.
 
 use crate::{context::RunningJob, worker::Shared};
 
@@ -9,7 +10,8 @@ use crate::{context::RunningJob, worker::Shared};
 /// attempts. A day without a handler takes 17 of them, since each pause is as long as all previous
 /// ones together.
 const GIVEN_BACK: u32 = 20;
-/// How many of the `GIVEN_BACK` deliveries are kept for running the job alone. A suspect also spends a delivery when it is released for another suspect.
+/// How many of the `GIVEN_BACK` deliveries are kept for running the job alone. A suspect also
+/// spends a delivery when it is released for another suspect.
 const ALONE: u32 = 6;
 
 /// Returns how many deliveries a suspect may have. `None` for any other job.

@@ -1,12 +1,14 @@
-//! Tells a job that kills its workers from the jobs that were lost with it, while other work goes on.
+//! Tells a job that kills its workers from the jobs that were lost with it, while other work goes
+//! on.
 //!
-//! A job becomes a *suspect* when one more lost worker would make it a dead letter. A worker runs one
-//! suspect at a time, which has the *turn*. It puts off all other suspects, so no two of them are
-//! lost together again. A suspect that has run for a minute is *cleared*, and passes the turn on.
+//! A job becomes a *suspect* when one more lost worker would make it a dead letter. A worker runs
+//! one suspect at a time, which has the *turn*. It puts off all other suspects, so no two of them
+//! are lost together again. A suspect that has run for a minute is *cleared*, and passes the turn
+//! on.
 //!
-//! For a part of the turn the worker is *closed*: it starts no other job. Once the suspect is alone,
-//! a *mark* in the state store says so, until the worker opens again. Only a job that has left its
-//! mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
+//! For a part of the turn the worker is *closed*: it starts no other job. Once the suspect is
+//! alone, a *mark* in the state store says so, until the worker opens again. Only a job that has
+//! left its mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
 
 mod deliveries;
 pub(super) mod excuses;
@@ -156,7 +158,8 @@ pub(super) async fn run_in_turn(
         return Err(put_off(shared, job));
     }
 
-    // A job is cleared only once. Otherwise a job that takes longer than a minute to crash would never be found.
+    // A job is cleared only once. Otherwise a job that takes longer than a minute to crash would
+    // never be found.
     let may_be_cleared = lost > 0 && lost == job.lost();
     let trial = Trial::of(beyond_limit, can_put_off(shared), may_be_cleared);
     let turn = begin(shared, job, context, trial).await?;
@@ -234,7 +237,9 @@ async fn unless_stopped<T>(
     }
 }
 
-/// Checks what may have changed while the job waited. If a rate will allow its start soon, the job waits here. If it were released, it would have to wait for the other jobs again, and miss that start.
+/// Checks what may have changed while the job waited. If a rate will allow its start soon, the job
+/// waits here. If it were released, it would have to wait for the other jobs again, and miss that
+/// start.
 async fn admit_again(shared: &Shared, context: &JobContext, patience: Duration) -> Admission {
     let began = Instant::now();
     let patience = patience.min(PUT_OFF.1);

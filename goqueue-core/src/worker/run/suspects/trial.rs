@@ -25,13 +25,14 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(6);
 const FIRST_ALONE: Duration = Duration::from_secs(5);
 /// The limit on the sum of these two times, which keeps the wait of other jobs below ten seconds.
 const FIRST_CLOSED: Duration = Duration::from_secs(9);
-/// After this time the suspect may be cleared, so that long suspects do not wait for each other for hours.
+/// After this time the suspect may be cleared, so that long suspects do not wait for each other for
+/// hours.
 const FIRST_TURN: Duration = Duration::from_secs(60);
 
 /// In a later trial, how long the suspect waits for other jobs.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// It is then alone for between this time and twice that. The time varies, so that a job which always
-/// crashes after the same time does not always do so while the worker is open.
+/// It is then alone for between this time and twice that. The time varies, so that a job which
+/// always crashes after the same time does not always do so while the worker is open.
 const ALONE: Duration = Duration::from_secs(30);
 /// Then other jobs start for this long, before the worker closes again.
 const OPEN: Duration = Duration::from_secs(10);

@@ -140,7 +140,8 @@ impl Proxy {
             .count()
     }
 
-    /// Holds a call of an action, after `skip` others. Resolves on its arrival, to a sender that forwards it.
+    /// Holds a call of an action, after `skip` others. Resolves on its arrival, to a sender that
+    /// forwards it.
     pub fn hold(
         &self,
         action: &'static str,
@@ -155,7 +156,8 @@ impl Proxy {
         held
     }
 
-    /// Changes responses, given the action and the parameters of their calls. One with `__type` is an error.
+    /// Changes responses, given the action and the parameters of their calls. One with `__type` is
+    /// an error.
     pub fn rewrite(&self, rewrite: impl FnMut(&str, &Value, &mut Value) + Send + 'static) {
         *self.state.rewrite.lock().unwrap() = Some(Box::new(rewrite));
     }

@@ -48,7 +48,8 @@ async fn check_topics(queue: &Queue, log: &Log, found: &mut Problems) -> Result<
     Ok(())
 }
 
-/// Returns whether a topic has dead letters. Each subscriber sets its own suffix for dead-letter topics, so this checks a message instead of the topic's name.
+/// Returns whether a topic has dead letters. Each subscriber sets its own suffix for dead-letter
+/// topics, so this checks a message instead of the topic's name.
 pub(crate) async fn has_dead_letters(log: &Log, topic: &TopicName) -> Result<bool> {
     let first = log
         .admin()
@@ -65,7 +66,8 @@ pub(crate) async fn subscribers(log: &Log, topic: &TopicName, group: &GroupName)
     Ok(heartbeats.iter().filter(|beat| beat.is_alive).count() as u64)
 }
 
-/// Returns the command that requeues all dead letters in `letters`, which are from the topic `original`.
+/// Returns the command that requeues all dead letters in `letters`, which are from the topic
+/// `original`.
 pub(crate) fn requeue_command(letters: &str, original: &str) -> String {
     let suffix = letters
         .strip_prefix(original)

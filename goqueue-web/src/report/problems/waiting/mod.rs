@@ -199,7 +199,8 @@ fn awaits_turn(evidence: &Evidence<'_>, line: &QueueLine, rivals: &[&QueueLine])
     waited.is_some_and(|time| time < patience)
 }
 
-/// Reports jobs that no worker starts, and names an endpoint that is not up. Returns `None` if that endpoint is full, since the jobs then wait on purpose.
+/// Reports jobs that no worker starts, and names an endpoint that is not up. Returns `None` if that
+/// endpoint is full, since the jobs then wait on purpose.
 fn not_started(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Problem> {
     let queue = &line.queue;
     let mut cause = ready_jobs(line);

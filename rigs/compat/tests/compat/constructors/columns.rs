@@ -122,7 +122,8 @@ fn setting_of(table: &str, other_url: &str) -> String {
 /// Checks each column for one constructor.
 pub(super) async fn check_row(place: &Place, refused: &[&str], connect: &Constructor) -> Result {
     let mut tables = tables();
-    // The others leave state records in the backend of the jobs, beside which `state.url` is refused.
+    // The others leave state records in the backend of the jobs, beside which `state.url` is
+    // refused.
     tables.sort_by_key(|table| table != "state");
     for table in &tables {
         let config = place.config(table)?;
@@ -203,7 +204,8 @@ async fn has_effect(table: &str, queue: &Queue, place: &Place) -> Result<bool> {
                 && queue.payload_of(&stored)?.get().contains(SECRET)
         }
         "serve" | "forward" => Server::check(queue).is_err_and(names_key),
-        // The table of another driver is for the sinks that are connected with the queue's configuration.
+        // The table of another driver is for the sinks that are connected with the queue's
+        // configuration.
         _ => {
             let (_, url) = DRIVERS
                 .iter()

@@ -1,4 +1,5 @@
-//! The constructors of a log. Of the settings, a log has only its driver's table and `enqueue_timeout`.
+//! The constructors of a log. Of the settings, a log has only its driver's table and
+//! `enqueue_timeout`.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Each constructor that takes a `Config` applies every table of it, or names what it does not apply.
+//! Each constructor that takes a `Config` applies every table of it, or names what it does not
+//! apply.
 //!
 //! A row is a constructor, and a column is a table of settings. `columns.rs` has the cells.
 
@@ -92,7 +93,8 @@ impl Around for Wrapper {
     }
 }
 
-/// Each row has the backend (`None` for memory), the constructor, and the tables that it names instead of applying them.
+/// Each row has the backend (`None` for memory), the constructor, and the tables that it names
+/// instead of applying them.
 macro_rules! rows {
     ($($test:ident: $backend:expr, |$config:ident| $queue:expr, $refused:expr;)+) => {$(
         #[tokio::test]

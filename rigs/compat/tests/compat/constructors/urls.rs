@@ -1,4 +1,5 @@
-//! `connect_url`, and `with_pool` with the default configuration, name the settings that they do not read.
+//! `connect_url`, and `with_pool` with the default configuration, name the settings that they do
+//! not read.
 
 use std::{env, fs, process::Command};
 

@@ -1,5 +1,5 @@
-//! What an operator does from start to end, on real backends and a screen of 390 pixels. Each backend has one test, because
-//! starting the browser costs more than the rest.
+//! What an operator does from start to end, on real backends and a screen of 390 pixels. Each
+//! backend has one test, because starting the browser costs more than the rest.
 
 use goqueue_core::{BatchState, Config, JobId};
 use sqlx::{AssertSqlSafe, Connection, PgConnection};
@@ -261,7 +261,8 @@ impl Visit {
     }
 }
 
-/// Runs a workflow with [`HOSTILE`] as its tag, log and output. Returns links to the pages that show it.
+/// Runs a workflow with [`HOSTILE`] as its tag, log and output. Returns links to the pages that
+/// show it.
 async fn hostile_workflow(queue: &Queue) -> [String; 4] {
     let text = format!("{HOSTILE}{}", "W".repeat(50));
     let mut flow = queue.workflow("hostile").tag(&text);

@@ -53,7 +53,8 @@ impl fmt::Debug for Line {
 }
 
 impl Process {
-    /// Returns a driver for a site. `server` is the connection of this process to the host's backend.
+    /// Returns a driver for a site. `server` is the connection of this process to the host's
+    /// backend.
     pub(super) fn line(&self, site: Site, server: &Arc<dyn Driver>) -> Arc<dyn Driver> {
         let is_server = site == Site::Server;
         Arc::new(Line {
@@ -298,7 +299,8 @@ impl Polling for Line {
     }
 }
 
-/// Implements a trait with methods that only pass their call to the part of the inner driver that is named.
+/// Implements a trait with methods that only pass their call to the part of the inner driver that
+/// is named.
 macro_rules! forward {
     (impl $trait:ident, is_store: $is_store:literal {
         $($part:ident.$name:ident($($arg:ident: $type:ty),*) -> $result:ty;)*

@@ -1,4 +1,5 @@
-//! The calls with which a mover exports and imports jobs, and those that give jobs another queue or priority.
+//! The calls with which a mover exports and imports jobs, and those that give jobs another queue or
+//! priority.
 
 use async_trait::async_trait;
 use goqueue::{

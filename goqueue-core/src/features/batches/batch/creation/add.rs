@@ -1,7 +1,7 @@
 //! Members that add members.
 //!
-//! A new member is pushed first and counted afterwards, while the adding one keeps the batch open. So a batch never waits
-//! for a job that was not stored. `records/mod.rs` explains the terms.
+//! A new member is pushed first and counted afterwards, while the adding one keeps the batch open.
+//! So a batch never waits for a job that was not stored. `records/mod.rs` explains the terms.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -38,7 +38,8 @@ use crate::{
     queue::{Enqueue, Enqueued, IntoEnqueue, Prepared},
 };
 
-/// In a batch with a key, the prefix of the copy keys of the creator's members. Other prefixes are numbers of members, so none equals it.
+/// In a batch with a key, the prefix of the copy keys of the creator's members. Other prefixes are
+/// numbers of members, so none equals it.
 pub(crate) const CREATOR: &str = "key-";
 
 /// The batch of a running job, from [`JobContext::batch`]. Has all methods of [`Batch`] as well.
@@ -69,10 +70,11 @@ impl Added {
         self.seen.lock().clear();
     }
 
-    /// Returns the copy keys of the next jobs. A key depends on the job's content and not on its position, since a retry may add the jobs in another order.
+    /// Returns the copy keys of the next jobs. A key depends on the job's content and not on its
+    /// position, since a retry may add the jobs in another order.
     ///
-    /// The keys are readable, so the codecs that `labels` names hide the fingerprints. Every repetition has to pass the same
-    /// labels, whichever key encrypts its jobs.
+    /// The keys are readable, so the codecs that `labels` names hide the fingerprints. Every
+    /// repetition has to pass the same labels, whichever key encrypts its jobs.
     pub(crate) fn keys(
         &self,
         prefix: &str,
@@ -99,8 +101,8 @@ impl Added {
 }
 
 impl JobContext {
-    /// Returns the batch of this member or callback. For a job of a workflow that is a batch of its own, which exists
-    /// once the job adds to it. Later jobs of the workflow wait for all of it.
+    /// Returns the batch of this member or callback. For a job of a workflow that is a batch of its
+    /// own, which exists once the job adds to it. Later jobs of the workflow wait for all of it.
     ///
     /// # Errors
     /// A permanent error if the job belongs to no batch or workflow.
@@ -141,14 +143,16 @@ impl Deref for CurrentBatch {
 }
 
 impl CurrentBatch {
-    /// Adds a member. If an earlier attempt of this job has added one with the same name, queue and payload, returns that
-    /// one instead. It inherits the tags of this job.
+    /// Adds a member. If an earlier attempt of this job has added one with the same name, queue and
+    /// payload, returns that one instead. It inherits the tags of this job.
     ///
-    /// Equal jobs that one run adds are numbered in the order of the calls. So do not add equal jobs from different steps: a
-    /// retry skips the finished step, and the job of the next step would be taken for the first.
+    /// Equal jobs that one run adds are numbered in the order of the calls. So do not add equal
+    /// jobs from different steps: a retry skips the finished step, and the job of the next step
+    /// would be taken for the first.
     ///
     /// # Errors
-    /// As for [`Queue::enqueue`](crate::Queue::enqueue), and [`Error::BatchClosed`] in a callback or a cancelled batch.
+    /// As for [`Queue::enqueue`](crate::Queue::enqueue), and [`Error::BatchClosed`] in a callback
+    /// or a cancelled batch.
     pub async fn enqueue(&self, job: impl IntoEnqueue) -> Result<Enqueued> {
         Ok(self.add(vec![job.into_enqueue(&self.queue)]).await?[0])
     }
@@ -227,7 +231,8 @@ impl CurrentBatch {
 }
 
 impl Ledger {
-    /// Adds members for the creator of a batch with a key. Returns false if it is complete or cancelled already.
+    /// Adds members for the creator of a batch with a key. Returns false if it is complete or
+    /// cancelled already.
     pub(crate) async fn fill<T>(
         &self,
         keys: Vec<String>,

@@ -48,14 +48,15 @@ impl Queue {
 impl BatchBuilder {
     option_setters!();
 
-    /// Creates the batch and enqueues its members. Reads the iterator in chunks, so it may have any length. The batch does
-    /// not end before the last one is stored.
+    /// Creates the batch and enqueues its members. Reads the iterator in chunks, so it may have any
+    /// length. The batch does not end before the last one is stored.
     ///
     /// # Errors
-    /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) without a state store. After an
-    /// error, or if the future is dropped, some members may have run. A batch with a [`key`](Self::key) then stays incomplete
-    /// until the call is repeated. One without is cancelled if the store can be reached, but members with a unique key may
-    /// still run, so that a repetition loses none of them.
+    /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) without a
+    /// state store. After an error, or if the future is dropped, some members may have run. A batch
+    /// with a [`key`](Self::key) then stays incomplete until the call is repeated. One without is
+    /// cancelled if the store can be reached, but members with a unique key may still run, so that
+    /// a repetition loses none of them.
     pub fn enqueue_all<'a>(
         self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,
@@ -139,10 +140,12 @@ impl BatchBuilder {
     }
 }
 
-/// Returns the next jobs, or none after the last. It hides the caller's iterator, so that the code which creates a batch is not compiled again for each type of iterator.
+/// Returns the next jobs, or none after the last. It hides the caller's iterator, so that the code
+/// which creates a batch is not compiled again for each type of iterator.
 pub(super) type Chunks<'a> = Box<dyn FnMut(&Queue) -> Vec<Enqueue> + Send + 'a>;
 
-/// Adds the members as a member does, so that a call that is repeated or concurrent adds none twice.
+/// Adds the members as a member does, so that a call that is repeated or concurrent adds none
+/// twice.
 async fn enqueue_with_key(
     own: &Ledger,
     key: &str,

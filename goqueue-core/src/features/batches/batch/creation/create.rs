@@ -1,4 +1,5 @@
-//! Stores a new batch or workflow, and deals with a creator that is lost on the way. `records/mod.rs` explains the terms.
+//! Stores a new batch or workflow, and deals with a creator that is lost on the way.
+//! `records/mod.rs` explains the terms.
 
 use std::time::Duration;
 
@@ -25,20 +26,23 @@ use crate::{
     system::random_number,
 };
 
-/// The time after which a worker continues for a creator that has stored everything, in milliseconds.
+/// The time after which a worker continues for a creator that has stored everything, in
+/// milliseconds.
 pub(crate) const TAKE_OVER: u64 = 20_000;
-/// The time after which a worker no longer starts the workflow of a lost creator. The creator was told of an error, or nothing at all.
+/// The time after which a worker no longer starts the workflow of a lost creator. The creator was
+/// told of an error, or nothing at all.
 pub(crate) const TOO_LATE: u64 = 60_000;
 
 impl Ledger {
-    /// Stores the records of a new batch. Repeating it changes nothing. Returns whether the head is new. A batch with a key is
-    /// not listed yet.
+    /// Stores the records of a new batch. Repeating it changes nothing. Returns whether the head is
+    /// new. A batch with a key is not listed yet.
     pub(crate) async fn create(&self, mut definition: Definition) -> Result<bool> {
         let steps = self.records(&mut definition).await?;
         self.store_new(steps, &definition.head).await
     }
 
-    /// Completes the head of a new batch. Returns the writes of its timer, and those of the records to which the head refers.
+    /// Completes the head of a new batch. Returns the writes of its timer, and those of the records
+    /// to which the head refers.
     async fn records(&self, definition: &mut Definition) -> Result<[Vec<Write>; 2]> {
         let Definition {
             head,
@@ -83,7 +87,8 @@ impl Ledger {
         Ok([vec![timer], writes])
     }
 
-    /// Writes the timer first, which deletes the rest if this caller is lost, and the head last. Returns whether the head is new.
+    /// Writes the timer first, which deletes the rest if this caller is lost, and the head last.
+    /// Returns whether the head is new.
     async fn store_new(&self, [timer, rest]: [Vec<Write>; 2], head: &Head) -> Result<bool> {
         let write = Write::insert(self.head_key(), head);
         let stored = write.record().cloned();
@@ -102,8 +107,8 @@ impl Ledger {
         Write::insert(self.index_key(kind), &Listed { id: self.id }).listed()
     }
 
-    /// Creates a batch without a key, awaits `fill`, and lets the batch end. Cancels it after an error, or if this future is
-    /// dropped.
+    /// Creates a batch without a key, awaits `fill`, and lets the batch end. Cancels it after an
+    /// error, or if this future is dropped.
     pub(crate) async fn launch(
         &self,
         mut definition: Definition,
@@ -185,7 +190,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Seals a batch whose members are all pushed. If they have ended already, it also ends the batch.
+    /// Seals a batch whose members are all pushed. If they have ended already, it also ends the
+    /// batch.
     async fn complete(&self, timer: RecordKey) -> Result<()> {
         let head = self.last_head().unwrap_or_default();
         let ((), is_pending) = try_join(self.seal(), self.is_last_page_pending(&head)).await?;
@@ -193,13 +199,14 @@ impl Ledger {
             return self.start(timer, false).await;
         }
 
-        // The last member may still have ended between that read and the seal, which is too rare to wait for.
+        // The last member may still have ended between that read and the seal, which is too rare to
+        // wait for.
         self.finish_later(timer, true);
         Ok(())
     }
 
-    /// Deletes a timer in the background, after checking the batch if that is needed. If this process ends first, the timer does
-    /// the same.
+    /// Deletes a timer in the background, after checking the batch if that is needed. If this
+    /// process ends first, the timer does the same.
     fn finish_later(&self, timer: RecordKey, checks: bool) {
         let ledger = self.other(self.id);
         let task = async move {
@@ -238,7 +245,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Makes sure that a workflow starts whose creator is about to return, given its head after the first push.
+    /// Makes sure that a workflow starts whose creator is about to return, given its head after the
+    /// first push.
     async fn accept(&self, mut head: Option<Head>) -> Result<()> {
         if head.as_ref().is_some_and(Head::is_unstarted) {
             // The push has failed, and a timer repeats it for as long as it takes.
@@ -256,13 +264,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Seals the head with a write of its own, before the pages are read. So either the last member sees the seal, or the creator sees that member's mark.
+    /// Seals the head with a write of its own, before the pages are read. So either the last member
+    /// sees the seal, or the creator sees that member's mark.
     async fn seal(&self) -> Result<()> {
         self.change_head(Head::seal).await.map(drop)
     }
 
-    /// Keeps a workflow from starting whose creator was lost too long ago. It is cancelled, unless it has a key: then it waits
-    /// for the call to be repeated.
+    /// Keeps a workflow from starting whose creator was lost too long ago. It is cancelled, unless
+    /// it has a key: then it waits for the call to be repeated.
     pub(crate) async fn abandon_if_late(&self, head: &Head, now: u64) -> Result<()> {
         if !head.is_unstarted() || now <= head.changed_at + TOO_LATE {
             return Ok(());

@@ -46,17 +46,20 @@ pub(crate) struct Options {
 /// The setters of a builder with a field `options`.
 macro_rules! option_setters {
     () => {
-        /// Sets a key that makes it safe to repeat the call, after any error or crash. While a batch with this key is kept,
-        /// the call returns that one, and first completes it if it is incomplete. Its name, callbacks and settings stay,
-        /// and so do the jobs of a workflow. Concurrent calls all get the same batch. Members count as the same if their
-        /// name, queue and payload are, in any order. Nothing is added to a batch that is complete, has ended or is
-        /// cancelled. Batches and workflows have separate keys, of 1 to 256 bytes without control characters.
+        /// Sets a key that makes it safe to repeat the call, after any error or crash. While a
+        /// batch with this key is kept, the call returns that one, and first completes it if it is
+        /// incomplete. Its name, callbacks and settings stay, and so do the jobs of a workflow.
+        /// Concurrent calls all get the same batch. Members count as the same if their name, queue
+        /// and payload are, in any order. Nothing is added to a batch that is complete, has ended
+        /// or is cancelled. Batches and workflows have separate keys, of 1 to 256 bytes without
+        /// control characters.
         pub fn key(mut self, key: impl Into<String>) -> Self {
             self.options.key = Some(key.into());
             self
         }
 
-        /// Adds a tag, such as `order:4711`. All jobs and callbacks inherit it, also those that are added later.
+        /// Adds a tag, such as `order:4711`. All jobs and callbacks inherit it, also those that are
+        /// added later.
         pub fn tag(mut self, tag: impl std::fmt::Display) -> Self {
             self.options.tags.push(tag.to_string());
             self
@@ -82,14 +85,16 @@ macro_rules! option_setters {
             self
         }
 
-        /// Sets how long to wait without any job ending or being added, before `on_end` runs nevertheless. The default is
-        /// 14 days. Planned waits do not count: delays, snoozes, retry delays and pauses.
+        /// Sets how long to wait without any job ending or being added, before `on_end` runs
+        /// nevertheless. The default is 14 days. Planned waits do not count: delays, snoozes, retry
+        /// delays and pauses.
         pub fn deadline(mut self, without_progress: std::time::Duration) -> Self {
             self.options.deadline = without_progress;
             self
         }
 
-        /// Sets how long the status is kept after the end, and a retried dead letter still counts. The default is 14 days.
+        /// Sets how long the status is kept after the end, and a retried dead letter still counts.
+        /// The default is 14 days.
         pub fn keep(mut self, after_end: std::time::Duration) -> Self {
             self.options.keep = after_end;
             self
@@ -113,7 +118,8 @@ impl Options {
         }
     }
 
-    /// Gives the batch its final id. `is_packed` if it is created by a [`BatchStart`](crate::batch::BatchStart).
+    /// Gives the batch its final id. `is_packed` if it is created by a
+    /// [`BatchStart`](crate::batch::BatchStart).
     pub(crate) fn finish(mut self, is_packed: bool) -> Self {
         self.id = self.id.marked(self.kind, is_packed);
         self

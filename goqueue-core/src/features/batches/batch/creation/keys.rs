@@ -1,5 +1,5 @@
-//! Keys of batches and workflows. Each creator stores a whole definition under its own id, and the first one to claim the key
-//! keeps it. So a key never leads to a mixture of two definitions.
+//! Keys of batches and workflows. Each creator stores a whole definition under its own id, and the
+//! first one to claim the key keeps it. So a key never leads to a mixture of two definitions.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,11 +38,12 @@ fn record_key(kind: Kind, key: &str) -> RecordKey {
 }
 
 impl Queue {
-    /// Returns the batch with this [key](crate::batch::BatchBuilder::key), while it is kept. A batch from `into_job` is found once
-    /// a worker has unpacked it.
+    /// Returns the batch with this [key](crate::batch::BatchBuilder::key), while it is kept. A
+    /// batch from `into_job` is found once a worker has unpacked it.
     ///
     /// # Errors
-    /// An invalid key, [`Error::Unsupported`](crate::Error::Unsupported) without a state store, or its error.
+    /// An invalid key, [`Error::Unsupported`](crate::Error::Unsupported) without a state store, or
+    /// its error.
     pub async fn batch_by_key(&self, key: impl AsRef<str>) -> Result<Option<Batch>> {
         self.find_by_key(Kind::Batch, key.as_ref()).await
     }
@@ -108,7 +109,8 @@ impl Ledger {
         until_written(Some(definition), claim).await
     }
 
-    /// Notes that the packed batch with this id has become part of the one that had its key, so that it can be cancelled.
+    /// Notes that the packed batch with this id has become part of the one that had its key, so
+    /// that it can be cancelled.
     pub(crate) async fn join(&self, holder: BatchId) -> Result<()> {
         let write = Write::set(self.joined_key(), &Keyed { id: holder });
         let keep = Duration::from_millis(KEEP_PENDING);
@@ -126,7 +128,8 @@ impl Ledger {
         kinds::JOINED.key(self.id.to_string())
     }
 
-    /// Returns the write that frees the key of this batch. `None` if it has none, or another batch has claimed it.
+    /// Returns the write that frees the key of this batch. `None` if it has none, or another batch
+    /// has claimed it.
     pub(crate) async fn key_removal(&self, head: &Head) -> Result<Option<Write>> {
         let Some(key) = head.key.as_ref().map(|key| record_key(head.kind, key)) else {
             return Ok(None);

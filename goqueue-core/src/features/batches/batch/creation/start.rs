@@ -1,7 +1,8 @@
 //! A batch as one job, which a worker unpacks.
 //!
-//! That is how a batch is created in a transaction of the program. Its records cannot be written there: the store may be another
-//! backend, and on SQLite a write beside the open transaction would wait for it.
+//! That is how a batch is created in a transaction of the program. Its records cannot be written
+//! there: the store may be another backend, and on SQLite a write beside the open transaction would
+//! wait for it.
 
 use std::time::Duration;
 
@@ -41,7 +42,8 @@ pub(crate) struct Unpacked(pub(crate) BatchId);
 
 impl Attachment for Unpacked {}
 
-/// The prefix of the ordering key that a schedule gives its jobs if they must run one after the other.
+/// The prefix of the ordering key that a schedule gives its jobs if they must run one after the
+/// other.
 pub(crate) const IN_TURN: &str = "schedule ";
 /// How often such a job checks whether the batch before it has ended.
 const TURN_PAUSE: Duration = Duration::from_secs(2);
@@ -56,8 +58,8 @@ struct Turn {
 /// [`BatchBuilder::into_job`](crate::batch::BatchBuilder::into_job) or
 /// [`WorkflowBuilder::into_job`](crate::workflow::WorkflowBuilder::into_job).
 ///
-/// It goes to the queue of the first job, and the size limit of a job applies. Any worker of that queue unpacks it, without
-/// a handler. The batch exists from then on.
+/// It goes to the queue of the first job, and the size limit of a job applies. Any worker of that
+/// queue unpacks it, without a handler. The batch exists from then on.
 #[must_use = "enqueue it like any other job"]
 #[derive(Debug, Serialize, Deserialize)]
 pub struct BatchStart {
@@ -89,9 +91,9 @@ impl BatchStart {
         Ok(self)
     }
 
-    /// Returns the id that the batch or workflow will have. If it has a key that another one has by then, this job continues
-    /// that one. The id then has no status, and can only be used to cancel that batch, for 14 days. Find the batch by its
-    /// key instead.
+    /// Returns the id that the batch or workflow will have. If it has a key that another one has by
+    /// then, this job continues that one. The id then has no status, and can only be used to cancel
+    /// that batch, for 14 days. Find the batch by its key instead.
     #[must_use]
     pub fn id(&self) -> BatchId {
         self.id
@@ -107,7 +109,8 @@ impl BatchStart {
         self.definition.head.kind
     }
 
-    /// Unpacks the batch as the run of the job in `context`. The batch of a schedule may first have to wait for the previous one.
+    /// Unpacks the batch as the run of the job in `context`. The batch of a schedule may first have
+    /// to wait for the previous one.
     pub(crate) async fn run(mut self, ledger: &Ledger, context: &JobContext) -> Result<Decision> {
         // The ordering key alone would only order the unpacking.
         let key = context.envelope().ordering_key.as_ref();
@@ -123,7 +126,8 @@ impl BatchStart {
 
         let head = &mut self.definition.head;
         let lease = context.running().lease();
-        // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the batch.
+        // If the unpacking is interrupted, a pause of this queue has to stop the deadline of the
+        // batch.
         head.note_job(&lease.queue, false);
         head.unpacked_by = Some((lease.queue.clone(), lease.id));
         let id = self.unpack(ledger).await?;
@@ -139,8 +143,8 @@ impl BatchStart {
         Ok(Decision::succeeded())
     }
 
-    /// Creates the batch while this job stays in its queue. The batch is then kept until the job is gone, which would
-    /// otherwise create it again.
+    /// Creates the batch while this job stays in its queue. The batch is then kept until the job is
+    /// gone, which would otherwise create it again.
     pub(crate) async fn unpack_early(
         mut self,
         own: &Ledger,
@@ -205,7 +209,8 @@ impl BatchStart {
                 ledger.fill(keys, self.members, prepare).await?;
             }
 
-            // Another delivery of this job notes its copies before it pushes them, and pushes none after the seal.
+            // Another delivery of this job notes its copies before it pushes them, and pushes none
+            // after the seal.
             let seal = |head: &mut Head| {
                 head.is_unpacked_once |=
                     is_new && head.initial > 0 && !head.is_sealed && !head.has_copies;
@@ -219,7 +224,8 @@ impl BatchStart {
     }
 }
 
-/// Returns the keys that the first creator of the batch has for the members with these fingerprints.
+/// Returns the keys that the first creator of the batch has for the members with these
+/// fingerprints.
 fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result<Vec<String>> {
     let codecs = ledger.queue.codecs();
     let decode = || -> Result<Vec<u64>, BoxError> {
@@ -242,7 +248,8 @@ impl Ledger {
             self.first_marks(members.len()).await?
         };
 
-        // The batch no longer waits for a member that was a duplicate, although its key may be free by now.
+        // The batch no longer waits for a member that was a duplicate, although its key may be free
+        // by now.
         let (roles, members): (Vec<_>, Vec<_>) = (members.into_iter().enumerate())
             .filter(|(at, _)| !before.get(*at).has_ended())
             .map(|(at, job)| (Role::Member(at as u64), job))
@@ -253,8 +260,8 @@ impl Ledger {
         self.record(&duplicates, false).await
     }
 
-    /// Deals with a batch whose [`BatchStart`] was removed, perhaps after a worker had begun to unpack it. Boxed, since it
-    /// may record the ends of members.
+    /// Deals with a batch whose [`BatchStart`] was removed, perhaps after a worker had begun to
+    /// unpack it. Boxed, since it may record the ends of members.
     pub(crate) fn end_unpacking(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match self.head().await? {

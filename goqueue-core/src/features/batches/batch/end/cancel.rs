@@ -1,4 +1,5 @@
-//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue yet. `records/mod.rs` explains the terms.
+//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue
+//! yet. `records/mod.rs` explains the terms.
 
 use std::{
     collections::BTreeMap,
@@ -34,12 +35,14 @@ use crate::{
     store::{Versioned, Write},
 };
 
-/// How many workflows of an earlier release are searched for a job: those that were begun last before its id was made.
+/// How many workflows of an earlier release are searched for a job: those that were begun last
+/// before its id was made.
 const SEARCHED: usize = 100;
 /// How much older than the job's id such a workflow may be, in milliseconds.
 const BUILDING: u64 = 3_600_000;
 
-/// The longest time for which `cancel` removes jobs that have keys. Until they are gone, new jobs with those keys are dropped.
+/// The longest time for which `cancel` removes jobs that have keys. Until they are gone, new jobs
+/// with those keys are dropped.
 const FREEING_KEYS: Duration = Duration::from_secs(60);
 
 /// The record of a cancellation that came before the batch.
@@ -62,8 +65,8 @@ impl Ledger {
         self.cancel_for(Cause::Request).await
     }
 
-    /// Cancels a batch whose creation has failed. The call may have been repeated already, so this leaves the members of
-    /// which another batch may have dropped a duplicate.
+    /// Cancels a batch whose creation has failed. The call may have been repeated already, so this
+    /// leaves the members of which another batch may have dropped a duplicate.
     pub(crate) async fn withdraw(&self) -> Result<()> {
         self.cancel_for(Cause::FailedCreation).await.map(drop)
     }
@@ -111,8 +114,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Ends the first jobs of a cancelled batch, and more if they may hold keys. A timer ends the others. Boxed, since their ends may
-    /// cancel further batches.
+    /// Ends the first jobs of a cancelled batch, and more if they may hold keys. A timer ends the
+    /// others. Boxed, since their ends may cancel further batches.
     fn end_first_jobs<'a>(&'a self, head: &'a Head, cause: Cause) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let (most, limit) = match (head.has_keys, cause) {
@@ -127,7 +130,8 @@ impl Ledger {
         })
     }
 
-    /// Ends the jobs of a cancelled batch that no worker has, until it has found `most`. Returns how many it has removed.
+    /// Ends the jobs of a cancelled batch that no worker has, until it has found `most`. Returns
+    /// how many it has removed.
     pub(crate) async fn end_jobs(
         &self,
         head: &Head,
@@ -184,7 +188,8 @@ impl Ledger {
         Ok(removed)
     }
 
-    /// Ends the jobs of a cancelled workflow that were never released. Their payloads are deleted last, and so serve as the intention.
+    /// Ends the jobs of a cancelled workflow that were never released. Their payloads are deleted
+    /// last, and so serve as the intention.
     async fn end_unpushed(&self, head: &Head) -> Result<()> {
         let unpushed = (CALLBACKS..head.dependents.0.len())
             .filter(|at| head.dependents.get(*at) == Mark::Unset);
@@ -197,7 +202,8 @@ impl Ledger {
                 .flatten()
             {
                 let jobs = queues.entry(job.envelope.queue.clone()).or_default();
-                // Without `batch`, no listener changes the job's mark. A cancelled workflow already counts an unset mark as cancelled.
+                // Without `batch`, no listener changes the job's mark. A cancelled workflow already
+                // counts an unset mark as cancelled.
                 jobs.push(Ties {
                     batch: None,
                     ..Ties::of(job.envelope)
@@ -217,7 +223,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Removes those of these pushed dependents that were cancelled during their push, so that they free their keys.
+    /// Removes those of these pushed dependents that were cancelled during their push, so that they
+    /// free their keys.
     pub(crate) async fn remove_cancelled(&self, head: &Head, pushed: &[usize]) -> Result<()> {
         let is_cancelled = |at: &&usize| head.dependents.get(**at) == Mark::Cancelled;
         for at in pushed.iter().filter(is_cancelled) {
@@ -259,7 +266,8 @@ impl Ledger {
             self.store()?.write_one(write.expires_in(keep)).await?;
         }
 
-        // The worker that unpacks it either sees that record, or has stored the head or the joined batch by now.
+        // The worker that unpacks it either sees that record, or has stored the head or the joined
+        // batch by now.
         let joined = self.joined().await?;
         let ledger = joined.as_ref().unwrap_or(self);
         match (ledger.head().await?, start) {
@@ -272,7 +280,8 @@ impl Ledger {
     }
 }
 
-/// Returns whether a job that is in no queue was cancelled with its batch or workflow, as far as its id tells.
+/// Returns whether a job that is in no queue was cancelled with its batch or workflow, as far as
+/// its id tells.
 pub(crate) async fn was_cancelled(queue: &Queue, job: JobId) -> Result<bool> {
     let Some((batch, role)) = BatchId::of_job(job).filter(|_| queue.optional_store().is_some())
     else {
@@ -291,7 +300,8 @@ pub(crate) async fn was_cancelled(queue: &Queue, job: JobId) -> Result<bool> {
 
 /// Returns whether a workflow does not run one of its jobs: the job is skipped, or was a duplicate.
 ///
-/// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its workflow is retried.
+/// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
+/// workflow is retried.
 pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
     let Some((workflow, at)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
         return Ok(false);
@@ -338,7 +348,8 @@ pub(crate) struct WorkflowJob {
 }
 
 impl WorkflowJob {
-    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which takes more calls.
+    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which
+    /// takes more calls.
     pub(crate) async fn find(
         queue: &Queue,
         name: &QueueName,

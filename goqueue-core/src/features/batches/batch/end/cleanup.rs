@@ -1,4 +1,5 @@
-//! Answers the questions on which the fate of a batch depends, and deletes its records when they are no longer needed.
+//! Answers the questions on which the fate of a batch depends, and deletes its records when they
+//! are no longer needed.
 
 use super::{
     find::{LONG_SEARCH, Search, Which},
@@ -13,7 +14,8 @@ use crate::{
     error::Result,
 };
 
-/// The size of the largest batch whose jobs are looked up one by one. For a larger batch, it is cheaper to read all reserved jobs.
+/// The size of the largest batch whose jobs are looked up one by one. For a larger batch, it is
+/// cheaper to read all reserved jobs.
 const MOST_LOOKUPS: u64 = 1_000;
 
 impl Ledger {
@@ -72,8 +74,9 @@ impl Ledger {
         }
     }
 
-    /// Returns the last progress or planned wait of the fan-outs that have ended without success, and still have pending jobs. A
-    /// retried dead letter may let such a fan-out succeed after all, and the later jobs of the workflow then run.
+    /// Returns the last progress or planned wait of the fan-outs that have ended without success,
+    /// and still have pending jobs. A retried dead letter may let such a fan-out succeed after all,
+    /// and the later jobs of the workflow then run.
     async fn pending_fans_until(&self, head: &Head) -> Result<Option<u64>> {
         let was_cut =
             |at: &usize| matches!(head.dependents.get(*at), Mark::Cancelled | Mark::FanFailed);
@@ -106,7 +109,8 @@ impl Ledger {
         })
     }
 
-    /// Notes that the deletion begins, so that it cannot revive the batch. Returns false if the batch has changed since `head`.
+    /// Notes that the deletion begins, so that it cannot revive the batch. Returns false if the
+    /// batch has changed since `head`.
     pub(crate) async fn begin_deletion(&self, head: &Head) -> Result<bool> {
         // A batch that has succeeded has its counts in the head.
         if head.succeeded.is_some() || head.is_deleted {
@@ -120,7 +124,8 @@ impl Ledger {
         Ok(self.update_head(begin).await?.is_deleted)
     }
 
-    /// Deletes the head, and the records that can only be found through it. Returns false if there is more to delete.
+    /// Deletes the head, and the records that can only be found through it. Returns false if there
+    /// is more to delete.
     pub(crate) async fn delete_head(&self, head: &Head) -> Result<bool> {
         if !self.delete_copies(head).await? {
             return Ok(false);
@@ -133,7 +138,8 @@ impl Ledger {
         self.delete_pages(head).await?;
         self.store()?.forget(&[self.head_key()]).await?;
 
-        // Again, since a member that has ended meanwhile has still seen the head, and left its records.
+        // Again, since a member that has ended meanwhile has still seen the head, and left its
+        // records.
         self.delete_outputs(head).await?;
         self.delete_pages(head).await?;
 
@@ -152,7 +158,8 @@ impl Ledger {
         self.store()?.forget(&others).await
     }
 
-    /// Deletes the payloads that a batch that has succeeded will never push. After an error they go with the batch.
+    /// Deletes the payloads that a batch that has succeeded will never push. After an error they go
+    /// with the batch.
     pub(crate) async fn delete_unused_jobs(&self, head: &Head) {
         let unused = head.dependents.positions(Mark::Unset);
         let keys = Vec::from_iter(unused.into_iter().map(|at| self.job_key(at)));

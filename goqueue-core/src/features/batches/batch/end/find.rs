@@ -1,6 +1,7 @@
 //! Finds the jobs of a batch in the queues by their ids, so that other jobs cost nothing.
 //!
-//! Only the members of an earlier release, and those beyond the first four million, have random ids. For them the queues are read.
+//! Only the members of an earlier release, and those beyond the first four million, have random
+//! ids. For them the queues are read.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -63,7 +64,8 @@ pub(crate) enum Which {
 
 /// How far a search has come.
 pub(crate) struct Search {
-    /// Counts the dependents, the members of the creator, and the added ones. A later search may begin here.
+    /// Counts the dependents, the members of the creator, and the added ones. A later search may
+    /// begin here.
     pub(crate) position: u64,
     /// Whether the time was over before the end. What was not found may then still be there.
     pub(crate) is_cut: bool,
@@ -127,7 +129,8 @@ impl Ledger {
         }
     }
 
-    /// Returns some more jobs of the batch, or `None` at the end of the search. The search of a fan-out includes the workflow's job that has fanned out.
+    /// Returns some more jobs of the batch, or `None` at the end of the search. The search of a
+    /// fan-out includes the workflow's job that has fanned out.
     pub(crate) async fn next_jobs(
         &self,
         head: &Head,
@@ -216,7 +219,8 @@ impl Ledger {
         Ok(roles)
     }
 
-    /// Returns up to `most` of the jobs that have died and are still stored, as a dead letter or back in their queue.
+    /// Returns up to `most` of the jobs that have died and are still stored, as a dead letter or
+    /// back in their queue.
     pub(crate) async fn dead_letters(
         &self,
         head: &Head,
@@ -324,7 +328,8 @@ impl Ledger {
             }
         }
 
-        // The id of an earlier release tells neither whether the batch was packed, nor into which job.
+        // The id of an earlier release tells neither whether the batch was packed, nor into which
+        // job.
         let mut search = Search::from(0, SHORT_SEARCH);
         while !self.id.names_its_jobs()
             && let Some(jobs) = self.next_listed(None, &mut search).await?
@@ -337,7 +342,8 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Returns the queues that `head` names and those to which their jobs may have moved, or else all.
+    /// Returns the queues that `head` names and those to which their jobs may have moved, or else
+    /// all.
     async fn queues(&self, head: Option<&Head>) -> Result<Vec<QueueName>> {
         match head.and_then(|head| head.queues.as_ref()) {
             Some(queues) => {
@@ -353,7 +359,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the next page of all jobs in the queues of the batch. A job may be seen more than once.
+    /// Returns the next page of all jobs in the queues of the batch. A job may be seen more than
+    /// once.
     pub(crate) async fn next_listed(
         &self,
         head: Option<&Head>,

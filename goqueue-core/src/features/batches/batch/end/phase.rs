@@ -1,4 +1,6 @@
-//! Decides what the timer of a batch does. This code makes no calls. If it needs a fact from the backend, it returns a [`Question`], which the caller answers before it asks again. `records/mod.rs` explains the terms.
+//! Decides what the timer of a batch does. This code makes no calls. If it needs a fact from the
+//! backend, it returns a [`Question`], which the caller answers before it asks again.
+//! `records/mod.rs` explains the terms.
 
 use crate::batch::{
     BatchState,
@@ -13,9 +15,11 @@ pub(crate) const MINUTE: u64 = 60_000;
 pub(crate) const DAY: u64 = 24 * 60 * MINUTE;
 /// How long a batch that has ended is kept at least while jobs of it are in queues.
 pub(crate) const KEEP_PENDING: u64 = 14 * DAY;
-/// How long a batch is kept at most while jobs of it that must not run are in queues. They can be delayed by a year.
+/// How long a batch is kept at most while jobs of it that must not run are in queues. They can be
+/// delayed by a year.
 pub(crate) const KEEP_CANCELLED: u64 = 400 * DAY;
-/// How long after its end a batch is kept at most while jobs of it may still be reserved. That is longer than a usual lease.
+/// How long after its end a batch is kept at most while jobs of it may still be reserved. That is
+/// longer than a usual lease.
 const KEEP_RESERVED: u64 = 10 * MINUTE;
 
 /// Where a batch is in its life.
@@ -27,7 +31,8 @@ pub(crate) enum Phase {
     Cancelling(u64),
     /// It was cancelled, and the jobs that are left must not run.
     Cancelled,
-    /// It has succeeded, failed or expired. Jobs that end late, and dead letters that are retried, still count.
+    /// It has succeeded, failed or expired. Jobs that end late, and dead letters that are retried,
+    /// still count.
     Ended,
     /// Its records are being deleted.
     Deleting,
@@ -81,7 +86,8 @@ pub(crate) enum Presence {
 pub(crate) struct Answers {
     /// The end of the last planned wait, including those that the head does not know.
     pub(crate) waits_until: Option<u64>,
-    /// Whether a job that has fanned out may still be in its queue, although its batch was cancelled or has expired.
+    /// Whether a job that has fanned out may still be in its queue, although its batch was
+    /// cancelled or has expired.
     pub(crate) has_pending_fan: Option<bool>,
     /// Whether a queue of its jobs is paused or has a held group.
     pub(crate) is_held: Option<bool>,
@@ -140,7 +146,8 @@ impl Situation<'_> {
         let has_fan = self.head.dependents.0.contains(&Mark::FannedOut);
         let mut since = if has_fan { now } else { self.after_waits() };
 
-        // Waits are also checked halfway to the deadline, since a pause that has ended by the deadline leaves no trace.
+        // Waits are also checked halfway to the deadline, since a pause that has ended by the
+        // deadline leaves no trace.
         let checks = [patience.div_ceil(2), patience];
         if now >= since.saturating_add(checks[0]) {
             since = since.max(answers.waits_until.ok_or(Question::WaitsUntil)?);
@@ -200,20 +207,24 @@ impl Situation<'_> {
         Ok((now < last).then(|| last.min(next)))
     }
 
-    /// Returns whether a queue may have a job that needs the head, although all jobs have their marks.
+    /// Returns whether a queue may have a job that needs the head, although all jobs have their
+    /// marks.
     pub(crate) fn may_have_leftover_jobs(&self) -> bool {
         let Self { head, counts, .. } = *self;
 
-        // Without the head, a surplus copy would run. Each one that a member has added leaves a number unused.
+        // Without the head, a surplus copy would run. Each one that a member has added leaves a
+        // number unused.
         let may_have_copies =
             head.has_copies || (head.added > 0 && counts.total() < head.initial + head.added);
         // A retried dead letter may wait behind another job with its ordering key.
         let may_be_blocked = head.state == BatchState::Failed && counts.dead > 0 && head.has_keys;
-        // A job whose worker was lost after it had recorded the end comes again, and must not run after a cancellation.
+        // A job whose worker was lost after it had recorded the end comes again, and must not run
+        // after a cancellation.
         may_have_copies || may_be_blocked || head.cancelled_at.is_some()
     }
 
-    /// Returns when to check a batch again that has ended with pending jobs. They still need the head: to be dropped, or to read the status.
+    /// Returns when to check a batch again that has ended with pending jobs. They still need the
+    /// head: to be dropped, or to read the status.
     fn with_pending_jobs(&self, answers: &Answers) -> Result<Option<u64>, Question> {
         let head = self.head;
         let mut until = self.after_waits();
@@ -228,7 +239,8 @@ impl Situation<'_> {
         Ok(self.kept_until(until.saturating_add(keep)))
     }
 
-    /// Returns when to check a batch again whose time is over, if a job or a workflow would go wrong without it.
+    /// Returns when to check a batch again whose time is over, if a job or a workflow would go
+    /// wrong without it.
     fn while_needed(&self, answers: &Answers) -> Result<Option<u64>, Question> {
         let head = self.head;
         let age = self.now.saturating_sub(self.progress);

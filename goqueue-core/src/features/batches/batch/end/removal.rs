@@ -104,7 +104,8 @@ pub(crate) struct Removing {
 }
 
 impl Ledger {
-    /// Records the jobs of `removing` as cancelled if they are in no queue. A job that has ended in another way keeps its mark.
+    /// Records the jobs of `removing` as cancelled if they are in no queue. A job that has ended in
+    /// another way keeps its mark.
     pub(crate) async fn record_removal(&self, removing: &Removing) -> Result<()> {
         let mut ends = Vec::new();
         for (role, id) in &removing.jobs {

@@ -1,6 +1,8 @@
-//! Notices batches whose records the state store has lost, for example in a restart from an older snapshot.
+//! Notices batches whose records the state store has lost, for example in a restart from an older
+//! snapshot.
 //!
-//! A batch that is older than the snapshot waits for jobs that have ended since. A newer one has no records, but may have jobs.
+//! A batch that is older than the snapshot waits for jobs that have ended since. A newer one has no
+//! records, but may have jobs.
 
 use std::collections::BTreeSet;
 
@@ -47,11 +49,13 @@ impl Missing {
 }
 
 impl Batch {
-    /// Returns whether the batch waits only for jobs that are in no queue. That happens if the state store has lost their
-    /// ends, or another tool has deleted them. [`cancel`](Self::cancel) ends such a batch, and runs `on_end`.
+    /// Returns whether the batch waits only for jobs that are in no queue. That happens if the
+    /// state store has lost their ends, or another tool has deleted them. [`cancel`](Self::cancel)
+    /// ends such a batch, and runs `on_end`.
     ///
-    /// Looks up the pending jobs by id until it finds one. Returns false if it cannot tell: on SQS, for a batch that is
-    /// incomplete, and for one of an earlier release whose jobs have random ids.
+    /// Looks up the pending jobs by id until it finds one. Returns false if it cannot tell: on SQS,
+    /// for a batch that is incomplete, and for one of an earlier release whose jobs have random
+    /// ids.
     ///
     /// # Errors
     /// As for [`status`](Self::status), or the error of the backend.
@@ -66,7 +70,8 @@ impl Batch {
             return Ok(false);
         }
 
-        // A job that is being pushed is in no queue, and one that has fanned out waits for its own batch.
+        // A job that is being pushed is in no queue, and one that has fanned out waits for its own
+        // batch.
         let has = |mark| {
             head.dependents
                 .0
@@ -94,7 +99,8 @@ impl Batch {
             }
         }
 
-        // An end is recorded before its job leaves the queue. So a job that has just ended shows here.
+        // An end is recorded before its job leaves the queue. So a job that has just ended shows
+        // here.
         Ok(ledger.count(&head).await? == before && ledger.head().await? == Some(head))
     }
 }

@@ -1,6 +1,7 @@
 //! Timers end batches at their deadline, repeat pushes that have failed, and delete old records.
 //!
-//! The key of a timer begins with its time. So workers read only the first few, however many batches wait.
+//! The key of a timer begins with its time. So workers read only the first few, however many
+//! batches wait.
 
 use std::time::Duration;
 
@@ -66,7 +67,8 @@ pub(crate) async fn run(shared: &Shared) {
     timers.await;
 }
 
-/// Fires the timers that are due, and that no other worker has. Returns the time until the next one is due.
+/// Fires the timers that are due, and that no other worker has. Returns the time until the next one
+/// is due.
 pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     let Some(store) = queue.optional_store() else {
         return Ok(None);
@@ -156,7 +158,8 @@ impl Ledger {
             if !head.is_sealed && head.key.is_some() && self.key_removal(&head).await?.is_none() {
                 return self.drop_unclaimed(key, owns, &head, now).await;
             }
-            // An earlier release sets other timers only when it has told the creator that the workflow will start.
+            // An earlier release sets other timers only when it has told the creator that the
+            // workflow will start.
             if owns.is_some() || head.patience.is_some() {
                 self.abandon_if_late(&head, now).await?;
             }
@@ -176,7 +179,8 @@ impl Ledger {
                         self.set_timer(now, None, state.zip(search.rest())).await?;
                     }
                 }
-                // For jobs that have come back into their queues, or that an earlier release has left there.
+                // For jobs that have come back into their queues, or that an earlier release has
+                // left there.
                 (Phase::Cancelled, Some(_)) if from.is_none() => {
                     self.end_jobs(head, &mut Search::from(0, SHORT_SEARCH), usize::MAX)
                         .await?;
@@ -207,7 +211,8 @@ impl Ledger {
         self.store()?.forget(std::slice::from_ref(key)).await
     }
 
-    /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run, and no client knows it.
+    /// Deletes a batch whose creator was lost before it had claimed its key. Nothing of it has run,
+    /// and no client knows it.
     async fn drop_unclaimed(
         &self,
         key: &RecordKey,
@@ -229,7 +234,8 @@ impl Ledger {
         self.store()?.forget(std::slice::from_ref(key)).await
     }
 
-    /// Ends or deletes the batch if its time has come. Returns when to check again, unless it is deleted.
+    /// Ends or deletes the batch if its time has come. Returns when to check again, unless it is
+    /// deleted.
     async fn check_times(&self, head: &Head, now: u64, search: &mut Search) -> Result<Option<u64>> {
         let (counts, progress) = match head.phase() {
             Phase::Deleting => Default::default(),

@@ -1,8 +1,9 @@
-//! Planned waits: delays, snoozes, retry delays, pauses, holds and rates. Neither the deadline nor the time for which records are
-//! kept runs during them.
+//! Planned waits: delays, snoozes, retry delays, pauses, holds and rates. Neither the deadline nor
+//! the time for which records are kept runs during them.
 //!
-//! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier release has planned, are looked up
-//! halfway to the deadline, and again when the time seems to be over.
+//! The process that plans a wait notes its end in the head. Pauses, and waits that an earlier
+//! release has planned, are looked up halfway to the deadline, and again when the time seems to be
+//! over.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,8 @@ use crate::{
     wait::StepState,
 };
 
-/// A wait is not noted if it ends at most this much later than the last one, or a sixteenth of the deadline. In milliseconds.
+/// A wait is not noted if it ends at most this much later than the last one, or a sixteenth of the
+/// deadline. In milliseconds.
 const SLACK: u64 = 60_000;
 /// A worker that only passes a job on releases it for less than this.
 const PASSED_ON: Duration = Duration::from_secs(3600);
@@ -55,7 +57,8 @@ fn due_at(head: &Head, progress: u64, now: u64, info: &JobInfo, job: &Envelope) 
     }
 }
 
-/// Returns when a job that blocks others is due. If it is due already, only the end of its first delay is known.
+/// Returns when a job that blocks others is due. If it is due already, only the end of its first
+/// delay is known.
 fn blocks_until(now: u64, info: &JobInfo, job: &Envelope) -> u64 {
     match job.delayed_for {
         _ if !info.due_in.is_zero() => now.saturating_add(whole_millis(info.due_in)),
@@ -88,7 +91,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Looks for waits that the head does not know. Returns the end of the last wait, and at least `now` if the search was cut.
+    /// Looks for waits that the head does not know. Returns the end of the last wait, and at least
+    /// `now` if the search was cut.
     pub(crate) async fn find_waits(
         &self,
         head: &Head,
@@ -187,7 +191,8 @@ impl Ledger {
         Ok(if search.is_cut { until.max(now) } else { until })
     }
 
-    /// Returns until when unrelated jobs block the jobs of this batch. `jobs` has one job of the batch for each queue and ordering key.
+    /// Returns until when unrelated jobs block the jobs of this batch. `jobs` has one job of the
+    /// batch for each queue and ordering key.
     async fn blocked_until(
         &self,
         head: &Head,
@@ -243,7 +248,8 @@ impl Ledger {
         })
     }
 
-    /// Returns whether one of these jobs is in a wait. Such a job is due now and then, to check the wait.
+    /// Returns whether one of these jobs is in a wait. Such a job is due now and then, to check the
+    /// wait.
     async fn is_any_in_wait(&self, jobs: &[JobId]) -> Result<bool> {
         for job in index::indexed(self.store()?, jobs).await? {
             let steps = self.queue.steps(job).await?;
@@ -264,8 +270,8 @@ impl Ledger {
         Ok(is_held)
     }
 
-    /// Returns whether a rate holds back one of these queues. A rate counts as used up at half of its starts, since each start is free for a moment
-    /// before a worker takes it.
+    /// Returns whether a rate holds back one of these queues. A rate counts as used up at half of
+    /// its starts, since each start is free for a moment before a worker takes it.
     async fn is_any_slowed(&self, queues: &BTreeSet<QueueName>) -> Result<bool> {
         if queues.is_empty() {
             return Ok(false);

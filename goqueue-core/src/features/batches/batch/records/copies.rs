@@ -1,5 +1,5 @@
-//! Chooses one of the copies of a job. A push is repeated if it is unknown whether it took effect, and backends store both.
-//! So each push has a token, and the first token that is stored here wins.
+//! Chooses one of the copies of a job. A push is repeated if it is unknown whether it took effect,
+//! and backends store both. So each push has a token, and the first token that is stored here wins.
 
 use std::{collections::BTreeSet, iter, time::Duration};
 
@@ -34,14 +34,16 @@ pub(crate) struct Chosen {
 }
 
 impl JobCopy {
-    /// Returns whether the job was added to an existing batch. Such keys are not known, so their records are found by listing.
+    /// Returns whether the job was added to an existing batch. Such keys are not known, so their
+    /// records are found by listing.
     pub(crate) fn is_added(&self) -> bool {
         self.key.contains('-')
     }
 }
 
 impl Head {
-    /// Returns the expiry of the records of chosen copies that are not listed. Such a record is usually deleted earlier, with its batch. It must outlast any surplus copy.
+    /// Returns the expiry of the records of chosen copies that are not listed. Such a record is
+    /// usually deleted earlier, with its batch. It must outlast any surplus copy.
     pub(crate) fn keeps_choices(&self) -> Duration {
         Duration::from_millis(self.deadline.saturating_add(self.keep.max(KEEP_CANCELLED)))
     }
@@ -62,7 +64,8 @@ impl Ledger {
         Ok(keys.iter().map(|key| *found.get(key)?).collect())
     }
 
-    /// Returns the copy of `key` that an interrupted attempt has pushed, if that is the holder of a unique key.
+    /// Returns the copy of `key` that an interrupted attempt has pushed, if that is the holder of a
+    /// unique key.
     pub(crate) async fn earlier_copy(
         &self,
         key: String,
@@ -84,7 +87,8 @@ impl Ledger {
         Ok(copy.filter(|copy| copy.key == key))
     }
 
-    /// Proposes copies that are known to be stored. Returns for each key the first one that was proposed.
+    /// Proposes copies that are known to be stored. Returns for each key the first one that was
+    /// proposed.
     pub(crate) async fn choose(
         &self,
         keep: Duration,
@@ -132,8 +136,9 @@ impl Ledger {
         Ok(chosen)
     }
 
-    /// Returns the added jobs that are surplus, because another copy was chosen. If no copy is chosen yet, it chooses the given ones, so that a
-    /// repeated call does not add them again after their removal.
+    /// Returns the added jobs that are surplus, because another copy was chosen. If no copy is
+    /// chosen yet, it chooses the given ones, so that a repeated call does not add them again after
+    /// their removal.
     pub(crate) async fn surplus_among(
         &self,
         copies: Vec<(JobCopy, JobId)>,
@@ -180,7 +185,8 @@ impl Ledger {
         let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
         let dependents = (0..head.dependents.0.len()).filter(is_used);
         let mut keys: Vec<_> = dependents.map(|at| format!("d{at}")).collect();
-        // The creator's members only have a choice if they were unpacked. An earlier release does not say whether they were.
+        // The creator's members only have a choice if they were unpacked. An earlier release does
+        // not say whether they were.
         if head.is_accepted || (head.initial > 0 && self.chosen(&["m0".into()]).await?[0].is_some())
         {
             keys.extend((0..head.initial).map(|number| format!("m{number}")));

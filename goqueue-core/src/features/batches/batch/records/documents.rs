@@ -1,4 +1,5 @@
-//! Values that never change and may be larger than a record: waiting jobs, and the graph of a workflow.
+//! Values that never change and may be larger than a record: waiting jobs, and the graph of a
+//! workflow.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 

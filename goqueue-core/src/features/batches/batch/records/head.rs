@@ -1,4 +1,5 @@
-//! The main record of a batch or workflow. One conditional write of it ends the batch and releases its callbacks. `mod.rs` explains the terms.
+//! The main record of a batch or workflow. One conditional write of it ends the batch and releases
+//! its callbacks. `mod.rs` explains the terms.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,8 @@ pub(crate) const ON_END: usize = 2;
 /// Longer waits count as ten years, so that expiries stay within what stores accept.
 pub(crate) const LONGEST_WAIT: u64 = 10 * 365 * 24 * 3_600_000;
 
-/// How long a cancelled batch waits for its members, in milliseconds. Running ones are stopped by then.
+/// How long a cancelled batch waits for its members, in milliseconds. Running ones are stopped by
+/// then.
 pub(crate) const CANCEL_WAIT: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +60,8 @@ impl Kind {
 pub(crate) struct Head {
     pub(crate) kind: Kind,
     pub(crate) name: String,
-    /// The [`patience`](Self::patience) plus the planned waits, since earlier releases know only this field.
+    /// The [`patience`](Self::patience) plus the planned waits, since earlier releases know only
+    /// this field.
     pub(crate) deadline: u64,
     pub(crate) keep: u64,
     /// The workflow and its job that has fanned out into this batch. That job is member 0.
@@ -80,7 +83,8 @@ pub(crate) struct Head {
     pub(crate) senders: Vec<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<String>,
-    /// For a batch with a key, the labels of the codecs of its first creator. Later ones hash their payloads with the same.
+    /// For a batch with a key, the labels of the codecs of its first creator. Later ones hash their
+    /// payloads with the same.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) hashed_with: String,
     /// The deadline that was set.
@@ -104,7 +108,8 @@ pub(crate) struct Head {
     /// Whether a push may have been repeated, or its job cancelled while it was under way.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_copies: bool,
-    /// Whether the members of a `BatchStart` are known to have been pushed once. They then need no choice.
+    /// Whether the members of a `BatchStart` are known to have been pushed once. They then need no
+    /// choice.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unpacked_once: bool,
     /// Whether its creator was told that it will start, although no job may have been pushed yet.
@@ -113,7 +118,8 @@ pub(crate) struct Head {
     /// How many callbacks were duplicates. Their marks are those of callbacks that were not set.
     #[serde(default)]
     pub(crate) duplicate_callbacks: u64,
-    /// The dependencies of a workflow, unless they are too long or an earlier release has created it.
+    /// The dependencies of a workflow, unless they are too long or an earlier release has created
+    /// it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shape: Option<Shape>,
     /// The number of jobs once all have succeeded, unless an earlier release has ended the batch.
@@ -122,16 +128,20 @@ pub(crate) struct Head {
     /// The tags, which its jobs inherit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tags: Vec<String>,
-    /// Whether its deletion has begun. The marks of its members may be gone, and must not be counted again.
+    /// Whether its deletion has begun. The marks of its members may be gone, and must not be
+    /// counted again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_deleted: bool,
-    /// Whether `erase` has deleted its data. The head only remains so that a job which is delivered again does not run.
+    /// Whether `erase` has deleted its data. The head only remains so that a job which is delivered
+    /// again does not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_erased: bool,
-    /// The members that do the work of a member of another batch. They also run if the creation of this one fails.
+    /// The members that do the work of a member of another batch. They also run if the creation of
+    /// this one fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,
-    /// The `BatchStart` that has created it. If that job came again after the deletion, it would do so a second time.
+    /// The `BatchStart` that has created it. If that job came again after the deletion, it would do
+    /// so a second time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unpacked_by: Option<(QueueName, JobId)>,
 }
@@ -213,7 +223,8 @@ impl Head {
         self.kind == Kind::Batch && self.is_sealed && self.has_keys
     }
 
-    /// Keeps a member from being cancelled if the creation of the batch fails, unless it is too late or too many are kept.
+    /// Keeps a member from being cancelled if the creation of the batch fails, unless it is too
+    /// late or too many are kept.
     pub(crate) fn spare(&mut self, role: Role) {
         const MAX_SPARED: usize = 2_000;
 
@@ -231,7 +242,8 @@ impl Head {
         self.spares(role) || (self.is_relied_on() && self.cancelled_at.is_none())
     }
 
-    /// Returns whether this is a whole workflow of which no job is known to be pushed, and its creator has not returned.
+    /// Returns whether this is a whole workflow of which no job is known to be pushed, and its
+    /// creator has not returned.
     pub(crate) fn is_unstarted(&self) -> bool {
         let mut jobs = self.dependents.0.iter().skip(CALLBACKS);
         (self.kind, self.state) == (Kind::Workflow, BatchState::Running)
@@ -270,7 +282,8 @@ impl Head {
         self.is_deleted || matches!(self.state, BatchState::Succeeded | BatchState::Cancelled)
     }
 
-    /// Notes a caller that has to push released dependents. Only the latest senders are kept, so that the record stays small while pushes fail.
+    /// Notes a caller that has to push released dependents. Only the latest senders are kept, so
+    /// that the record stays small while pushes fail.
     pub(crate) fn add_sender(&mut self, token: u64) {
         const MAX_SENDERS: usize = 500;
 
@@ -297,7 +310,8 @@ impl Head {
 
         let has_succeeded = self.state == BatchState::Succeeded;
         for (callback, is_due) in [
-            // A late worker may report a death after the job has run again. By then, unused callbacks are deleted.
+            // A late worker may report a death after the job has run again. By then, unused
+            // callbacks are deleted.
             (ON_FIRST_FAILURE, self.has_failure && !has_succeeded),
             (ON_SUCCESS, has_succeeded),
             (ON_END, self.state != BatchState::Running),

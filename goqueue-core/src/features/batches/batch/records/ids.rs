@@ -1,5 +1,5 @@
-//! The id of a job is that of its batch, with its role in the last bits. So an id alone leads to the batch, also while the
-//! job is in no queue. Jobs of earlier releases have random ids.
+//! The id of a job is that of its batch, with its role in the last bits. So an id alone leads to
+//! the batch, also while the job is in no queue. Jobs of earlier releases have random ids.
 
 use uuid::Uuid;
 
@@ -11,13 +11,15 @@ use crate::{
 
 const NUMBER_BITS: u32 = 22;
 const NUMBER: u128 = (1 << NUMBER_BITS) - 1;
-/// The bits of a role: a number, and two bits that say what it counts. All are zero in the id of a batch.
+/// The bits of a role: a number, and two bits that say what it counts. All are zero in the id of a
+/// batch.
 const ROLE: u128 = (4 << NUMBER_BITS) - 1;
 const IS_WORKFLOW: u128 = ROLE + 1;
 const IS_PACKED: u128 = IS_WORKFLOW << 1;
 
 impl BatchId {
-    /// Turns a random id into that of a new batch. `is_packed` if a [`BatchStart`](crate::batch::BatchStart) creates it.
+    /// Turns a random id into that of a new batch. `is_packed` if a
+    /// [`BatchStart`](crate::batch::BatchStart) creates it.
     pub(crate) fn marked(self, kind: Kind, is_packed: bool) -> Self {
         let flags = Self::flags(kind, is_packed);
         let rest = self.0.as_u128() & !(ROLE | IS_WORKFLOW | IS_PACKED);
@@ -37,7 +39,8 @@ impl BatchId {
         self.0.as_u128() & (ROLE | IS_WORKFLOW) == IS_WORKFLOW
     }
 
-    /// Returns whether its jobs have ids that follow from it. Not for the batch of a fan-out, whose id is a hash.
+    /// Returns whether its jobs have ids that follow from it. Not for the batch of a fan-out, whose
+    /// id is a hash.
     pub(crate) fn names_its_jobs(self) -> bool {
         self.0.as_u128() & ROLE == 0
     }

@@ -22,7 +22,8 @@ pub(crate) fn labels_of_packed(job: &Envelope) -> Option<Vec<String>> {
     )
 }
 
-/// Returns the labels of each callback or job of a workflow whose document begins with one of these parts.
+/// Returns the labels of each callback or job of a workflow whose document begins with one of these
+/// parts.
 pub(crate) async fn labels_of_waiting(queue: &Queue, parts: &[RecordKey]) -> Result<Vec<String>> {
     let mut keys = Vec::new();
     let mut any = None;

@@ -123,7 +123,8 @@ impl Ledger {
         self.clock.read(self.store()?, FRESH).await
     }
 
-    /// Like [`now`](Self::now), for the time of a progress, which need not be exact. Makes no call at the end of most jobs.
+    /// Like [`now`](Self::now), for the time of a progress, which need not be exact. Makes no call
+    /// at the end of most jobs.
     pub(crate) async fn roughly_now(&self) -> Result<u64> {
         let reading = self.clock.read(self.store()?, 60 * FRESH).await?;
         Ok(reading.earliest())
@@ -191,7 +192,8 @@ impl Ledger {
         }
     }
 
-    /// Changes the head and returns it, without ending the batch or releasing jobs. That counts as progress.
+    /// Changes the head and returns it, without ending the batch or releasing jobs. That counts as
+    /// progress.
     pub(crate) async fn change_head(&self, change: impl Fn(&mut Head)) -> Result<Head> {
         let now = self.now().await?;
         let change = |head: &mut Head| {

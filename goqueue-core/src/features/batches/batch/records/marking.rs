@@ -1,14 +1,15 @@
 //! Sets the marks of members in their pages.
 //!
-//! A worker patches only the bytes of its own members, so workers do not conflict. That takes a fixed layout, with one character for each
-//! member:
+//! A worker patches only the bytes of its own members, so workers do not conflict. That takes a
+//! fixed layout, with one character for each member:
 //!
 //! ```text
 //! {"changed_at":TIME,"marks":"MARKS","v":1}
 //! ```
 //!
-//! A patch checks the texts before `TIME` and `MARKS`, and fails on a page that differs, such as one of an earlier release. That page is
-//! then rewritten whole. A new field has to come before `marks`, so that the patches of this release fail.
+//! A patch checks the texts before `TIME` and `MARKS`, and fails on a page that differs, such as
+//! one of an earlier release. That page is then rewritten whole. A new field has to come before
+//! `marks`, so that the patches of this release fail.
 
 use std::collections::BTreeMap;
 
@@ -54,14 +55,15 @@ struct Change<'a> {
 /// Where an attempt gets the marks that the page has now.
 #[derive(Clone, Copy)]
 enum Basis {
-    /// It [expects](Change::usual_marks) them, which saves a read. The patch fails if they are different.
+    /// It [expects](Change::usual_marks) them, which saves a read. The patch fails if they are
+    /// different.
     Usual,
     Read,
 }
 
 impl Change<'_> {
-    /// Returns the marks that these members have unless they have ended before: none for those of the creator, and `Queued` for
-    /// added ones that end now.
+    /// Returns the marks that these members have unless they have ended before: none for those of
+    /// the creator, and `Queued` for added ones that end now.
     fn usual_marks(&self) -> Marks {
         let mut usual = Marks::default();
         if self.number >= FIRST_ADDED / PAGE {
@@ -84,7 +86,8 @@ impl Page {
         self.marks.0.resize(width, Mark::Unset);
     }
 
-    /// Returns the patch that changes the marks which differ from `before`. If the page does not exist, it stores all of this one.
+    /// Returns the patch that changes the marks which differ from `before`. If the page does not
+    /// exist, it stores all of this one.
     fn patch(&self, key: RecordKey, before: &Marks) -> RecordPatch {
         let time = self.changed_at.to_string();
         let marks = String::from(self.marks.clone());
@@ -139,7 +142,8 @@ impl Ledger {
 
         Ok(Marked {
             is_repeated: marked.iter().any(|page| page.is_repeated),
-            // Every page must have a pending member, since any of these writes may have been the last one of the batch.
+            // Every page must have a pending member, since any of these writes may have been the
+            // last one of the batch.
             has_pending: marked.iter().all(|page| page.has_pending),
         })
     }

@@ -1,4 +1,5 @@
-//! The state of each job, stored as one character. Setting it twice changes nothing, so no job counts twice.
+//! The state of each job, stored as one character. Setting it twice changes nothing, so no job
+//! counts twice.
 
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +73,8 @@ impl Marks {
         }
     }
 
-    /// Sets a mark. The first end stays, except that a dead job may still succeed. Returns whether the job had ended.
+    /// Sets a mark. The first end stays, except that a dead job may still succeed. Returns whether
+    /// the job had ended.
     pub(crate) fn record(&mut self, at: usize, mark: Mark) -> bool {
         let before = self.get(at);
         let heals = matches!(before, Mark::Dead | Mark::FanFailed) && mark == Mark::Succeeded;

@@ -2,13 +2,18 @@
 //!
 //! The code of batches and workflows uses these terms:
 //!
-//! - The *head* is the main record of a batch. A *ledger* reads and writes the records of one batch.
-//! - The *creator* is the caller that creates the batch. It *seals* the head when it has stored all its jobs.
-//! - A *dependent* is a callback or a job of a workflow. It waits in the state store until a write of the head *releases* it.
-//! - A *mark* is the state of one job, as one character. The marks of members are in *pages*, and those of dependents are in the head.
+//! - The *head* is the main record of a batch. A *ledger* reads and writes the records of one
+//!   batch.
+//! - The *creator* is the caller that creates the batch. It *seals* the head when it has stored all
+//!   its jobs.
+//! - A *dependent* is a callback or a job of a workflow. It waits in the state store until a write
+//!   of the head *releases* it.
+//! - A *mark* is the state of one job, as one character. The marks of members are in *pages*, and
+//!   those of dependents are in the head.
 //! - A job of a workflow *fans out* when it adds members to a batch of its own.
 //! - A *packed* batch is enqueued as one `BatchStart` job, which a worker *unpacks*.
-//! - A repeated push stores another *copy* of a job. All copies have the same *copy key*, and a record called the *choice* says which one runs.
+//! - A repeated push stores another *copy* of a job. All copies have the same *copy key*, and a
+//!   record called the *choice* says which one runs.
 
 pub(crate) mod copies;
 pub(crate) mod documents;

@@ -1,6 +1,7 @@
 //! The outputs of the members of a batch into which a job of a workflow has fanned out.
 //!
-//! Each is a record of its own, written before the member's mark. Only those of members that have succeeded count.
+//! Each is a record of its own, written before the member's mark. Only those of members that have
+//! succeeded count.
 
 use std::ops::Range;
 
@@ -47,7 +48,8 @@ impl Ledger {
         self.key(kinds::OUTPUT, number)
     }
 
-    /// Returns the outputs of the members of a chunk that have succeeded. That of a member without one is `null`.
+    /// Returns the outputs of the members of a chunk that have succeeded. That of a member without
+    /// one is `null`.
     pub(crate) async fn outputs(&self, chunk: Range<u64>) -> Result<Vec<StoredValue>> {
         let marks = self.marks_of(chunk.clone()).await?;
         let succeeded = chunk

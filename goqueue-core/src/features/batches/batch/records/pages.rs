@@ -1,8 +1,8 @@
 //! The marks of the members of a batch, 1,024 per record.
 //!
-//! The end of a member sets its mark instead of incrementing a counter, so a job that ends twice counts once. The head is only checked when a page has no
-//! pending member left, or a member is dead.
-//! `marking.rs` sets the marks.
+//! The end of a member sets its mark instead of incrementing a counter, so a job that ends twice
+//! counts once. The head is only checked when a page has no pending member left, or a member is
+//! dead. `marking.rs` sets the marks.
 
 use std::{collections::BTreeMap, iter};
 
@@ -19,8 +19,9 @@ use super::{
 use crate::{driver::RecordKey, error::Result, job::membership::Role};
 
 pub(crate) const PAGE: u64 = 1_024;
-/// The number of the first member that another member adds. The creator's members have the numbers from 0, and each of them is pending
-/// even before it has a mark. An added member gets its number before it is stored, so it only counts once it has a mark.
+/// The number of the first member that another member adds. The creator's members have the numbers
+/// from 0, and each of them is pending even before it has a mark. An added member gets its number
+/// before it is stored, so it only counts once it has a mark.
 pub(crate) const FIRST_ADDED: u64 = 1 << 40;
 
 #[derive(Default, Serialize, Deserialize)]

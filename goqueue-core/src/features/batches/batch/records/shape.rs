@@ -1,7 +1,8 @@
-//! The dependencies between the jobs of a workflow. Skipped jobs are computed and never stored, so nothing has to be undone
-//! when a dead job succeeds after all.
+//! The dependencies between the jobs of a workflow. Skipped jobs are computed and never stored, so
+//! nothing has to be undone when a dead job succeeds after all.
 //!
-//! Without names and ids, the dependencies are mostly short enough for the head. Then workers need not read the graph.
+//! Without names and ids, the dependencies are mostly short enough for the head. Then workers need
+//! not read the graph.
 
 use serde::{Deserialize, Serialize};
 

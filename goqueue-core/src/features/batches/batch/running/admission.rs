@@ -1,4 +1,5 @@
-//! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that start together share the calls. `records/mod.rs` explains the terms.
+//! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that
+//! start together share the calls. `records/mod.rs` explains the terms.
 
 use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
 
@@ -19,7 +20,8 @@ use crate::{
     store::{decode, sharing},
 };
 
-/// For how long a choice is kept at first if the head has not been read. Enough for the default settings.
+/// For how long a choice is kept at first if the head has not been read. Enough for the default
+/// settings.
 const KEEP_AT_FIRST: Duration = Duration::from_millis(KEEP_CANCELLED + 30 * DAY);
 /// With more dependents, a head is not read again for each of them.
 const LARGE_HEAD: usize = 256;
@@ -47,7 +49,8 @@ impl Ask {
     /// Returns whether a head that was read a moment ago tells enough about the job.
     fn is_settled_by(&self, head: &Head) -> bool {
         let Role::Dependent(at) = self.role else {
-            // An unsealed head is read again: once a `BatchStart` has sealed it, later members need no choice.
+            // An unsealed head is read again: once a `BatchStart` has sealed it, later members need
+            // no choice.
             return head.is_sealed || self.copy.as_ref().is_none_or(JobCopy::is_added);
         };
 
@@ -60,8 +63,8 @@ impl Ask {
 }
 
 impl Ledger {
-    /// Returns whether a job may start without a call: it is the chosen copy of a member, and has no recorded end except from
-    /// before it was requeued.
+    /// Returns whether a job may start without a call: it is the chosen copy of a member, and has
+    /// no recorded end except from before it was requeued.
     pub(crate) fn is_first_run(&self, head: &Head, of: &Membership, attempt: u32) -> bool {
         let (Role::Member(number), 1, None) = (of.role, attempt, head.cancelled_at) else {
             return false;
@@ -83,7 +86,8 @@ impl Ledger {
         self.store()?.within("read state", found).await
     }
 
-    /// Like `standing`, for several jobs. Mostly takes one round trip, since its calls do not depend on each other.
+    /// Like `standing`, for several jobs. Mostly takes one round trip, since its calls do not
+    /// depend on each other.
     async fn standings(&self, asks: Vec<Ask>) -> Result<Vec<Found>> {
         let copies = asks
             .iter()
@@ -132,7 +136,8 @@ impl Ledger {
         let unknown = Vec::from_iter(unknown.map(|(copy, _)| copy));
         let mut late = self.choose(keep, &unknown).await?.into_iter();
 
-        // The deletion of the batch may have listed its choices before these were stored, and they do not expire.
+        // The deletion of the batch may have listed its choices before these were stored, and they
+        // do not expire.
         if !unknown.is_empty()
             && head.state != BatchState::Running
             && self.head().await?.is_none_or(|head| head.is_deleted)
@@ -163,7 +168,8 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Reads the marks of the members by their numbers, and what was chosen for each of these copies.
+    /// Reads the marks of the members by their numbers, and what was chosen for each of these
+    /// copies.
     async fn marks_and_choices(
         &self,
         asks: &[Ask],

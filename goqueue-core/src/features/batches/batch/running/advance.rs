@@ -1,10 +1,13 @@
-//! The protocol: record an end, release what waited for it, push that, and only then settle the job.
+//! The protocol: record an end, release what waited for it, push that, and only then settle the
+//! job.
 //!
-//! The caller whose write releases a job pushes it. If that caller is lost, its own job is delivered again and finds its end
-//! recorded. Such a caller *repairs*: it pushes all that is released and not known to be queued.
+//! The caller whose write releases a job pushes it. If that caller is lost, its own job is
+//! delivered again and finds its end recorded. Such a caller *repairs*: it pushes all that is
+//! released and not known to be queued.
 //!
-//! Callbacks and the jobs of a workflow are *dependents*: they wait in the store until one conditional write of the head
-//! releases them. Nothing else is needed, so drivers know nothing of batches.
+//! Callbacks and the jobs of a workflow are *dependents*: they wait in the store until one
+//! conditional write of the head releases them. Nothing else is needed, so drivers know nothing of
+//! batches.
 
 use std::{collections::BTreeMap, iter, time::Duration};
 
@@ -36,9 +39,11 @@ const PUSH_AGAIN: u64 = 1_000;
 /// The time after which a timer takes over a push from another caller.
 const OTHER_SENDER: u64 = 10_000;
 
-/// The number of pushed dependents that one write of the head notes. Until then, each of them has to read the head to start.
+/// The number of pushed dependents that one write of the head notes. Until then, each of them has
+/// to read the head to start.
 const NOTED_AT_ONCE: usize = 1_000;
-/// Up to this many released dependents are read while the head is written, although that write may fail.
+/// Up to this many released dependents are read while the head is written, although that write may
+/// fail.
 const READ_AHEAD: usize = 16;
 
 /// A head after a change.
@@ -123,7 +128,8 @@ impl Ledger {
         if repairs || has_failure || !marked.has_pending || head.state != BatchState::Running {
             let note = |head: &mut Head| head.has_failure |= has_failure;
             if self.advance(repairs, note).await?.is_none() {
-                // The batch was deleted just before the marks were set, which has created their pages again.
+                // The batch was deleted just before the marks were set, which has created their
+                // pages again.
                 self.delete_pages(&head).await?;
             }
         }
@@ -131,7 +137,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Changes the head, enqueues what is then due, and tells the workflow that waits for this batch.
+    /// Changes the head, enqueues what is then due, and tells the workflow that waits for this
+    /// batch.
     pub(crate) async fn advance(
         &self,
         repairs: bool,
@@ -171,7 +178,8 @@ impl Ledger {
         Ok(head)
     }
 
-    /// Changes the head, and pushes the dependents that the change releases. Boxed like [`push`](Self::push).
+    /// Changes the head, and pushes the dependents that the change releases. Boxed like
+    /// [`push`](Self::push).
     fn change_and_push<'a>(&'a self, change: Change<'a>) -> BoxFuture<'a, Result<Option<Head>>> {
         Box::pin(async move {
             let token = random_number();
@@ -291,7 +299,8 @@ impl Ledger {
 
         let before = &entry.value;
         let mut head = entry.value.clone();
-        // A driver that repeats a write reports a conflict if another write has followed the first try.
+        // A driver that repeats a write reports a conflict if another write has followed the first
+        // try.
         let repairs = change(&mut head) || head.senders.contains(&token);
         let ended = match head.kind {
             _ if head.is_final() || !head.is_sealed => None,
@@ -347,7 +356,8 @@ impl Ledger {
             let mut pushed = self.push_stored(stored).await?.into_iter();
 
             let mark = |is_stored: bool| is_stored.then(|| pushed.next()).flatten();
-            // A payload is only deleted once the end of its job is recorded. So this mark only applies if the payload was lost.
+            // A payload is only deleted once the end of its job is recorded. So this mark only
+            // applies if the payload was lost.
             marks.extend(
                 is_stored
                     .into_iter()

@@ -1,4 +1,5 @@
-//! Decides what follows from a change of a head, whether a job starts, and who gets a unique key. This code makes no calls to the backend. `records/mod.rs` explains the terms.
+//! Decides what follows from a change of a head, whether a job starts, and who gets a unique key.
+//! This code makes no calls to the backend. `records/mod.rs` explains the terms.
 
 use crate::{
     batch::{
@@ -62,7 +63,8 @@ impl Head {
         }
 
         let is_batch = self.kind == Kind::Batch;
-        // Another caller has released dependents because of the end that this caller recorded. That caller may have no job left that would be delivered again.
+        // Another caller has released dependents because of the end that this caller recorded. That
+        // caller may have no job left that would be delivered again.
         let leaves_others =
             !caller.repairs && !released.iter().all(is_new) && (is_batch || self == before);
         // The last member may fail before this write, and then finds nothing to change.
@@ -102,7 +104,8 @@ impl Head {
         }
     }
 
-    /// Returns what `job` does about its key, which `holder` has. `self` is the head of the holder's batch.
+    /// Returns what `job` does about its key, which `holder` has. `self` is the head of the
+    /// holder's batch.
     pub(super) fn claim(&self, holder: (BatchId, Role), job: (BatchId, Role)) -> Claim {
         let (holders_batch, holder) = holder;
         let (batch, job) = job;
@@ -116,7 +119,8 @@ impl Head {
             };
         }
 
-        // This may be the repetition of a call that has failed, whose cancellation is still on its way.
+        // This may be the repetition of a call that has failed, whose cancellation is still on its
+        // way.
         let is_unfinished = is_member
             && self.kind == Kind::Batch
             && !(self.is_sealed || self.is_accepted || self.key.is_some() || holder.is_callback());

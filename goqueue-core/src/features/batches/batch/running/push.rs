@@ -1,4 +1,5 @@
-//! Pushes the jobs of a batch. A job only counts as a duplicate if the holder of its unique key does the work instead.
+//! Pushes the jobs of a batch. A job only counts as a duplicate if the holder of its unique key
+//! does the work instead.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,10 +22,12 @@ use crate::{
     system::random_number,
 };
 
-/// How long to wait for the key of a running job of a cancelled batch, and the pause between two tries.
+/// How long to wait for the key of a running job of a cancelled batch, and the pause between two
+/// tries.
 const STOPPING: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(250);
-/// How many holders of the keys of members are looked up in vain per push. Each lookup may read a whole queue.
+/// How many holders of the keys of members are looked up in vain per push. Each lookup may read a
+/// whole queue.
 const VAIN_LOOKUPS: usize = 2;
 
 /// A job whose unique key is taken.
@@ -41,7 +44,8 @@ enum Next {
     Push,
     PushLater,
     PushWithoutKey,
-    /// With a key that only jobs of this batch have, so that they still are duplicates of each other.
+    /// With a key that only jobs of this batch have, so that they still are duplicates of each
+    /// other.
     PushWithOwnKey,
 }
 
@@ -52,14 +56,16 @@ struct Holders {
     vain_lookups: usize,
     /// How often jobs were pushed again.
     round: u32,
-    /// The holders that were in no queue, each with the round in which that was seen. If such a job still has its key in a later round, that is due to `unique_for`.
+    /// The holders that were in no queue, each with the round in which that was seen. If such a job
+    /// still has its key in a later round, that is due to `unique_for`.
     gone: BTreeMap<JobId, u32>,
     /// The holders that were removed. Their listeners are told once their keys are taken.
     removed: Vec<Intention>,
 }
 
 impl Holders {
-    /// Notes that a holder is in no queue. Returns whether no push has followed since that was first seen.
+    /// Notes that a holder is in no queue. Returns whether no push has followed since that was
+    /// first seen.
     fn has_just_gone(&mut self, holder: JobId) -> bool {
         *self.gone.entry(holder).or_insert(self.round) == self.round
     }
@@ -155,7 +161,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Decides what to do with a job whose unique key is taken. Removes the holder if the job is to take its place.
+    /// Decides what to do with a job whose unique key is taken. Removes the holder if the job is to
+    /// take its place.
     async fn judge(&self, one: &Duplicate, holders: &mut Holders) -> Result<Next> {
         let is_member = matches!(one.role, Role::Member(_));
         let is_known = |(id, _): &(BatchId, Role)| matches!(holders.heads.get(id), Some(Some(_)));
@@ -225,7 +232,8 @@ impl Ledger {
         })
     }
 
-    /// Keeps a member from being cancelled if the creation of this batch fails. Returns whether that is certain.
+    /// Keeps a member from being cancelled if the creation of this batch fails. Returns whether
+    /// that is certain.
     async fn spare(&self, role: Role) -> Result<bool> {
         let head = self.update_head(|head| head.spare(role)).await?;
         Ok(head.is_safe(role))

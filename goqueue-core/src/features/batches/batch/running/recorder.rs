@@ -1,6 +1,9 @@
-//! Records the ends of members before they are settled. Members that end during one write share the next write.
+//! Records the ends of members before they are settled. Members that end during one write share the
+//! next write.
 //!
-//! The *head* is the main record of a batch. In a workflow it has a *mark* with the state of each job, so each end of a job rewrites it. While many jobs of a workflow are in queues, a worker therefore pauses between two writes. Jobs hold no slots while they wait for the write.
+//! The *head* is the main record of a batch. In a workflow it has a *mark* with the state of each
+//! job, so each end of a job rewrites it. While many jobs of a workflow are in queues, a worker
+//! therefore pauses between two writes. Jobs hold no slots while they wait for the write.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -34,7 +37,8 @@ const MAX_HELD: usize = 1_024;
 const CHUNK: usize = 256;
 /// The delay with which a job is released if the store refuses to record its end.
 const REFUSED: Duration = Duration::from_secs(60);
-/// The pause between two writes of a workflow for each job in a queue: a second with 10,000. With few jobs there is none.
+/// The pause between two writes of a workflow for each job in a queue: a second with 10,000. With
+/// few jobs there is none.
 const PAUSE_PER_JOB: Duration = Duration::from_micros(100);
 const FEW_JOBS: usize = 200;
 /// The pause ends when this many jobs wait for it.
@@ -94,7 +98,8 @@ impl Recorder for MemberEnds {
     }
 }
 
-/// Each batch has one write in progress. Batches share calls to the store, but no batch waits while another batch retries a call.
+/// Each batch has one write in progress. Batches share calls to the store, but no batch waits while
+/// another batch retries a call.
 async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>) {
     let record = async |ledger: Arc<Ledger>, mut runs: Vec<Run>, hurry: Arc<Notify>| {
         let mut waiting: Vec<_> = runs
@@ -178,7 +183,8 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
     }
 }
 
-/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run again later.
+/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run
+/// again later.
 async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
     let mut backoff = TransientBackoff::new();
     let mut has_failed = false;
@@ -292,7 +298,8 @@ async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the stored payloads of callbacks and workflow jobs whose end is recorded. A dead letter has its own copy.
+/// Deletes the stored payloads of callbacks and workflow jobs whose end is recorded. A dead letter
+/// has its own copy.
 async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     let mut sizes = BTreeMap::new();
     for run in runs.iter().filter(|run| run.decision.outcome.is_final()) {

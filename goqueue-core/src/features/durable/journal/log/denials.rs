@@ -1,4 +1,5 @@
-//! Counts *denials*: the calls in which `has_step` has returned false. A later run has to get the same answers, even if the step is stored by then.
+//! Counts *denials*: the calls in which `has_step` has returned false. A later run has to get the
+//! same answers, even if the step is stored by then.
 
 use std::{collections::BTreeMap, mem};
 
@@ -12,16 +13,19 @@ use crate::step::{
 pub(super) struct Denials {
     /// How often `has_step` has returned false for each step in this run.
     counts: BTreeMap<Id, usize>,
-    /// The steps for which `has_step` has returned false since the last leaf began, and whether the handler has awaited something else since.
+    /// The steps for which `has_step` has returned false since the last leaf began, and whether the
+    /// handler has awaited something else since.
     new: Vec<(Id, bool)>,
 }
 
 impl Denials {
-    /// Notes that a leaf begins, which may follow from the new denials. Returns how many there were, since each raises the revision.
+    /// Notes that a leaf begins, which may follow from the new denials. Returns how many there
+    /// were, since each raises the revision.
     pub(super) fn confirm(&mut self, leaf: Id) -> u32 {
         let new = mem::take(&mut self.new);
         for (denied, has_awaited) in &new {
-            // The handler has done work outside of steps, and this step marks it as done. A later run has to skip that work.
+            // The handler has done work outside of steps, and this step marks it as done. A later
+            // run has to skip that work.
             if *denied == leaf && *has_awaited {
                 self.counts.entry(leaf).and_modify(|count| *count -= 1);
             }
@@ -30,7 +34,8 @@ impl Denials {
         new.len() as u32
     }
 
-    /// Returns how often `has_step` has returned false for each step, in the run that has asked most often.
+    /// Returns how often `has_step` has returned false for each step, in the run that has asked
+    /// most often.
     pub(super) fn with_those_of(&self, history: &History) -> BTreeMap<Id, usize> {
         let mut all = denials_in(history);
         for (id, own) in &self.counts {
@@ -55,8 +60,8 @@ pub(super) fn denials_in(history: &History) -> BTreeMap<Id, usize> {
 }
 
 impl Log {
-    /// Returns the answer of `has_step` for a step that this run has not got yet. As many calls get false as in the earlier runs.
-    /// `history` is the stored history, if the log has not loaded it.
+    /// Returns the answer of `has_step` for a step that this run has not got yet. As many calls get
+    /// false as in the earlier runs. `history` is the stored history, if the log has not loaded it.
     pub(in crate::features::durable::journal) fn has_step(
         &mut self,
         id: Id,

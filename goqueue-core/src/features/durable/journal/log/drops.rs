@@ -1,6 +1,8 @@
-//! The steps and waits (*leaves*, see `../mod.rs`) that a handler has dropped without a result, for example after a timeout of tokio.
+//! The steps and waits (*leaves*, see `../mod.rs`) that a handler has dropped without a result, for
+//! example after a timeout of tokio.
 //!
-//! No run can make that timer fire sooner. So a later run keeps the leaf pending until the handler drops it again.
+//! No run can make that timer fire sooner. So a later run keeps the leaf pending until the handler
+//! drops it again.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,7 +21,8 @@ use crate::{
     store::millis,
 };
 
-/// If a leaf is dropped and begun again in a loop, only this many of its drops are stored. Each later run has to wait for them.
+/// If a leaf is dropped and begun again in a loop, only this many of its drops are stored. Each
+/// later run has to wait for them.
 pub(super) const KEPT_DROPS: usize = 3;
 /// The most drops that a run notes.
 const MAX_DROPS: usize = 2 * MAX_STEPS;
@@ -30,7 +33,8 @@ const SAME_TIME: Duration = Duration::from_millis(10);
 pub(super) struct Drops {
     /// How long after the start of a run the handler has dropped a leaf, at most. In milliseconds.
     pub(super) dropped_after: Option<u64>,
-    /// The times at which the handler has repeated a drop of the history. The other leaves had to wait for each of these drops.
+    /// The times at which the handler has repeated a drop of the history. The other leaves had to
+    /// wait for each of these drops.
     repeated_at: Vec<Instant>,
     pub(super) unexpected: Vec<Unexpected>,
     /// The waits that have lost a race, until they begin again.
@@ -41,20 +45,22 @@ pub(super) struct Drops {
     pub(super) has_new_drop: bool,
 }
 
-/// A drop that the history does not have. Its leaf has not run, or has lost most of its time to the repetition of the history.
+/// A drop that the history does not have. Its leaf has not run, or has lost most of its time to the
+/// repetition of the history.
 #[derive(Debug)]
 pub(in crate::features::durable::journal) struct Unexpected {
     pub(in crate::features::durable::journal) name: String,
     pub(in crate::features::durable::journal) is_step: bool,
     /// Whether its records were still being read.
     pub(in crate::features::durable::journal) was_unread: bool,
-    /// When it was dropped, if it is a step that has spent most of its time waiting for the run to repeat other drops.
+    /// When it was dropped, if it is a step that has spent most of its time waiting for the run to
+    /// repeat other drops.
     starved_at: Option<Instant>,
 }
 
 impl Log {
-    /// Notes that the handler has dropped a leaf, this long after the start of the run. Returns whether an earlier run has
-    /// done so too.
+    /// Notes that the handler has dropped a leaf, this long after the start of the run. Returns
+    /// whether an earlier run has done so too.
     pub(in crate::features::durable::journal) fn note_drop(
         &mut self,
         name: &str,
@@ -77,7 +83,8 @@ impl Log {
         let event = match (repeated, cause) {
             (Some(Event::Outrun), _) => Event::Outrun,
             (Some(_), _) | (None, Cause::Other) => Event::Dropped,
-            // A later run goes through the code of a step that has leaves inside, and those have their own events.
+            // A later run goes through the code of a step that has leaves inside, and those have
+            // their own events.
             (None, Cause::Value) if has_run && !self.has_inner(name) => Event::Outrun,
             // A later run gets the same result and drops the leaf again, so no event is needed.
             (None, _) => {
@@ -133,14 +140,16 @@ impl Log {
         !step.goal.is_wait()
             && matches!(step.phase, Phase::New | Phase::Running)
             && free_since.is_some_and(|since| since - step.opened_at > since.elapsed())
-            // An outer step loses no time, since the earlier runs have waited for the drops inside it too.
+            // An outer step loses no time, since the earlier runs have waited for the drops inside
+            // it too.
             && !self.has_inner(name)
     }
 
     /// Returns a step whose timeout has most likely elapsed only because the run has held it up.
     ///
-    /// There is an exception. With one timeout around a `join!`, this run may come to a step that the earlier ones did not reach
-    /// before the timeout. Such a step has never begun, and is dropped at the same time as the leaves whose drops are repeated.
+    /// There is an exception. With one timeout around a `join!`, this run may come to a step that
+    /// the earlier ones did not reach before the timeout. Such a step has never begun, and is
+    /// dropped at the same time as the leaves whose drops are repeated.
     pub(in crate::features::durable::journal) fn starved_step(&self) -> Option<&str> {
         let has_begun = |id| {
             self.saved
@@ -159,8 +168,9 @@ impl Log {
         starved.map(|drop| &*drop.name)
     }
 
-    /// Notes that the handler goes on waiting without the steps that it has dropped, and without the errors that it has caught. A step
-    /// beside them may keep the job in memory for long, so these drops and errors are stored at once.
+    /// Notes that the handler goes on waiting without the steps that it has dropped, and without
+    /// the errors that it has caught. A step beside them may keep the job in memory for long, so
+    /// these drops and errors are stored at once.
     pub(in crate::features::durable::journal) fn keep_drops_and_errors(&mut self) {
         let is_tentative = |entry: &Entry| entry.standing == Standing::Tentative;
         if !self.entries.iter().any(is_tentative) {
@@ -185,7 +195,8 @@ impl Log {
         }
     }
 
-    /// Asks the task to store the current history, without waiting for the next step or the end of the run.
+    /// Asks the task to store the current history, without waiting for the next step or the end of
+    /// the run.
     pub(in crate::features::durable::journal) fn store_soon(&mut self) {
         self.saved.urgent = self.revision;
     }
@@ -195,14 +206,16 @@ impl Log {
         !self.is_saved(self.saved.urgent)
     }
 
-    /// Notes that the run ends with a step that has begun, and that the handler has stopped polling.
+    /// Notes that the run ends with a step that has begun, and that the handler has stopped
+    /// polling.
     pub(in crate::features::durable::journal) fn note_cut_off(&mut self, name: &str, leaf: &Leaf) {
         self.add(Event::Dropped, name, &leaf.within);
         self.drops.dropped_after = self.drops.dropped_after.or(Some(0));
         self.is_needed = true;
     }
 
-    /// Matches the drops that this run has made before it had read the history with the drops in the history.
+    /// Matches the drops that this run has made before it had read the history with the drops in
+    /// the history.
     pub(super) fn match_early_drops(&mut self) {
         for at in 0..self.entries.len() {
             let Entry { event, id, .. } = self.entries[at];
@@ -231,9 +244,11 @@ impl Log {
         }
     }
 
-    /// Returns whether the earlier runs have dropped an open leaf for good, so that it must neither begin nor end.
+    /// Returns whether the earlier runs have dropped an open leaf for good, so that it must neither
+    /// begin nor end.
     ///
-    /// A loop around a timer may have fewer rounds in this run. So a wait is free once this run has dropped it too.
+    /// A loop around a timer may have fewer rounds in this run. So a wait is free once this run has
+    /// dropped it too.
     pub(in crate::features::durable::journal) fn is_given_up(&self, leaf: &Leaf) -> bool {
         let is_next = |(event, _): (Event, usize)| event.is_drop();
         let last = || self.expected.iter().rfind(|(_, id, _)| *id == leaf.id);
@@ -244,7 +259,8 @@ impl Log {
             && (!leaf.goal.is_wait() || !self.entries.iter().any(is_own_drop))
     }
 
-    /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release has stored the drop.
+    /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release
+    /// has stored the drop.
     pub(in crate::features::durable::journal) fn dropped_after(&self) -> Option<Duration> {
         self.saved.history.dropped_after.map(Duration::from_millis)
     }

@@ -1,6 +1,7 @@
 //! The errors that a handler has got from its leaves, and whether a later run gets them again.
 //!
-//! A failure is *final* if later runs get it again. It is *held* while the handler keeps the error beside a wait and the step waits for its retry. `../mod.rs` defines the other terms.
+//! A failure is *final* if later runs get it again. It is *held* while the handler keeps the error
+//! beside a wait and the step waits for its retry. `../mod.rs` defines the other terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,11 +29,14 @@ const MAX_SHOWN: usize = 1024;
 /// What is tried again, and when.
 #[derive(Debug, Default)]
 pub(super) struct Retries {
-    /// How often each step has failed in this run. The next failure's record is named after that number.
+    /// How often each step has failed in this run. The next failure's record is named after that
+    /// number.
     failures: BTreeMap<String, u32>,
-    /// The calls whose dead children are to be retried. They are added when the job dies, and removed when that is done.
+    /// The calls whose dead children are to be retried. They are added when the job dies, and
+    /// removed when that is done.
     pub(super) dead_children: BTreeSet<Id>,
-    /// The leaves that had failed or were dropped in an earlier run, and get another try in this one.
+    /// The leaves that had failed or were dropped in an earlier run, and get another try in this
+    /// one.
     pub(super) tried_again: BTreeSet<Id>,
     /// When the retry of the whole job is due, by the clock of the store.
     pub(super) not_before: Option<u64>,
@@ -42,7 +46,8 @@ pub(super) struct Retries {
     pub(super) due_at: Option<Instant>,
     /// How many such retries there have been.
     pub(super) count: u32,
-    /// The error that the handler keeps although its step is not retried, while the job is suspended.
+    /// The error that the handler keeps although its step is not retried, while the job is
+    /// suspended.
     pub(super) kept_error: Option<String>,
     /// Set while the answer of the handler is one that makes the job a dead letter.
     pub(super) death: Option<Death>,
@@ -66,13 +71,15 @@ pub(super) struct Failure {
 /// Why a job shows the error of a step while it waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::features::durable::journal) enum Kept {
-    /// The step has failed beside other leaves, so a `join!` may keep the error until those have ended.
+    /// The step has failed beside other leaves, so a `join!` may keep the error until those have
+    /// ended.
     InJoin,
     /// The step waits for its next attempt.
     UntilNextAttempt,
 }
 
-/// The failure of a step beside a wait, whose error the handler still has, and whose retry is not due yet.
+/// The failure of a step beside a wait, whose error the handler still has, and whose retry is not
+/// due yet.
 pub(in crate::features::durable::journal) struct Hold {
     /// The revision of the log that has added it.
     pub(in crate::features::durable::journal) revision: u32,
@@ -119,7 +126,8 @@ impl Log {
             .then(|| failure_name(name, number()))
     }
 
-    /// Notes that the handler has got an error from a step. It `is_stored` if an earlier run has got it as well.
+    /// Notes that the handler has got an error from a step. It `is_stored` if an earlier run has
+    /// got it as well.
     pub(in crate::features::durable::journal) fn note_failure(
         &mut self,
         name: &str,
@@ -163,7 +171,8 @@ impl Log {
         self.confirm(|entry| entry.standing != Standing::Held);
     }
 
-    /// Makes a failure final after its step has used up its own attempts. The failure is stored without waiting for the next step.
+    /// Makes a failure final after its step has used up its own attempts. The failure is stored
+    /// without waiting for the next step.
     pub(in crate::features::durable::journal) fn confirm_failure(&mut self, error: &JobError) {
         let before = self.revision;
         self.confirm(|entry| entry.error().is_some_and(|own| own.is_clone_of(error)));
@@ -200,7 +209,8 @@ impl Log {
         self.revision += std::mem::take(&mut self.retries.count).min(1);
     }
 
-    /// Returns the failures that are not final, and whose errors the handler still has, as a `join!` does until its end.
+    /// Returns the failures that are not final, and whose errors the handler still has, as a
+    /// `join!` does until its end.
     pub(in crate::features::durable::journal) fn held_failures(&self) -> Vec<(String, JobError)> {
         self.with_held_errors(|entry| entry.standing != Standing::Firm)
     }
@@ -220,7 +230,8 @@ impl Log {
         }
     }
 
-    /// Makes the job show the latest kept error that the handler still has, unless its step is retried beside the wait. Returns the error with its step if it is new in this run.
+    /// Makes the job show the latest kept error that the handler still has, unless its step is
+    /// retried beside the wait. Returns the error with its step if it is new in this run.
     pub(in crate::features::durable::journal) fn show_kept_error(
         &mut self,
     ) -> Option<(String, JobError, Kept)> {
@@ -264,15 +275,16 @@ impl Log {
         )
     }
 
-    /// Returns how often steps were tried again beside a wait, not counting a retry that is still to come.
+    /// Returns how often steps were tried again beside a wait, not counting a retry that is still
+    /// to come.
     pub(in crate::features::durable::journal) fn retries(&self) -> u32 {
         self.retries
             .count
             .saturating_sub(self.retries.due_at.is_some().into())
     }
 
-    /// Keeps these failures until their retry, and makes the others final. Returns the time until then, and whether this run has
-    /// set it to `delay`.
+    /// Keeps these failures until their retry, and makes the others final. Returns the time until
+    /// then, and whether this run has set it to `delay`.
     pub(in crate::features::durable::journal) fn hold(
         &mut self,
         held: &[(String, JobError)],
@@ -304,7 +316,10 @@ impl Log {
         self.retries.of_steps = Some(StepRetry { due, error });
     }
 
-    /// Makes the next run retry the leaf whose error the handler has returned, perhaps wrapped in another error. If the job `dies`, dead children are retried too: the child with the returned error, and children after whose errors no leaf has begun. `last` is the highest number of a leaf.
+    /// Makes the next run retry the leaf whose error the handler has returned, perhaps wrapped in
+    /// another error. If the job `dies`, dead children are retried too: the child with the returned
+    /// error, and children after whose errors no leaf has begun. `last` is the highest number of a
+    /// leaf.
     pub(in crate::features::durable::journal) fn note_returned(
         &mut self,
         answer: &JobError,
@@ -317,7 +332,8 @@ impl Log {
                 .without_context()
                 .is_clone_of(answer.without_context())
         };
-        // The same text may have another cause, which must not give a step more attempts than it has.
+        // The same text may have another cause, which must not give a step more attempts than it
+        // has.
         let is_wrapped = |failure: &&Failure| {
             let text = failure.error.message();
             !text.is_empty() && answer.message().contains(text) && (dies || !failure.is_spent)
@@ -353,7 +369,8 @@ impl Log {
             }
 
             let is_firm = entry.standing == Standing::Firm;
-            // The returned error belongs to another leaf, so the step that was given up stays given up.
+            // The returned error belongs to another leaf, so the step that was given up stays given
+            // up.
             let is_beside = entry.is_replaced && returned.is_some();
             let stays = match entry.event {
                 Event::Failure => is_firm && !is_returned,
@@ -377,7 +394,8 @@ impl Log {
         self.revision += 1;
     }
 
-    /// Notes that the error from [`note_returned`](Self::note_returned) makes the job a dead letter.
+    /// Notes that the error from [`note_returned`](Self::note_returned) makes the job a dead
+    /// letter.
     pub(in crate::features::durable::journal) fn note_death(&mut self, death: Death) {
         let is_given_up = |entry: &&Entry| {
             entry.event == Event::Dropped

@@ -1,4 +1,5 @@
-//! The event log of a run: its own events, and the events of earlier runs that it has yet to repeat. Together they are the job's next [`History`]. `../mod.rs` defines the terms.
+//! The event log of a run: its own events, and the events of earlier runs that it has yet to
+//! repeat. Together they are the job's next [`History`]. `../mod.rs` defines the terms.
 
 mod denials;
 mod drops;
@@ -63,7 +64,8 @@ struct Entry {
     is_effect: bool,
     /// Set on such a drop once a later step or call has succeeded, perhaps as its fallback.
     is_replaced: bool,
-    /// Whether it is the drop of a running step. Until something follows from it, that is a [`recent`] drop.
+    /// Whether it is the drop of a running step. Until something follows from it, that is a
+    /// [`recent`] drop.
     is_recent: bool,
     /// Whether it is the result of a wait for a signal, a message or a child.
     is_answer: bool,
@@ -86,15 +88,18 @@ impl Entry {
 pub(super) struct Log {
     /// The events of this run.
     entries: Vec<Entry>,
-    /// The events of earlier runs that this one has yet to repeat, with their positions in the stored history.
+    /// The events of earlier runs that this one has yet to repeat, with their positions in the
+    /// stored history.
     expected: VecDeque<(Event, Id, usize)>,
-    /// Whether the run has left the path of the earlier ones. Their order then only applies to the leaves that are open.
+    /// Whether the run has left the path of the earlier ones. Their order then only applies to the
+    /// leaves that are open.
     has_diverged: bool,
     /// The stored catch-up, until the run continues it.
     catch_up: Option<CatchUp>,
     /// Whether a later run could go another way without the events.
     is_needed: bool,
-    /// Rises with each change. A leaf notes it when it begins, and has its effect only after that revision is stored.
+    /// Rises with each change. A leaf notes it when it begins, and has its effect only after that
+    /// revision is stored.
     revision: u32,
     saved: Saved,
     retries: Retries,
@@ -134,7 +139,8 @@ impl Log {
         self.drops.dropped_after = self.drops.dropped_after.max(history.dropped_after);
 
         if history.death.is_some() {
-            // This is the retry of the dead letter. If its worker is lost, the next run must not take that for the earlier death.
+            // This is the retry of the dead letter. If its worker is lost, the next run must not
+            // take that for the earlier death.
             self.revision += 1;
             self.store_soon();
         }
@@ -170,7 +176,8 @@ impl Log {
         self.expected.pop_front();
     }
 
-    /// Gives up the order of the history. Its results still hold, and so does each drop that was the last event of its leaf.
+    /// Gives up the order of the history. Its results still hold, and so does each drop that was
+    /// the last event of its leaf.
     pub(super) fn diverge(&mut self) {
         self.has_diverged = true;
         let last = map_of(self.expected.iter().map(|(event, id, _)| (*id, *event)));
@@ -193,12 +200,14 @@ impl Log {
         event.is_result().then_some(position)
     }
 
-    /// Returns whether an earlier run has got an error from a leaf or has dropped it, and this run tries it again.
+    /// Returns whether an earlier run has got an error from a leaf or has dropped it, and this run
+    /// tries it again.
     pub(super) fn is_tried_again(&self, id: Id) -> bool {
         self.retries.tried_again.contains(&id)
     }
 
-    /// Removes the first expected event of a leaf and returns it, if it is of this kind or only asks for another try.
+    /// Removes the first expected event of a leaf and returns it, if it is of this kind or only
+    /// asks for another try.
     fn repeat(&mut self, of: Id, is_kind: fn(Event) -> bool) -> Option<Event> {
         let (event, position) = self
             .expected_end(of)
@@ -230,7 +239,8 @@ impl Log {
         &mut self.entries[at]
     }
 
-    /// Notes that the handler comes to a leaf, which may be due to the failures and drops so far. Failures that wait for their retry only count if `ends_holds` is set.
+    /// Notes that the handler comes to a leaf, which may be due to the failures and drops so far.
+    /// Failures that wait for their retry only count if `ends_holds` is set.
     pub(super) fn note_begin(&mut self, name: &str, is_wait: bool, ends_holds: bool) {
         self.drops.unexpected.retain(|other| other.name != name);
         let id = Id::of(name);
@@ -239,7 +249,8 @@ impl Log {
         // A layer may call the handler again.
         self.retries.death = None;
 
-        // The urgent changes may be stored already, but the history also has to name this step before it runs.
+        // The urgent changes may be stored already, but the history also has to name this step
+        // before it runs.
         if !is_wait && self.saved.urgent > 0 && self.saved.urgent == self.revision {
             self.revision += 1;
         }
@@ -296,8 +307,9 @@ impl Log {
         self.is_needed = true;
     }
 
-    /// Notes that an effect begins beside an open wait, and not because of a result. If something else that the handler awaits has led
-    /// to it, a later run has to come to the effect before it gets the result of the wait.
+    /// Notes that an effect begins beside an open wait, and not because of a result. If something
+    /// else that the handler awaits has led to it, a later run has to come to the effect before it
+    /// gets the result of the wait.
     pub(super) fn note_effect_beside_wait(&mut self) {
         if self.pauses.busy_for > 0 {
             self.is_needed = true;

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, iter};
 use super::Log;
 use crate::step::history::{Event, Id};
 
-/// The step directly around each leaf that has one. It comes from the stored history, and from the leaves that begin in this run.
+/// The step directly around each leaf that has one. It comes from the stored history, and from the
+/// leaves that begin in this run.
 #[derive(Debug, Default)]
 pub(super) struct Nesting {
     pub(super) outer: BTreeMap<Id, Id>,
@@ -46,7 +47,8 @@ impl Log {
         leaf: Id,
     ) -> impl Iterator<Item = Id> {
         let outer = |id: &Id| self.nesting.outer.get(id).copied();
-        // The length is limited, since a deploy that has swapped two steps may have created a cycle.
+        // The length is limited, since a deploy that has swapped two steps may have created a
+        // cycle.
         iter::successors(outer(&leaf), outer).take(self.nesting.outer.len())
     }
 

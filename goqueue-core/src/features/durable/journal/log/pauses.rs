@@ -1,7 +1,9 @@
-//! Gives a later run time for the other things that the handler awaits beside its waits, such as timers of tokio.
+//! Gives a later run time for the other things that the handler awaits beside its waits, such as
+//! timers of tokio.
 //!
-//! That run begins those awaits again, but has all stored results at once. So a result that came long after them would overtake them.
-//! To prevent that, the run pauses where the job was once suspended, for twice as long as those awaits took there.
+//! That run begins those awaits again, but has all stored results at once. So a result that came
+//! long after them would overtake them. To prevent that, the run pauses where the job was once
+//! suspended, for twice as long as those awaits took there.
 //!
 //! A pause anywhere else could let a timeout of tokio elapse that the earlier runs have met.
 
@@ -15,7 +17,8 @@ use crate::{
     step::history::{Event, Id},
 };
 
-/// The most time for all pauses of a job together. It is shorter than the time for which the job lingers.
+/// The most time for all pauses of a job together. It is shorter than the time for which the job
+/// lingers.
 const MOST: Duration = LINGER.saturating_sub(Duration::from_secs(1));
 /// The shortest pause, which limits their number.
 const LEAST: Duration = Duration::from_millis(8);
@@ -48,13 +51,15 @@ impl Log {
 
     /// Adds a pause if other awaits have ended in this run, which is about to be suspended.
     pub(in crate::features::durable::journal) fn add_pause(&mut self, has_set: bool) {
-        // In a set, a wake in the second half of the time for which the job has lingered may be a heartbeat, which never ends.
+        // In a set, a wake in the second half of the time for which the job has lingered may be a
+        // heartbeat, which never ends.
         let has_ended = |time: &Duration| !has_set || *time <= LINGER / 2;
         let Some(time) = self.pauses.longest.filter(has_ended) else {
             return;
         };
 
-        // A later run also waits for the handler to repeat its drops, and the two times would add up.
+        // A later run also waits for the handler to repeat its drops, and the two times would add
+        // up.
         let has_drop = self.entries.iter().any(|one| one.event.is_drop());
         let is_repeated = (self.entries.last()).is_some_and(|one| one.event == Event::Pause);
         let left = MOST.saturating_sub(self.paused());
@@ -65,8 +70,8 @@ impl Log {
         }
     }
 
-    /// Returns the end of the next pause in the history. Goes on to the next event instead if the pause is over, or if the
-    /// handler does not need it.
+    /// Returns the end of the next pause in the history. Goes on to the next event instead if the
+    /// pause is over, or if the handler does not need it.
     pub(in crate::features::durable::journal) fn repeat_pause(
         &mut self,
         id: Id,

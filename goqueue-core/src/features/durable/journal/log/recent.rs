@@ -1,7 +1,9 @@
 //! The running steps that a handler has dropped, while nothing has followed from that.
 //!
-//! Such a *recent* drop is stored at once, since the handler may be busy for long before its next effect. But the step is not given up, since the cause of the drop, such as a shutdown of the application, may not recur. So a later run holds only that step back, and lets it
-//! run if the handler does not drop it in time. After a failure of the job, the step runs again at once.
+//! Such a *recent* drop is stored at once, since the handler may be busy for long before its next
+//! effect. But the step is not given up, since the cause of the drop, such as a shutdown of the
+//! application, may not recur. So a later run holds only that step back, and lets it run if the
+//! handler does not drop it in time. After a failure of the job, the step runs again at once.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +31,8 @@ impl Log {
             .collect()
     }
 
-    /// Returns whether a recent drop, or the last failure of a step, is to be stored. There is only one try, since no effect waits for it.
+    /// Returns whether a recent drop, or the last failure of a step, is to be stored. There is only
+    /// one try, since no effect waits for it.
     pub(in crate::features::durable::journal) fn has_new_end(&self) -> bool {
         (self.drops.has_new_drop && self.recent_drops() != self.saved_recent_drops())
             || (self.saved.has_new_failure && !self.is_saved(self.revision))

@@ -45,7 +45,8 @@ impl Log {
         self.saved.revision >= revision || !is_needed()
     }
 
-    /// Returns the events of this run that a later one can repeat, and the records of its failures that are still to be written.
+    /// Returns the events of this run that a later one can repeat, and the records of its failures
+    /// that are still to be written.
     fn own_events(&self) -> (Vec<(Event, Id)>, Failures) {
         let mut events = Vec::new();
         let mut failures = Vec::new();
@@ -54,7 +55,8 @@ impl Log {
 
         for entry in self.entries.iter().rev() {
             let event = entry.stored_event();
-            // A later run skips the code of a step that has ended. If it tries that step again, it needs the drops inside.
+            // A later run skips the code of a step that has ended. If it tries that step again, it
+            // needs the drops inside.
             let skips = |outer| {
                 let may_run = closed.get(outer);
                 may_run.is_some_and(|may_run| !(*may_run && entry.is_effect && event.is_drop()))
@@ -86,7 +88,8 @@ impl Log {
         (events, failures)
     }
 
-    /// Returns the records to write for the current revision. `pending` are the waits, and `open` the steps, that a later run has to come to before it gets new results.
+    /// Returns the records to write for the current revision. `pending` are the waits, and `open`
+    /// the steps, that a later run has to come to before it gets new results.
     pub(in crate::features::durable::journal) fn changes(
         &self,
         pending: &[Id],
@@ -100,7 +103,8 @@ impl Log {
             Default::default()
         };
 
-        // Each later run has to wait for the stored drops, so keep only the first drops of each pending wait.
+        // Each later run has to wait for the stored drops, so keep only the first drops of each
+        // pending wait.
         let mut drops = map_of(pending.iter().map(|id| (*id, 0)));
         events.retain(|(event, id)| {
             let count = drops.get_mut(id).filter(|_| event.is_drop());
