@@ -37,9 +37,10 @@ pub(super) struct Activity {
     /// How many other things the handler awaited before its last result.
     others_before: usize,
     /// The number of earlier polls whose waker is still kept by a future that the handler no longer
-    /// polls, like the stream of a loop whose body is running. The first number is the current one,
-    /// and the second is from before the last result.
-    unpolled_awaits: (usize, usize),
+    /// polls, like the stream of a loop whose body is running.
+    unpolled_awaits: usize,
+    /// That number before the last result.
+    unpolled_awaits_before: usize,
     has_new_work: bool,
     is_lingering: bool,
     /// Whether a wait has ended that the job could have been suspended for.
@@ -135,7 +136,7 @@ impl Activity {
     pub(super) fn note_next_missed(&mut self, stamp: Stamp) {
         if self
             .resumed_back_at
-            .is_some_and(|back_at| back_at < stamp.0)
+            .is_some_and(|back_at| back_at < stamp.millis())
         {
             self.resumed_steps.clear();
         }
@@ -153,17 +154,18 @@ impl Activity {
 
     pub(super) fn note_others(&mut self, others: usize) {
         self.others_before = others;
-        self.unpolled_awaits.1 = self.unpolled_awaits.0;
+        self.unpolled_awaits_before = self.unpolled_awaits;
     }
 
     pub(super) fn note_unpolled_awaits(&mut self, count: usize) {
-        self.unpolled_awaits.0 = count;
+        self.unpolled_awaits = count;
     }
 
     /// Returns whether the handler has stopped polling something since its last result, and awaits
     /// another thing in its place.
     pub(super) fn awaits_instead(&self, others: usize) -> bool {
-        let (now, before) = self.unpolled_awaits;
+        let now = self.unpolled_awaits;
+        let before = self.unpolled_awaits_before;
         others > 0 && now > before && others + now > self.others_before + before
     }
 

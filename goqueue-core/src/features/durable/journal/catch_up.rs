@@ -67,8 +67,8 @@ impl State {
             .filter(|_| self.leaves.get(name).is_some_and(follows_start));
 
         let since = records.map(|(start, _)| start.since);
-        let since = since.filter(|since| (reached.0..=stamp.0).contains(since));
-        Duration::from_millis(stamp.0.saturating_sub(since.unwrap_or(reached.0)))
+        let since = since.filter(|since| (reached.millis()..=stamp.millis()).contains(since));
+        Duration::from_millis(stamp.millis().saturating_sub(since.unwrap_or(reached.millis())))
     }
 
     /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run
@@ -102,7 +102,9 @@ impl State {
         let is_new = |leaf: &&mut Leaf| leaf.can_begin() && !leaf.goal.is_wait() && !leaf.is_probed;
         let mut has_probed = false;
         for step in self.leaves.all_mut().filter(is_new) {
-            (step.is_probed, step.is_listening, has_probed) = (true, false, true);
+            step.is_probed = true;
+            step.is_listening = false;
+            has_probed = true;
             step.wake();
         }
 
@@ -151,8 +153,9 @@ impl State {
             let steps = Vec::from_iter(steps.map(|step| step.number));
 
             let reached = Stamp(reached.0, reached.1);
+            let was_missed = true;
             self.activity
-                .note_event(reached, true, self.leaves.last(), &[]);
+                .note_event(reached, was_missed, self.leaves.last(), &[]);
             self.activity.note_resumed(steps, back_at);
         }
     }

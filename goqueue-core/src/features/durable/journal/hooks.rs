@@ -18,14 +18,14 @@ use super::{
     Journal,
     idle::Loss,
     restart,
-    state::Known,
+    state::{Known, State},
     tidy::{keep, keep_or_delete},
     work::{self, Work},
 };
 use crate::{
     context::{JobContext, RunningJob},
     error::{Result, capability},
-    job::{JobId, QueueName},
+    job::{JobError, JobId, QueueName},
     queue::Queue,
     step::{
         self,
@@ -42,8 +42,10 @@ const MAX_SLOTLESS: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Journals {
+    /// Set by `remember_worker`. `settled` needs it to spawn `wake_ended`, and wakes no job without it.
     worker: OnceLock<Weak<Shared>>,
     pub(crate) clock: Clock,
+    /// The number of jobs that linger without a slot. Each `Slotless` adds one until it is dropped.
     slotless: Arc<AtomicUsize>,
     /// The warnings about the shape of a handler that were given, by the name of its job.
     warned: Mutex<BTreeSet<(String, &'static str)>>,
@@ -76,12 +78,23 @@ impl Journals {
         cx.state::<Arc<Self>>().ok().map(|journals| &**journals)
     }
 
+    /// Keeps a handle of the worker for `settled`, which only borrows the worker and has no context to get a handle from.
+    fn remember_worker(&self, cx: &JobContext) {
+        self.worker.get_or_init(|| {
+            Shared::of(cx)
+                .as_ref()
+                .map(Arc::downgrade)
+                .unwrap_or_default()
+        });
+    }
+
     pub(super) fn clock(cx: &JobContext) -> Clock {
         Self::of(cx)
             .map(|journals| journals.clock.clone())
             .unwrap_or_default()
     }
 
+    /// Logs what the end of a run cuts off, and the stored steps that its handler has not used.
     pub(super) fn warn(cx: &JobContext, losses: Vec<Loss>, unused: &[&str]) {
         let job = cx.id();
         let name = cx.name();
@@ -166,12 +179,8 @@ impl AtEnd for Journals {
                 return;
             };
 
-            self.worker.get_or_init(|| {
-                Shared::of(cx)
-                    .as_ref()
-                    .map(Arc::downgrade)
-                    .unwrap_or_default()
-            });
+            // `settled` depends on this to wake the job.
+            self.remember_worker(cx);
 
             if restart::applies(journal, decision) {
                 return Box::pin(restart::finish(journal, cx, decision)).await;
@@ -179,46 +188,23 @@ impl AtEnd for Journals {
 
             let (step_retry, may_be_woken) = {
                 let mut state = journal.lock();
-                let step_retry = (state.suspension.as_mut()).and_then(|one| one.step_retry.take());
-                if let Some(error) =
-                    (state.suspension.as_mut()).and_then(|one| one.step_error.take())
-                {
+                let step_retry = state.take_step_retry();
+                if let Some(error) = state.take_step_error() {
                     decision.error = Some(shortened(error.message().into()));
                 }
 
-                let is_left = |(name, known): (&String, &Known)| {
-                    known.may_have_waiter() && !state.leaves.is_used(name)
-                };
-                let may_be_woken = state.suspension.is_none()
-                    && state
-                        .known
-                        .iter()
-                        .any(|(name, known)| is_left((name, known)));
-                (step_retry, may_be_woken)
+                (step_retry, state.may_be_woken_early())
             };
 
-            let has_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
+            let must_protect_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
             let store = cx.queue_handle().optional_store();
-            let Some(store) = store.filter(|_| has_delay || step_retry.is_some()) else {
+            let Some(store) = store.filter(|_| must_protect_delay || step_retry.is_some()) else {
                 return;
             };
 
-            let note = async {
-                let now = store.read_clock_shared().await?.time;
-                let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
-                match &step_retry {
-                    Some((delay, error)) => {
-                        let log = &mut journal.lock().log;
-                        log.set_step_retry(due(*delay), error.message());
-                    }
-                    None => journal.lock().log.set_not_before(due(delay)),
-                }
-
-                let work = Work { journal, cx, store };
-                work.save(Vec::new(), Some(now)).await
-            };
-
-            if let Err(error) = Box::pin(note).await {
+            let work = Work { journal, cx, store };
+            let save = save_retry_time(&work, delay, step_retry.as_ref());
+            if let Err(error) = Box::pin(save).await {
                 tracing::debug!(%error, job = %cx.id(), "failed to store the time of a retry; a signal or a child may shorten it");
             }
         })
@@ -241,6 +227,7 @@ impl AtEnd for Journals {
         })
     }
 
+    /// Spawns two tasks: one wakes the suspended jobs whose waits have already ended, and one keeps or deletes the steps of all jobs.
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let mut jobs = Vec::new();
         let mut waits = Vec::new();
@@ -259,13 +246,14 @@ impl AtEnd for Journals {
                 waits.extend(
                     mem::take(&mut suspension.waits)
                         .into_iter()
-                        .map(|(name, inbox)| (queue.clone(), id, name, inbox)),
+                        .map(|(name, inbox)| OpenWait { queue: queue.clone(), job: id, name, inbox }),
                 );
             }
 
             jobs.push((Arc::clone(job), outcome));
         }
 
+        // `revise` has set `worker` when it got the decision to snooze these jobs.
         if let Some(worker) = self
             .worker
             .get()
@@ -291,26 +279,70 @@ impl AtEnd for Journals {
     }
 }
 
-/// Wakes the jobs whose waits have ended while they were still running. Each wait has its name, and
-/// the key of its messages.
-async fn wake_ended(
-    queue: &Queue,
-    waits: Vec<(QueueName, JobId, String, Option<String>)>,
+impl State {
+    /// Takes the delay and the error of the step retry, if the run was suspended with a new one.
+    fn take_step_retry(&mut self) -> Option<(Duration, JobError)> {
+        self.suspension.as_mut()?.step_retry.take()
+    }
+
+    /// Takes the error that the job shows while it is suspended.
+    fn take_step_error(&mut self) -> Option<JobError> {
+        self.suspension.as_mut()?.step_error.take()
+    }
+
+    /// Returns whether a sender or a child could make the job due although it is not suspended, through the waiter of a wait that the handler is not using.
+    fn may_be_woken_early(&self) -> bool {
+        let is_left_over = |name: &str, known: &Known| known.may_have_waiter() && !self.leaves.is_used(name);
+        self.suspension.is_none() && self.known.iter().any(|(name, known)| is_left_over(name, known))
+    }
+}
+
+/// Stores in the history when the step retry is due, or without one, when the job is due. A run that begins earlier reads that time, and keeps to it (`load.rs`).
+async fn save_retry_time(
+    work: &Work<'_>,
+    job_delay: Duration,
+    step_retry: Option<&(Duration, JobError)>,
 ) -> Result<()> {
+    let now = work.store.read_clock_shared().await?.time;
+    let due = |delay: Duration| now.saturating_add(millis(delay.min(step::KEEP)));
+    match step_retry {
+        Some((step_delay, error)) => {
+            let log = &mut work.journal.lock().log;
+            log.set_step_retry(due(*step_delay), error.message());
+        }
+        None => work.journal.lock().log.set_not_before(due(job_delay)),
+    }
+
+    work.save(Vec::new(), Some(now)).await.map(drop)
+}
+
+/// A wait of a suspended job that a sender or a child may end.
+struct OpenWait {
+    queue: QueueName,
+    job: JobId,
+    name: String,
+    /// The key of the messages, if the wait receives one.
+    inbox: Option<String>,
+}
+
+/// Wakes the jobs whose waits have ended while they were still running, when no sender could make them due. If the worker is lost before this, a timer wakes them (`wait/wake.rs`).
+async fn wake_ended(queue: &Queue, waits: Vec<OpenWait>) -> Result<()> {
     let store = queue.store(capability::WAITS)?;
-    let keys = Vec::from_iter(waits.iter().map(|(_, job, name, _)| step::key(*job, name)));
+    let keys = Vec::from_iter(waits.iter().map(|wait| step::key(wait.job, &wait.name)));
     let endings = store.read_all_shared(keys).await?;
 
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
-    for ((queue, job, name, key), ending) in iter::zip(waits, endings) {
-        let has_message = match key {
-            Some(key) => inbox::first(store, &key, Some((job, &name)), false)
+    for (wait, ending) in iter::zip(waits, endings) {
+        // Any message is a reason to wake the job, so the search may stop at the first.
+        let searches_all = false;
+        let has_message = match wait.inbox {
+            Some(key) => inbox::first(store, &key, Some((wait.job, wait.name.as_str())), searches_all)
                 .await?
                 .is_some(),
             None => false,
         };
         if has_message || ending.is_some() {
-            queues.entry(queue).or_default().insert(job);
+            queues.entry(wait.queue).or_default().insert(wait.job);
         }
     }
 

@@ -49,6 +49,7 @@ pub(super) enum Steps {
 /// What a suspended job waits for.
 #[derive(Debug, Default)]
 pub(super) struct Suspension {
+    /// For how long the job is snoozed.
     pub(super) time: Duration,
     /// The waits that others may end, with the key of the messages for those that receive one.
     pub(super) waits: Vec<(String, Option<String>)>,
@@ -317,6 +318,7 @@ impl State {
         JobError::snooze(time)
     }
 
+    /// Suspends the run for this time, and returns its answer. Replaces an earlier suspension, including its step retry.
     pub(super) fn snooze(
         &mut self,
         time: Duration,

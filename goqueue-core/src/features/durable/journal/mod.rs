@@ -58,6 +58,28 @@
 //!
 //! A leaf in a layer, a bulk handler or a spawned task is out of the conductor's reach. It needs no
 //! turn, and invariants 2 to 5 do not apply to it.
+//!
+//! # Further terms
+//!
+//! - A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job. The value of a step is an ending too.
+//! - A leaf is *known* once the run has read or written its records. `State::known` is the run's copy of them.
+//! - A leaf is *inside* if the conductor can reach it.
+//! - A *suspension* ends a run with a snooze that the journal has chosen, mostly because the handler only waits.
+//! - A job *lingers* while it stays in memory although it seems only to wait.
+//! - A *step retry* is the next try of a step whose error the handler holds beside a wait. It has its own delay, and spends no attempt of the job.
+//! - After a *halt*, no further leaf gets a turn, and the job is snoozed or fails.
+//! - A result is *missed* if it came while the job was not running. A run gets such results in their order, in a *catch-up*. A *follower* is a step that runs because of one.
+//!
+//! # Files
+//!
+//! | part | files |
+//! | --- | --- |
+//! | what a handler calls | `api.rs`, `attempts.rs`, `restart.rs`, `leaf.rs` |
+//! | the state | `state.rs`, `leaves.rs`, `phase.rs`, `activity.rs`, `log/` |
+//! | the names of waits | `naming.rs`, `twins.rs` |
+//! | the conductor | `conduct.rs`, `turns.rs`, `catch_up.rs`, `others.rs`, `idle.rs`, `stop.rs`, `rules.rs` |
+//! | the task | `work.rs`, `load.rs`, `waits.rs`, `checks.rs`, `calls.rs` |
+//! | the end of a run | `hooks.rs`, `tidy.rs`, `death.rs`, `summary.rs` |
 
 mod activity;
 mod api;

@@ -16,6 +16,20 @@ use crate::{
     wait::record::{Ending, Start},
 };
 
+/// How well a record matches a wait. The timeout counts for more than the site, since its field comes first.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Likeness {
+    has_timeout: bool,
+    /// Whether the record has the wait's position in the source code.
+    has_site: bool,
+}
+
+impl Likeness {
+    fn is_exact(self) -> bool {
+        self.has_timeout && self.has_site
+    }
+}
+
 impl State {
     pub(super) fn records_of(&self, name: &str) -> Option<(&Start, Option<&Ending>)> {
         let known = self.known.get(name)?;
@@ -48,34 +62,36 @@ impl State {
             (None, _) => false,
             (Some((other, _)), Some((start, Some(ending)))) => {
                 let (number, since) = other.first_began();
-                number <= start.place.last || ending.at.is_some_and(|end| since < end.0)
+                number <= start.place.last || ending.at.is_some_and(|end| since < end.millis())
             }
             (Some(_), _) => true,
         };
 
-        let mut best = (likeness(&first), first.clone());
+        let mut best = likeness(&first);
+        let mut best_name = first.clone();
         for name in names.take_while(is_beside_first) {
-            if best.0 == (true, true) {
+            if best.is_exact() {
                 break;
             }
-            if likeness(&name) > best.0 {
-                best = (likeness(&name), name);
+            if likeness(&name) > best {
+                best = likeness(&name);
+                best_name = name;
             }
         }
 
-        best.1
+        best_name
     }
 
     /// Returns whether the record with this name has the timeout of a wait, and whether it has its
     /// position in the source.
-    fn likeness(&self, name: &str, origin: &Origin, goal: &Goal) -> (bool, bool) {
-        self.records_of(name).map_or((false, false), |(start, _)| {
+    fn likeness(&self, name: &str, origin: &Origin, goal: &Goal) -> Likeness {
+        self.records_of(name).map_or(Likeness::default(), |(start, _)| {
             let until = goal.time().map(|time| later(start.since, time));
             let has_timeout = start.until() == until;
             // A deploy can move one call to the former line of another, which must not swap their
             // messages.
             let has_site = start.site == Some(origin.site) || (has_timeout && goal.is_message());
-            (has_timeout, has_site)
+            Likeness { has_timeout, has_site }
         })
     }
 
@@ -94,7 +110,7 @@ impl State {
                 && !leaf.origin.as_ref().is_some_and(|origin| {
                     let names = self.leaves.free_names(&origin.base);
                     let mut names = names.take_while(|name| self.known.contains_key(name));
-                    names.any(|name| self.likeness(&name, origin, &leaf.goal) == (true, true))
+                    names.any(|name| self.likeness(&name, origin, &leaf.goal).is_exact())
                 })
         });
 

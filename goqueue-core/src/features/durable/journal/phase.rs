@@ -56,6 +56,7 @@ impl Goal {
         }
     }
 
+    /// Returns whether a stored wait is of the same kind.
     pub(super) fn fits(&self, on: &On) -> bool {
         matches!(
             (self, on),
@@ -137,6 +138,7 @@ pub(super) enum Phase {
 pub(super) struct Leaf {
     pub(super) id: Id,
     pub(super) goal: Goal,
+    /// Leaves that begin later have a higher number.
     pub(super) number: u32,
     /// The steps around it, the outermost first.
     pub(super) within: Vec<String>,
@@ -183,6 +185,7 @@ pub(super) struct Leaf {
 }
 
 impl Leaf {
+    /// Returns whether the conductor can reach it, so that it needs turns.
     pub(super) fn is_inside(&self) -> bool {
         self.polled != Polled::Outside
     }

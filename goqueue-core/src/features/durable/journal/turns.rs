@@ -21,6 +21,7 @@ use crate::{
     wait::{inbox, record::Stamp},
 };
 
+/// The answer of `choose` to the conductor.
 pub(super) enum Choice {
     /// These leaves have the turn: one for its result, or any number to begin.
     Leaves(Vec<String>),
@@ -30,10 +31,38 @@ pub(super) enum Choice {
     Later(Option<Instant>),
     /// Likewise, but the handler may well be idle.
     Linger(Instant),
+    /// No leaf can have a turn, so the conductor checks whether the run is idle.
     None,
 }
 
+/// A leaf that has a result for the handler. The order of the fields is the order of the turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'a> {
+    rank: Rank,
+    number: u32,
+    name: &'a String,
+}
+
+impl Candidate<'_> {
+    fn turn(self) -> Choice {
+        Choice::Leaves(vec![self.name.clone()])
+    }
+}
+
+/// The results among which `choose_new` chooses.
+struct Candidates<'a> {
+    /// The result with the lowest rank.
+    first: Option<Candidate<'a>>,
+    /// The first result of a step of this run. While a missed result is held back, only followers count.
+    step: Option<Candidate<'a>>,
+    /// Whether a result is *due*: it is not from a step of this run, and the catch-up does not hold it back.
+    is_any_due: bool,
+    /// Whether `first` is due, and has let an earlier turn pass.
+    is_first_overdue: bool,
+}
+
 impl Leaf {
+    /// Returns the rank of its result, or `None` if it has no result or cannot take a turn.
     pub(super) fn rank(&self) -> Option<Rank> {
         match self.phase {
             Phase::Ready(_, rank) | Phase::Found(_, rank)
@@ -45,6 +74,7 @@ impl Leaf {
         }
     }
 
+    /// Returns whether it is a new step or call that can take a turn.
     pub(super) fn can_begin(&self) -> bool {
         matches!(self.phase, Phase::New)
             && self.goal.needs_turn_to_begin()
@@ -202,6 +232,7 @@ impl State {
         self.halt.as_ref().map(|_| Choice::None)
     }
 
+    /// Returns whether a step around this leaf has a stored result.
     fn is_in_ended_step(&self, id: Id) -> bool {
         let ended = || {
             self.known
@@ -212,19 +243,15 @@ impl State {
         outer.any(|step| ended().any(|(name, _)| Id::of(name) == step))
     }
 
+    /// Chooses a turn that the history does not dictate. The order is:
+    ///
+    /// 1. a result that an earlier run has stored for a step, or has listed;
+    /// 2. new steps and calls, unless a due result overtakes them;
+    /// 3. the first result if any is due, or else the result of a step of this run;
+    /// 4. a missed result, once `catch_up` releases it.
     fn choose_new(&mut self, others: usize) -> Choice {
         self.resume_catch_up();
-
-        // If an earlier run has stored a wait that follows from the results so far, that run has
-        // not missed them.
-        let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
-            self.activity.is_follower(leaf.number)
-                && !leaf.is_continued
-                && self.known.get(name).is_some_and(|known| known.is_resumed)
-        };
-        if self.activity.caught_up().is_some() && self.leaves.named().any(is_stored_follower) {
-            self.activity.forget_missed();
-        }
+        self.end_needless_catch_up();
 
         if let Some(until) = self.still_busy(others) {
             return Choice::Linger(until);
@@ -234,56 +261,27 @@ impl State {
             return Choice::Poll;
         }
 
-        let results = || {
-            self.leaves
-                .named()
-                .filter_map(|(name, leaf)| Some((leaf.rank()?, leaf.number, name)))
-        };
-        let turn = |(.., name): (Rank, u32, &String)| Choice::Leaves(vec![name.clone()]);
-
-        let is_ahead = |stamp: Stamp| {
-            self.activity
-                .caught_up()
-                .is_some_and(|(reached, _)| reached < stamp)
-        };
-        let is_behind =
-            results().any(|(rank, ..)| matches!(rank, Rank::Event(stamp, true) if is_ahead(stamp)));
-        let is_due = |rank: Rank| match rank {
-            Rank::Event(stamp, true) => !is_ahead(stamp),
-            Rank::Event(_, false) => !is_behind,
-            Rank::Step(_) => false,
-            _ => true,
-        };
-
-        let first = results().min();
-        let is_any_due = results().any(|(rank, ..)| is_due(rank));
-        let step = results()
-            .filter(|(rank, ..)| matches!(rank, Rank::Step(_)))
-            .filter(|(_, number, _)| !is_behind || self.activity.is_follower(*number))
-            .min();
-
-        let is_overdue = first.is_some_and(|(rank, _, name)| {
-            is_due(rank) && self.leaves.get(name).is_some_and(|leaf| leaf.is_overdue)
-        });
-        if !is_overdue && self.leaves.all().any(Leaf::is_unclear) {
+        let Candidates { first, step, is_any_due, is_first_overdue } = self.candidates();
+        if !is_first_overdue && self.leaves.all().any(Leaf::is_unclear) {
             // The waits were checked while the value of a step was stored, so a value may go first.
             // An error has to wait for such a check.
             let is_value = |leaf: &Leaf| matches!(leaf.phase, Phase::Ready(Ok(_), _));
             return step
-                .filter(|(.., name)| !is_any_due && self.leaves.get(name).is_some_and(is_value))
-                .map_or(Choice::Later(None), turn);
+                .filter(|step| !is_any_due && self.leaves.get(step.name).is_some_and(is_value))
+                .map_or(Choice::Later(None), Candidate::turn);
         }
 
         // A result that is there already overtakes the calls, and the steps that were begun after
         // its own leaf.
-        let before = match first.filter(|_| is_any_due) {
-            Some((Rank::Event(..), number, _)) => number,
-            Some(stored) => return turn(stored),
+        let overtaken_from = match first.filter(|_| is_any_due) {
+            Some(Candidate { rank: Rank::Event(..), number, .. }) => number,
+            Some(stored) => return stored.turn(),
             None => u32::MAX,
         };
         let goes_first =
-            |leaf: &Leaf| !is_any_due || (leaf.number < before && !leaf.goal.is_wait());
+            |leaf: &Leaf| !is_any_due || (leaf.number < overtaken_from && !leaf.goal.is_wait());
 
+        // A leaf begins only after the history that has led to it is stored (invariant 3).
         let new = Vec::from_iter(
             self.leaves
                 .named()
@@ -292,21 +290,76 @@ impl State {
         let saved = new
             .iter()
             .filter(|(_, leaf)| self.log.is_saved(leaf.revision));
+        let names = Vec::from_iter(saved.map(|(name, _)| (*name).clone()));
+        if !names.is_empty() {
+            return Choice::Leaves(names);
+        }
 
-        match (
-            Vec::from_iter(saved.map(|(name, _)| (*name).clone())),
-            first,
-            step,
-        ) {
-            (names, ..) if !names.is_empty() => Choice::Leaves(names),
-            (_, _, Some(step)) if !is_any_due => turn(step),
-            _ if !new.is_empty() => Choice::Later(None),
-            (_, Some(first), _) if is_any_due => turn(first),
-            (_, Some((Rank::Event(stamp, _), _, name)), _) => {
-                self.catch_up(name.clone(), stamp, others)
+        if let Some(step) = step.filter(|_| !is_any_due) {
+            return step.turn();
+        }
+        if !new.is_empty() {
+            // The task has yet to store their history.
+            return Choice::Later(None);
+        }
+
+        match first {
+            Some(first) if is_any_due => first.turn(),
+            Some(Candidate { rank: Rank::Event(stamp, _), name, .. }) => {
+                let name = name.clone();
+                self.catch_up(name, stamp, others)
             }
             _ => Choice::None,
         }
+    }
+
+    /// Ends the catch-up if an earlier run has stored a wait that follows from the results so far, since that run has not missed them.
+    fn end_needless_catch_up(&mut self) {
+        let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
+            self.activity.is_follower(leaf.number)
+                && !leaf.is_continued
+                && self.known.get(name).is_some_and(|known| known.is_resumed)
+        };
+        if self.activity.caught_up().is_some() && self.leaves.named().any(is_stored_follower) {
+            self.activity.forget_missed();
+        }
+    }
+
+    fn candidates(&self) -> Candidates<'_> {
+        let results = || {
+            self.leaves.named().filter_map(|(name, leaf)| {
+                Some(Candidate { rank: leaf.rank()?, number: leaf.number, name })
+            })
+        };
+
+        // The run is behind while its catch-up has yet to reach a missed result. The waits that have ended during this run are not due until then.
+        let is_ahead = |stamp: Stamp| {
+            self.activity
+                .caught_up()
+                .is_some_and(|(reached, _)| reached < stamp)
+        };
+        let is_behind = results().any(|result| {
+            matches!(result.rank, Rank::Event(stamp, was_missed) if was_missed && is_ahead(stamp))
+        });
+        let is_due = |rank: Rank| match rank {
+            Rank::Listed(_) | Rank::Stored(_) => true,
+            Rank::Event(stamp, was_missed) => {
+                if was_missed { !is_ahead(stamp) } else { !is_behind }
+            }
+            Rank::Step(_) => false,
+        };
+
+        let first = results().min();
+        let is_any_due = results().any(|result| is_due(result.rank));
+        let step = results()
+            .filter(|result| matches!(result.rank, Rank::Step(_)))
+            .filter(|step| !is_behind || self.activity.is_follower(step.number))
+            .min();
+        let is_first_overdue = first.is_some_and(|first| {
+            is_due(first.rank) && self.leaves.get(first.name).is_some_and(|leaf| leaf.is_overdue)
+        });
+
+        Candidates { first, step, is_any_due, is_first_overdue }
     }
 
     /// Holds a missed result back while the handler is busy with the consequences of an earlier
@@ -446,6 +499,7 @@ impl State {
         Poll::Ready(result.map(Turn::Ended))
     }
 
+    /// Notes that the handler gets the result of a leaf, which `take_turn` has already removed from the open ones.
     fn note_result(
         &mut self,
         cx: &JobContext,
@@ -464,21 +518,8 @@ impl State {
         let is_urgent = matches!(rank, Rank::Event(..)) && self.has_step_beside(leaf);
         self.activity.note_result(ends_stay, has_steps);
 
-        let is_rival =
-            |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
-        let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
-        if has_rivals {
-            self.log.note_rivals();
-        }
-
-        // A step that does not follow from a missed result ends in the present, so all missed
-        // results have come before it.
-        if matches!(rank, Rank::Step(_)) && !self.activity.is_follower(leaf.number) {
-            self.activity.forget_missed();
-        }
-        if let Rank::Event(stamp, was_missed) = rank {
-            self.note_event(leaf, stamp, was_missed);
-        }
+        let has_rivals = self.note_rivals_of(leaf);
+        self.advance_catch_up(leaf, rank);
 
         // If an earlier run had gone on after this result, the history would list it.
         if leaf.is_inside()
@@ -488,7 +529,8 @@ impl State {
             self.pass_stored_numbers();
         }
 
-        let stored = self
+        // The result is a failure that the history repeats, a stored ending, or a new error.
+        let stored_failure = self
             .log
             .expected_failure(name, leaf.id)
             .and_then(|record| self.failed.get(&record)?.as_ref());
@@ -499,7 +541,7 @@ impl State {
                 .is_some_and(|ending| !ending.is_dropped)
         });
 
-        let earlier = stored
+        let earlier = stored_failure
             .map(|failed| &failed.place)
             .or(known.and_then(|known| known.place()));
         // The `last` of a wait is from its start, when the leaves after it may not have begun.
@@ -510,11 +552,13 @@ impl State {
         );
 
         let place = self.leaves.place_of(leaf);
-        let Some(known) = known.filter(|_| stored.is_none()) else {
+        let Some(known) = known.filter(|_| stored_failure.is_none()) else {
+            // The result is no stored ending, so the handler may try the leaf again.
             if let Some(error) = error {
-                let first_at = stored.map(|failed| failed.at);
+                let first_at = stored_failure.map(|failed| failed.at);
+                let is_repeated = first_at.is_some();
                 self.log
-                    .note_failure(name, leaf, error, place, first_at.is_some());
+                    .note_failure(name, leaf, error, place, is_repeated);
                 self.note_error(name, leaf, error, first_at.flatten());
                 if has_rivals {
                     self.log.note_kept(error, Kept::InJoin);
@@ -539,10 +583,40 @@ impl State {
         if let (Goal::Signal(key, _), Some(ending)) = (&leaf.goal, &known.ending)
             && inbox::key_of(key).is_none()
             && !ending.is_timeout()
-            && !self.signals.insert((key.clone(), ending.at))
-            && leaf.is_live
-            && !mem::replace(&mut self.has_repeated_signal, true)
         {
+            let stamp = ending.at;
+            self.note_received_signal(cx, leaf, key, stamp);
+        }
+    }
+
+    /// Returns whether other leaves than the steps around this one are open. If so, the order of their results may matter, and the job needs a history.
+    fn note_rivals_of(&mut self, leaf: &Leaf) -> bool {
+        let is_rival =
+            |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
+        let has_rivals = leaf.is_inside() && self.leaves.named().any(is_rival);
+        if has_rivals {
+            self.log.note_rivals();
+        }
+
+        has_rivals
+    }
+
+    /// Begins, continues or ends the catch-up, for a result that the handler gets.
+    fn advance_catch_up(&mut self, leaf: &Leaf, rank: Rank) {
+        // A step that does not follow from a missed result ends in the present, so all missed
+        // results have come before it.
+        if matches!(rank, Rank::Step(_)) && !self.activity.is_follower(leaf.number) {
+            self.activity.forget_missed();
+        }
+        if let Rank::Event(stamp, was_missed) = rank {
+            self.note_event(leaf, stamp, was_missed);
+        }
+    }
+
+    /// Remembers a signal that the handler gets, and warns once per run if it has got the same one before.
+    fn note_received_signal(&mut self, cx: &JobContext, leaf: &Leaf, key: &str, stamp: Option<Stamp>) {
+        let is_repeated = !self.signals.insert((key.to_owned(), stamp));
+        if is_repeated && leaf.is_live && !mem::replace(&mut self.has_repeated_signal, true) {
             tracing::warn!(
                 job = %cx.id(), name = cx.name(), key,
                 "job has got the same signal twice, since a signal stays; for a series of events use `send` and `receive`"

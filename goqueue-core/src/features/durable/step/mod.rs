@@ -15,7 +15,7 @@
 //! }
 //! ```
 //!
-//! A step runs again if its worker is killed before the value is stored, so keep it idempotent.
+//! A step runs again if its worker is killed before the value is stored, so keep it idempotent. The value may have up to `state::MAX_OUTPUT` bytes as JSON.
 //!
 //! Guides: `docs/src/waits.md` and `docs/src/steps-in-production.md`.
 //!
@@ -59,6 +59,12 @@
 //! The steps of a job stay in the state store while it waits or is a dead letter. If the job
 //! vanishes unnoticed, workers delete them after about a month. Without a worker, they expire after
 //! 400 days. A job logs a warning about a stored step that it has not used.
+
+// This folder has the records of steps. The code that runs steps is in `journal/`, and the limit on their values is `MAX_OUTPUT` in `codec/value.rs`.
+//
+// - `history.rs`: the record of the events that a later run has to repeat.
+// - `index.rs`: the list of a job's steps, by which workers renew and delete them.
+// - `strays.rs`: finds the steps that no index renews.
 
 pub(crate) mod history;
 pub(crate) mod index;
@@ -127,6 +133,7 @@ pub(crate) fn restarts_in(name: &str) -> u32 {
     count().unwrap_or(0)
 }
 
+/// Returns whether a handler may give a step this name.
 pub(crate) fn is_name(name: &str) -> bool {
     (1..=MAX_STEP_NAME).contains(&name.len()) && !name.chars().any(char::is_control)
 }

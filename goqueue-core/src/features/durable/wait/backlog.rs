@@ -77,7 +77,7 @@ async fn is_out_of_room(store: Store<'_>, key: &str, now: u64) -> Result<bool> {
     }
 
     let mut unread = collect(store, inbox::entries(key)).await?;
-    unread.retain(|entry| entry.sent.0 + millis(MESSAGE_KEEP) > now);
+    unread.retain(|entry| entry.sent.millis() + millis(MESSAGE_KEEP) > now);
     let left = MAX_UNREAD.checked_sub(unread.len() + 1);
 
     let room = Room {

@@ -310,11 +310,12 @@ pub(super) async fn wake_receiver(queue: &Queue, key: &str) -> Result<()> {
 /// Wakes all jobs that wait for a message, if no job has claimed the oldest free message in time.
 pub(super) async fn wake_all_receivers(queue: &Queue, key: &str) -> Result<()> {
     let store = queue.store(capability::MESSAGES)?;
-    let Some(oldest) = first(store, key, None, false).await? else {
+    let searches_all = false;
+    let Some(oldest) = first(store, key, None, searches_all).await? else {
         return Ok(());
     };
 
-    if store.now().await? >= oldest.sent().0 + millis(REPEAT / 2) {
+    if store.now().await? >= oldest.sent().millis() + millis(REPEAT / 2) {
         return wake(queue, &receivers(queue, key).await?).await;
     }
 

@@ -28,6 +28,13 @@
 //! - Running the job early does not end its wait. A wait also ends while a step is running beside
 //!   it.
 //! - A wait that has begun keeps its deadline if a deploy changes the duration.
+//! - Waiting jobs cost an idle worker nothing, except that one worker a day pages through them to
+//!   clean up.
+//!
+//! Names, keys and the ids of messages have up to 128 bytes, without control characters.
+//!
+//! # Several waits at once
+//!
 //! - In a `select!`, events less than 50 ms apart may count in either order.
 //! - In a loop around a `select!`, a sleep, a call or a `wait_for` that has lost continues in the
 //!   next round, with its first deadline and its first child. It gets a new deadline if the handler
@@ -37,18 +44,20 @@
 //!   `receive` with the same key and timeout. To name a wait, put it into a step.
 //! - Two such waits for a signal are told apart by their lines in the source code. If they have the
 //!   same line, or a deploy has moved them, the job fails when one wins and the other is dropped.
-//! - Waiting jobs cost an idle worker nothing, except that one worker a day pages through them to
-//!   clean up.
 //!
-//! Names, keys and the ids of messages have up to 128 bytes, without control characters.
+//! # Lingering
+//!
+//! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for five seconds. The job *lingers*, and the worker runs another one meanwhile.
+//!
+//! | case | what happens |
+//! | --- | --- |
+//! | The handler has a `FuturesUnordered` of waits, or a `join_all` of more than 30. | The job lingers too. |
+//! | The other awaits have ended when the job goes back to its queue. | Later runs pause at that point to let them end again. The pauses of a run take up to four seconds in all. |
+//! | More than 1,000 jobs linger on a worker. | The further ones count towards `worker.concurrency`. |
+//! | A job in a group or under a limit awaits its children in a stream or a `FuturesUnordered`. | It lingers for only 250 ms, so that it does not block them. |
+//! | The worker drains. | It waits for jobs that linger. In a test, that takes no time under `#[tokio::test(start_paused = true)]`. |
 //!
 //! # Limits of the rule
-//!
-//! If a handler awaits something else beside a wait, the worker keeps it in memory until it has
-//! used no step or wait for five seconds. The job *lingers*, and the worker runs another one
-//! meanwhile. A job with a `FuturesUnordered` of waits, or a `join_all` of more than 30, lingers
-//! too. If the other awaits have ended when the job goes back to its queue, later runs pause at
-//! that point to let them end again. The pauses of a run take up to four seconds in all.
 //!
 //! | the handler | what happens | instead |
 //! | --- | --- | --- |
@@ -59,14 +68,18 @@
 //! | spawns tasks whose waits race with each other | Their order may differ between runs. Each worker warns once per job type. | Await them in the handler. |
 //! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |
 //! | calls `downcast_ref` on the error of a step, and then waits or is interrupted | Later runs have only the kind and the text of the error, or a `ChildError`. The call returns `None`, with a warning. | Return the cases as the value of the step. |
-//!
-//! If more than 1,000 jobs linger on a worker, the further ones count towards `worker.concurrency`.
-//! A job in a group or under a limit lingers for only 250 ms if it awaits its children in a stream
-//! or a `FuturesUnordered`, so that it does not block them.
-//!
-//! A drain waits for jobs that linger. In a test, that takes no time under
-//! `#[tokio::test(start_paused = true)]`.
 
+// This folder has the records of waits, and the code that ends waits. The job's own side is in `journal/`, whose `mod.rs` defines the terms.
+//
+// | part | files |
+// | --- | --- |
+// | the records | `record.rs`, `failure.rs` |
+// | sending | `signal.rs`, `message.rs`, `transaction.rs` |
+// | unread messages | `inbox.rs`, `backlog.rs` |
+// | parents and children | `call.rs`, `child.rs`, `family.rs`, `copies.rs`, `purges.rs` |
+// | waking jobs, and the worker's part | `wake.rs`, `hooks.rs` |
+// | what operators see | `inspect.rs`, `summary.rs`, `counts.rs`, `waiting.rs`, `followed.rs` |
+//
 // # One wait
 //
 // Take a job that waits for a signal.
@@ -96,8 +109,7 @@
 // worker. A message is claimed by the job itself, when it is the turn of its leaf
 // (`wait/inbox.rs`).
 
-// This folder has the records of waits, and the code that ends waits. The job's own side is in
-// `journal/`.
+// # The order of writes
 //
 // No call changes a job and a record at once, so each side writes first and reads afterwards:
 //

@@ -66,6 +66,11 @@ impl Stamp {
         Self(time, EVENTS.fetch_add(1, Relaxed))
     }
 
+    /// Returns the time in milliseconds since the Unix epoch.
+    pub(crate) fn millis(self) -> u64 {
+        self.0
+    }
+
     /// Returns the stamp of a deadline, which comes after the other events of its millisecond.
     pub(crate) fn deadline(time: u64) -> Self {
         Self(time, MAX_RANDOM)

@@ -142,6 +142,7 @@ pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
     wake_later(queue, &left).await
 }
 
+/// Sets timers that wake these jobs.
 async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
     let timer = |sleepers: &[&Sleeper]| {
         let id = |one: &&Sleeper| (one.waiter.kind.to_owned(), one.waiter.id.clone());
@@ -213,6 +214,7 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     Ok(pages.until_due())
 }
 
+/// Does the work of a timer. The timer is deleted last, and only if none of its jobs is running, so it fires again after a crash or an error.
 pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<()> {
     let store = queue.store(capability::WAITS)?;
 
@@ -276,7 +278,7 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     Ok(keys)
 }
 
-/// Returns the state that the job had. If that is not `Running`, its next run begins after now.
+/// Returns the state that the job had. If that is not `Running`, its next run begins after now. Returns `None` if the job was not found.
 async fn wake_one(queue: &Queue, waiter: &Waiter) -> Result<Option<JobState>> {
     if !queue.can_look_up() {
         return Ok(Some(JobState::Ready));

@@ -81,7 +81,8 @@ impl Log {
 
         if all < MAX_STEPS {
             *own += 1;
-            self.denials.new.push((id, false));
+            let has_awaited = false;
+            self.denials.new.push((id, has_awaited));
         }
         false
     }

@@ -1,5 +1,14 @@
 //! The event log of a run: its own events, and the events of earlier runs that it has yet to
 //! repeat. Together they are the job's next [`History`]. `../mod.rs` defines the terms.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `failures.rs` | the errors that the handler has got, and whether a later run gets them again |
+//! | `drops.rs`, `recent.rs` | the leaves that it has dropped |
+//! | `denials.rs` | the calls in which `has_step` has returned false |
+//! | `pauses.rs` | time for its other awaits |
+//! | `nesting.rs` | the steps around each leaf |
+//! | `saving.rs` | turning the log into records |
 
 mod denials;
 mod drops;
