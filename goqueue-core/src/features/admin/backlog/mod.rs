@@ -20,6 +20,11 @@
 //!
 //! Guides: `docs/src/troubleshooting.md` and `docs/src/operating.md`.
 
+// The files:
+//
+// - `counts.rs` counts the jobs that could start, and `groups.rs` lists the largest groups.
+// - `why.rs` finds out why one job waits, and `reason.rs` has the possible answers.
+
 mod counts;
 mod groups;
 mod reason;

@@ -4,7 +4,7 @@ use tokio::sync::OnceCell;
 
 use super::Reason;
 use crate::{
-    batch::end::cancel::WorkflowJob,
+    batch::end::workflow_job::WorkflowJob,
     concurrent,
     control::PauseInfo,
     driver::{JobInfo, JobState, Standing},

@@ -33,6 +33,7 @@ pub(super) const BATCH_STAYS: &str = "its batch or workflow stays in the source"
 pub(super) struct Batches {
     /// Decided at the first record.
     can_move: Option<bool>,
+    /// The versions that `copy` has seen. `hand_over` deletes only records that still have them.
     versions: BTreeMap<RecordKey, u64>,
     /// The records that never expire. A store may also keep their keys in a list.
     lasting: BTreeSet<RecordKey>,
@@ -118,6 +119,7 @@ impl Mover {
         Ok(false)
     }
 
+    /// Returns why the batches cannot move, or `None` if they can.
     async fn obstacle(&self, scope: &Scope) -> Result<Option<String>> {
         if !scope.is_whole {
             return Ok(Some("they only move together with all queues".into()));
@@ -147,6 +149,7 @@ impl Mover {
         Ok(None)
     }
 
+    /// Returns the reason of the first job of a batch that cannot move, if there is one.
     async fn member_that_stays(&self, export: &mut dyn Export) -> Result<Option<String>> {
         let mut blocked = BTreeSet::new();
         loop {

@@ -96,6 +96,15 @@
 //! as in A, A, B. Only if the mover resumes later than `remember_for` may the last 500 jobs run
 //! again as a sequence, as in A, B, A, B.
 
+// The files:
+//
+// - `lock.rs` compares the backends, and allows one mover per queue.
+// - `records.rs` copies the state store. `settings.rs`, `schedules.rs` and `batches.rs` handle the records with rules of their own.
+// - `jobs.rs` makes one *pass* over the jobs of a queue. `prepare.rs` fits each job to the target, and `store.rs` stores it there.
+// - `dead_letters.rs` moves the dead letters.
+// - `outbox.rs` repeats passes until it is stopped.
+// - `report.rs` counts what has moved and what stays.
+
 mod batches;
 mod dead_letters;
 mod jobs;
@@ -130,6 +139,9 @@ pub(crate) use settings::MOVED;
 /// The name of the lock for the records of the state store. No queue has it.
 const ALL_STATE: &str = "*";
 
+/// A move starts no further pass once it has removed more than this many times the jobs that were waiting in the queue at first. That leaves room for jobs that arrive meanwhile.
+const MAX_BACKLOG_FACTOR: u64 = 2;
+
 type OnProgress = Box<dyn Fn(&MoveReport) + Send + Sync>;
 
 /// Moves jobs to another backend, at least once, with their ids, due times, keys and attempts.
@@ -158,11 +170,13 @@ pub struct Mover {
     remember_for: Duration,
     on_progress: OnProgress,
     report: Mutex<MoveReport>,
-    /// Whether source and target have the same state store.
+    /// Whether source and target have the same state store. `compare_backends` sets it.
     shares_state: AtomicBool,
+    /// Whether parents and the children that they call may move. `carry_state` sets it, and `prepare.rs` reads it.
     calls: Mutex<Calls>,
-    /// The timers of waits that were copied.
+    /// The timers of waits that were copied, with their original times. `carry_state` adds them, and `start_timers` takes them.
     timers: Mutex<Vec<RecordWrite>>,
+    /// `until` cancels it, and the work checks it between steps.
     stop: CancellationToken,
 }
 
@@ -260,6 +274,7 @@ impl Mover {
         .await
     }
 
+    /// Checks the settings, and runs `work`. After `stop`, it still awaits `work`, so that the current step completes.
     async fn until(
         &self,
         stop: impl Future<Output = ()>,
@@ -349,9 +364,11 @@ impl Mover {
                 .await?;
         }
 
+        // The timers start last, since a worker of the target would delete a record whose job has not arrived. A crash before this leaves them postponed (`JOBS_ARRIVE` in `records.rs`) until the move is repeated.
         self.start_timers().await
     }
 
+    /// Moves the jobs and then the dead letters of a queue, and reports those that stay.
     async fn move_queue(&self, queue: &QueueName) -> Result<()> {
         let inspect = self.source.inspect()?;
         let before = inspect.stats(queue).await?;
@@ -361,7 +378,7 @@ impl Mover {
             let pass = self.pass(queue, Mode::Backlog).await?;
             removed += pass.removed;
             // Producers must not keep the move from ending.
-            if pass.removed == 0 || removed > 2 * (before.ready + before.scheduled) {
+            if pass.removed == 0 || removed > MAX_BACKLOG_FACTOR * (before.ready + before.scheduled) {
                 break pass.left;
             }
         };
@@ -387,6 +404,7 @@ impl Mover {
         left.extend(dead.into_left(queue, true));
     }
 
+    /// Changes the report, and calls `on_progress` while the report is locked.
     fn count(&self, change: impl FnOnce(&mut MoveReport)) {
         let mut report = self.report.lock();
         change(&mut report);
@@ -401,9 +419,12 @@ impl Mover {
     }
 }
 
+/// The purpose of a pass. It affects the unique key that a job gets in the target (`prepare.rs`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
+    /// A single move, by `run`. It reports the jobs that stay for an open transaction.
     Backlog,
+    /// Continuous forwarding, by `forward_until`. No job starts in the source.
     Outbox,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     JobSelection, SelectedJob, State,
-    chosen::Entry,
+    chosen::{Entry, NO_KEY},
     condition::Condition,
     state::{self, States},
 };
@@ -19,6 +19,13 @@ use crate::{
 
 /// How many jobs one step changes: few enough to react to an interrupt.
 const CHUNK: usize = 200;
+
+/// The stage of a job that need not wait for the change of any other.
+pub(super) const FIRST_STAGE: u8 = 0;
+/// In a move to another queue, the stage of jobs without an ordering key that may block others.
+const MOVE_BLOCKING_STAGE: u8 = 1;
+/// In a move to another queue, the stage of jobs with an ordering key.
+const MOVE_ORDERED_STAGE: u8 = 2;
 
 /// A change of jobs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,12 +115,15 @@ impl Action {
             // The jobs that wait for room in its group move between the lists, so one pass may miss
             // some.
             (Self::Cancel, _) if stage == Stage::Blocking && is_running => {
-                (Stage::Running as u8, 0)
+                (Stage::Running as u8, NO_KEY)
             }
-            (Self::Cancel, _) => (stage as u8, 0),
-            (Self::MoveToQueue(_), Some(key)) => (2, hash(key.bytes().map(u64::from)).max(1)),
-            (Self::MoveToQueue(_), None) => (stage.blocks_others().into(), 0),
-            _ => (0, 0),
+            (Self::Cancel, _) => (stage as u8, NO_KEY),
+            (Self::MoveToQueue(_), Some(key)) => {
+                let key_hash = hash(key.bytes().map(u64::from)).max(NO_KEY + 1);
+                (MOVE_ORDERED_STAGE, key_hash)
+            }
+            (Self::MoveToQueue(_), None) if stage.blocks_others() => (MOVE_BLOCKING_STAGE, NO_KEY),
+            _ => (FIRST_STAGE, NO_KEY),
         };
 
         (stage, (key, job.id()))
@@ -139,9 +149,10 @@ impl Action {
                 all.rev().take(CHUNK).collect()
             }
             _ => {
-                let last_key = all.clone().nth(CHUNK - 1).map_or(0, |(key, _)| key);
+                // The chunk grows to include all jobs of its last ordering key, which move together.
+                let last_key = all.clone().nth(CHUNK - 1).map_or(NO_KEY, |(key, _)| key);
                 let is_taken = |(at, (key, _)): &(usize, Entry)| {
-                    *at < CHUNK || (*key != 0 && *key == last_key)
+                    *at < CHUNK || (*key != NO_KEY && *key == last_key)
                 };
                 all.enumerate()
                     .take_while(is_taken)

@@ -15,8 +15,8 @@ use serde::Serialize;
 
 use super::{
     Action, Followed, JobSelection, Reader, SelectedJob, Summary,
-    action::transfer,
-    chosen::{Chosen, Entry},
+    action::{FIRST_STAGE, transfer},
+    chosen::{Chosen, Entry, NO_KEY},
     list::MOST_IDS,
     moving,
     position::{Pass, Phase, Position},
@@ -312,9 +312,9 @@ impl Change {
         // jobs.
         let mut cancelled = BTreeSet::new();
         if self.action == Action::Cancel && self.by_id.as_ref() != Some(&part) {
-            let is_chosen = |id: JobId| jobs.contains(&(0, id));
+            let is_chosen = |id: JobId| jobs.contains(&(NO_KEY, id));
             let ids = backend.cancel_pages(queue, (*stage, jobs.len()), &is_chosen);
-            cancelled.extend(ids.await?.into_iter().map(|id| (0, id)));
+            cancelled.extend(ids.await?.into_iter().map(|id| (NO_KEY, id)));
             self.by_id = (cancelled.len() < FEW_JOBS).then(|| part.clone());
         }
 
@@ -453,7 +453,7 @@ impl Change {
     /// Changes exactly these jobs, without reading any list.
     pub fn of_ids(mut self, jobs: impl IntoIterator<Item = (QueueName, JobId)>) -> Self {
         for (queue, id) in jobs {
-            self.details.summary.matched += u64::from(self.at.chosen.insert(0, &queue, (0, id)));
+            self.details.summary.matched += u64::from(self.at.chosen.insert(FIRST_STAGE, &queue, (NO_KEY, id)));
         }
         self.details.is_narrowed = true;
         self.end_search();

@@ -11,6 +11,9 @@ use crate::job::{JobId, QueueName};
 /// together with the other jobs of that key.
 pub(super) type Entry = (u64, JobId);
 
+/// The hash in the entry of a job that is changed on its own.
+pub(super) const NO_KEY: u64 = 0;
+
 /// The jobs by their stage and their queue. All jobs of one stage are changed before any of the
 /// next.
 #[derive(Debug, Default, PartialEq, Eq)]

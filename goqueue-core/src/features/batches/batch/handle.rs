@@ -12,6 +12,7 @@ use super::{
         ledger::Ledger,
         marks::Counts,
     },
+    running::advance::NO_REPAIR,
 };
 use crate::{
     error::{Error, Result},
@@ -92,7 +93,7 @@ impl Batch {
 
         if head.cancelled_at.is_some() {
             // There may be no worker to end it.
-            ledger.advance(false, |_| {}).await?;
+            ledger.advance(NO_REPAIR, |_| {}).await?;
         }
         Ok(None)
     }

@@ -63,7 +63,12 @@ impl Queue {
     /// [`Error::Unsupported`] without a state store, or its error.
     pub async fn batches(&self, page: PageRequest) -> Result<Page<BatchStatus>> {
         let all = BatchFilter::default();
-        Ok(self.find_batches(false, &all, page, 0).await?.0)
+        let of_workflows = false;
+        // The limit is checked after each chunk, so this reads exactly one.
+        let most_read = 0;
+
+        let (found, _read) = self.find_batches(of_workflows, &all, page, most_read).await?;
+        Ok(found)
     }
 
     /// Lists the matching batches or workflows. The page ends when about `most` are read. Also

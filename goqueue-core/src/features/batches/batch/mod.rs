@@ -120,6 +120,11 @@
 // end and releases the next jobs. All batches and workflows of a worker share their calls
 // (`store/shared.rs`).
 
+// The files:
+//
+// - `handle.rs` is the reference to one batch. `status.rs` computes its status, and `watch.rs` follows it.
+// - `list.rs` lists batches, and `search.rs` finds and erases them by tag, key or name.
+
 pub(crate) mod creation;
 pub(crate) mod end;
 mod handle;

@@ -14,6 +14,7 @@ use super::{
         ledger::Ledger,
         marks::Mark,
     },
+    running::advance::NO_REPAIR,
 };
 use crate::{driver::RecordKey, error::Result, queue::Queue, store::Pages};
 
@@ -129,7 +130,7 @@ impl Ledger {
             .await?;
 
         let head = match head.cancelled_at {
-            Some(_) => self.advance(false, |_| {}).await?,
+            Some(_) => self.advance(NO_REPAIR, |_| {}).await?,
             None => Some(head),
         };
         let Some(head) = head.filter(|head| head.state != BatchState::Running) else {

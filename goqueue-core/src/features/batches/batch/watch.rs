@@ -9,6 +9,7 @@ use super::{
     Batch, BatchState, BatchStatus,
     end::phase::KEEP_PENDING,
     records::{head::Head, ledger::Ledger, marks::Counts},
+    running::advance::NO_REPAIR,
 };
 use crate::{
     driver::RecordKey,
@@ -101,7 +102,7 @@ impl Watched for Followed {
 
         if head.state == BatchState::Running && head.cancelled_at.is_some() {
             // There may be no worker to end the cancelled batch.
-            ledger.advance(false, |_| {}).await?;
+            ledger.advance(NO_REPAIR, |_| {}).await?;
         }
 
         ledger.status(&head).await

@@ -68,7 +68,12 @@ impl Queue {
     /// As for [`batches`](Queue::batches).
     pub async fn workflows(&self, page: PageRequest) -> Result<Page<BatchStatus>> {
         let all = BatchFilter::default();
-        Ok(self.find_batches(true, &all, page, 0).await?.0)
+        let of_workflows = true;
+        // The limit is checked after each chunk, so this reads exactly one.
+        let most_read = 0;
+
+        let (found, _read) = self.find_batches(of_workflows, &all, page, most_read).await?;
+        Ok(found)
     }
 }
 
@@ -129,24 +134,26 @@ impl Workflow {
         let graph = ledger.graph().await?;
         let names = |jobs: &[usize]| {
             jobs.iter()
-                .filter_map(|at| Some(graph.0.get(*at)?.name.clone()))
+                .filter_map(|node_index| Some(graph.0.get(*node_index)?.name.clone()))
                 .collect()
         };
 
-        let jobs = (CALLBACKS..).zip(&graph.0).zip(graph.states(&head));
-        let jobs = jobs.map(|((at, node), state)| NodeStatus {
-            name: node.name.clone(),
-            id: node.id,
-            queue: node.queue.clone(),
-            state,
-            is_duplicate: head.dependents.get(at) == Mark::Void,
-            after: names(&node.after),
-            after_end: names(&node.after_end),
-            batch: head
-                .dependents
-                .get(at)
-                .has_fanned_out()
-                .then(|| ledger.fan(at).id),
+        let nodes = graph.0.iter().zip(graph.states(&head));
+        let jobs = nodes.enumerate().map(|(node_index, (node, state))| {
+            // In the head, the callbacks come before the jobs of the graph.
+            let dependent = CALLBACKS + node_index;
+            let mark = head.dependents.get(dependent);
+
+            NodeStatus {
+                name: node.name.clone(),
+                id: node.id,
+                queue: node.queue.clone(),
+                state,
+                is_duplicate: mark == Mark::Void,
+                after: names(&node.after),
+                after_end: names(&node.after_end),
+                batch: mark.has_fanned_out().then(|| ledger.fan(dependent).id),
+            }
         });
         Ok(jobs.collect())
     }

@@ -32,6 +32,12 @@
 // with 1,000 jobs, and for a second with 10,000. It runs other jobs meanwhile. It does not collect
 // jobs with a group, or those of a workflow with unique or ordering keys.
 
+// The files:
+//
+// - `builder.rs` builds and validates a workflow.
+// - `handle.rs` finds, inspects and cancels one.
+// - `context.rs` has the calls of its running jobs.
+
 mod builder;
 mod context;
 mod handle;

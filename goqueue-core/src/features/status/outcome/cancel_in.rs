@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 
 use super::JobRef;
 use crate::{
-    batch::end::cancel::WorkflowJob,
+    batch::end::workflow_job::WorkflowJob,
     driver::Removal,
     error::{Error, Result},
     job::QueueName,

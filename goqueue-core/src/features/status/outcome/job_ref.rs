@@ -10,8 +10,9 @@ use crate::{
     batch::{
         BatchId, BatchState,
         end::{
-            cancel::{WorkflowJob, is_left_out, was_cancelled},
+            cancel::was_cancelled,
             removal::member_in,
+            workflow_job::{WorkflowJob, is_left_out},
         },
         records::ledger::Ledger,
     },

@@ -26,7 +26,7 @@ use crate::{
             marks::Mark,
             pages::FIRST_ADDED,
         },
-        running::member::Member,
+        running::{advance::NO_REPAIR, member::Member},
     },
     codec::Codecs,
     context::JobContext,
@@ -371,7 +371,7 @@ impl Ledger {
             head.has_fans |= head.dependents.get(at).has_fanned_out();
         };
 
-        match self.advance(false, mark).await? {
+        match self.advance(NO_REPAIR, mark).await? {
             Some(head) if head.dependents.get(at).has_fanned_out() => {
                 self.cancel_fans(&head).await?;
                 Ok(fan)

@@ -17,7 +17,7 @@ use crate::{
             marks::{Mark, Marks},
             shape::Shape,
         },
-        running::advance::Decided,
+        running::advance::{Decided, NO_REPAIR},
     },
     driver::RecordKey,
     error::{Error, Result},
@@ -120,6 +120,7 @@ impl Ledger {
             let mut steps = self.records(&mut definition).await?;
             let soon = definition.head.created_at + TAKE_OVER;
             let (timer, write) = self.timer(soon, None, None).await?;
+            // This timer is stored with the records to which the head refers, and so before the head.
             steps[1].push(write);
 
             if definition.head.kind == Kind::Workflow {
@@ -169,7 +170,7 @@ impl Ledger {
 
         if released.is_empty() {
             self.store_new(steps, &head).await?;
-            return self.start(timer, false).await;
+            return self.start(timer, NO_REPAIR).await;
         }
 
         head.add_sender(token);
@@ -196,7 +197,7 @@ impl Ledger {
         let head = self.last_head().unwrap_or_default();
         let ((), is_pending) = try_join(self.seal(), self.is_last_page_pending(&head)).await?;
         if !is_pending {
-            return self.start(timer, false).await;
+            return self.start(timer, NO_REPAIR).await;
         }
 
         // The last member may still have ended between that read and the seal, which is too rare to
@@ -210,7 +211,7 @@ impl Ledger {
     fn finish_later(&self, timer: RecordKey, checks: bool) {
         let ledger = self.other(self.id);
         let task = async move {
-            if checks && let Err(error) = ledger.advance(false, |_| {}).await {
+            if checks && let Err(error) = ledger.advance(NO_REPAIR, |_| {}).await {
                 return tracing::debug!(%error, batch = %ledger.id, "failed to check a new batch; a worker does it");
             }
             sharing(ledger.stop_timer(timer)).await;
@@ -239,6 +240,7 @@ impl Ledger {
         }
     }
 
+    /// Enqueues what is due in a sealed batch, and then deletes the timer that would do so after a crash.
     async fn start(&self, timer: RecordKey, repairs: bool) -> Result<()> {
         self.accept(self.advance(repairs, |_| {}).await?).await?;
         self.stop_timer(timer).await;
@@ -298,10 +300,11 @@ impl Ledger {
             }
         };
 
-        self.advance(false, abandon).await.map(drop)
+        self.advance(NO_REPAIR, abandon).await.map(drop)
     }
 }
 
+/// Withdraws the batch in the background, unless `launch` has taken the ledger out.
 struct CancelOnDrop<'a>(Option<&'a Ledger>);
 
 impl Drop for CancelOnDrop<'_> {

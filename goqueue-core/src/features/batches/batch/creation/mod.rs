@@ -1,5 +1,12 @@
 //! Defines a batch or workflow, stores it, and adds members to it.
 
+// The files:
+//
+// - `builder.rs` is the public builder, and `definition.rs` a batch before it is stored.
+// - `create.rs` stores and seals it, and `keys.rs` claims its key.
+// - `start.rs` packs it into one job, and unpacks it.
+// - `add.rs` lets members add members.
+
 pub(crate) mod add;
 pub(crate) mod builder;
 pub(crate) mod create;

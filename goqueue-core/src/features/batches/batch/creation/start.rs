@@ -23,6 +23,7 @@ use crate::{
             ledger::Ledger,
             marks::{Mark, Marks},
         },
+        running::advance::{NO_REPAIR, REPAIR},
     },
     codec::{Codecs, EncodeError, StoredValue},
     context::{Attachment, JobContext},
@@ -176,6 +177,7 @@ impl BatchStart {
         if ledger.id != own.id {
             own.join(ledger.id).await?;
         }
+        // This read has to follow the writes of the head and the join (`end/early.rs`).
         if own.is_cancelled_early().await? {
             ledger.cancel().await?;
         }
@@ -196,7 +198,7 @@ impl BatchStart {
             if head.cancelled_at.is_some() {
                 let members =
                     (0..head.initial).map(|number| (Role::Member(number), Mark::Cancelled));
-                ledger.record(&Vec::from_iter(members), false).await?;
+                ledger.record(&Vec::from_iter(members), NO_REPAIR).await?;
             } else if key.is_none() {
                 ledger.push_members(self.members, is_new).await?;
             } else if !self.members.is_empty() {
@@ -257,7 +259,7 @@ impl Ledger {
 
         let marks = roles.into_iter().zip(self.push_stored(members).await?);
         let duplicates = Vec::from_iter(marks.filter(|(_, mark)| *mark == Mark::Void));
-        self.record(&duplicates, false).await
+        self.record(&duplicates, NO_REPAIR).await
     }
 
     /// Deals with a batch whose [`BatchStart`] was removed, perhaps after a worker had begun to
@@ -265,7 +267,7 @@ impl Ledger {
     pub(crate) fn end_unpacking(&self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             match self.head().await? {
-                Some(head) if head.is_sealed => self.advance(true, |_| {}).await.map(drop),
+                Some(head) if head.is_sealed => self.advance(REPAIR, |_| {}).await.map(drop),
                 // A batch with a key waits for the call to be repeated.
                 Some(head) if head.key.is_none() => self.cancel().await.map(drop),
                 _ => Ok(()),

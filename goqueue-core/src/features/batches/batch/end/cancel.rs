@@ -1,59 +1,40 @@
-//! Cancels a batch, also before it is unpacked, and single jobs of a workflow that are in no queue
-//! yet. `records/mod.rs` explains the terms.
+//! Cancels a batch or workflow as a whole, and removes its jobs. `records/mod.rs` explains the terms.
 
-use std::{
-    collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 
 use super::{
     find::{Found, SHORT_SEARCH, STEP, Search, Which},
-    phase::{KEEP_CANCELLED, KEEP_PENDING},
+    phase::KEEP_PENDING,
 };
 use crate::{
     batch::{
         BatchId, BatchStart, BatchState,
-        creation::definition::{Listed, StoredJob},
+        creation::definition::StoredJob,
         records::{
-            graph::MAX_JOBS,
-            graph::NodeState,
             head::{CALLBACKS, CANCEL_WAIT, Head, Kind},
-            kinds,
             ledger::Ledger,
             marks::Mark,
         },
+        running::advance::NO_REPAIR,
     },
-    driver::{JobState, PageRequest, RecordKey, Removal},
-    ending::{self, Ends, Intention, Ties},
+    driver::{JobState, Removal},
+    ending::{self, Ends, Ties},
     error::Result,
-    job::{JobId, QueueName, membership::Role},
+    job::JobId,
     queue::Queue,
-    store::{Versioned, Write},
 };
-
-/// How many workflows of an earlier release are searched for a job: those that were begun last
-/// before its id was made.
-const SEARCHED: usize = 100;
-/// How much older than the job's id such a workflow may be, in milliseconds.
-const BUILDING: u64 = 3_600_000;
 
 /// The longest time for which `cancel` removes jobs that have keys. Until they are gone, new jobs
 /// with those keys are dropped.
 const FREEING_KEYS: Duration = Duration::from_secs(60);
 
-/// The record of a cancellation that came before the batch.
-#[derive(Serialize, Deserialize)]
-struct Early {
-    at: u64,
-}
-
 #[derive(Clone, Copy)]
 enum Cause {
+    /// A call of `cancel`.
     Request,
+    /// A call of `withdraw`.
     FailedCreation,
     /// The workflow of this fan-out is cancelled. Timers do this too, and must not take long.
     Workflow,
@@ -71,6 +52,9 @@ impl Ledger {
         self.cancel_for(Cause::FailedCreation).await.map(drop)
     }
 
+    /// Cancels the batch and its fan-outs. Returns whether it exists and is cancelled.
+    ///
+    /// If this caller is lost after the write of the head, the timer of `cancel_only` does the remaining steps.
     async fn cancel_for(&self, cause: Cause) -> Result<bool> {
         let Some(head) = self.cancel_only(cause).await? else {
             return Ok(false);
@@ -81,6 +65,7 @@ impl Ledger {
         Ok(head.cancelled_at.is_some())
     }
 
+    /// Stores the cancellation in the head, and leaves the fan-outs and the queued jobs to the caller. Returns the new head, or `None` if the batch has none.
     async fn cancel_only(&self, cause: Cause) -> Result<Option<Head>> {
         let now = self.now().await?;
         // The timer is set first, so that workers finish what this caller begins.
@@ -96,15 +81,15 @@ impl Ledger {
                 head.cancelled_at.get_or_insert(now);
             }
         };
-        self.advance(false, cancel).await
+        self.advance(NO_REPAIR, cancel).await
     }
 
     /// Cancels the batches of a cancelled workflow.
     pub(crate) async fn cancel_fans(&self, head: &Head) -> Result<()> {
         if head.cancelled_at.is_some() {
-            for at in 0..head.dependents.0.len() {
-                if head.dependents.get(at).has_fanned_out() {
-                    let fan = self.fan(at);
+            for dependent in 0..head.dependents.0.len() {
+                if head.dependents.get(dependent).has_fanned_out() {
+                    let fan = self.fan(dependent);
                     if let Some(head) = fan.cancel_only(Cause::Workflow).await? {
                         fan.end_first_jobs(&head, Cause::Workflow).await;
                     }
@@ -192,8 +177,8 @@ impl Ledger {
     /// last, and so serve as the intention.
     async fn end_unpushed(&self, head: &Head) -> Result<()> {
         let unpushed = (CALLBACKS..head.dependents.0.len())
-            .filter(|at| head.dependents.get(*at) == Mark::Unset);
-        for keys in Vec::from_iter(unpushed.map(|at| self.job_key(at))).chunks(STEP) {
+            .filter(|dependent| head.dependents.get(*dependent) == Mark::Unset);
+        for keys in Vec::from_iter(unpushed.map(|dependent| self.job_key(dependent))).chunks(STEP) {
             let mut queues = BTreeMap::<_, Vec<_>>::new();
             for job in self
                 .read_documents::<StoredJob>(keys)
@@ -226,10 +211,10 @@ impl Ledger {
     /// Removes those of these pushed dependents that were cancelled during their push, so that they
     /// free their keys.
     pub(crate) async fn remove_cancelled(&self, head: &Head, pushed: &[usize]) -> Result<()> {
-        let is_cancelled = |at: &&usize| head.dependents.get(**at) == Mark::Cancelled;
-        for at in pushed.iter().filter(is_cancelled) {
-            if let Some(at) = at.checked_sub(CALLBACKS)
-                && let Some(node) = self.graph().await?.0.get(at)
+        let is_cancelled = |dependent: &&usize| head.dependents.get(**dependent) == Mark::Cancelled;
+        for dependent in pushed.iter().filter(is_cancelled) {
+            if let Some(node_index) = dependent.checked_sub(CALLBACKS)
+                && let Some(node) = self.graph().await?.0.get(node_index)
             {
                 self.queue.remove_copy(&node.queue, node.id).await?;
             }
@@ -237,19 +222,7 @@ impl Ledger {
         Ok(())
     }
 
-    pub(crate) fn early_key(&self) -> RecordKey {
-        kinds::EARLY_CANCEL.key(self.id.to_string())
-    }
-
-    pub(crate) async fn is_cancelled_early(&self) -> Result<bool> {
-        Ok(self
-            .store()?
-            .get::<Early>(&self.early_key())
-            .await?
-            .is_some())
-    }
-
-    /// Cancels a batch that has no head, if a [`BatchStart`] may still create it.
+    /// Cancels a batch that has no head, if a [`BatchStart`] may still create it. Returns whether it is cancelled. `early.rs` lists the races.
     pub(crate) async fn cancel_early(&self, kind: Kind) -> Result<bool> {
         let now = self.now().await?;
         let start = self.find_start(kind).await?.and_then(|job| {
@@ -261,9 +234,7 @@ impl Ledger {
         // The `BatchStart` may be in an open transaction or in an outbox.
         let may_come = self.id.is_packed(kind) && now < self.id.time() + KEEP_PENDING;
         if start.is_some() || may_come {
-            let write = Write::insert(self.early_key(), &Early { at: now });
-            let keep = Duration::from_millis(KEEP_CANCELLED);
-            self.store()?.write_one(write.expires_in(keep)).await?;
+            self.store_early_cancel(now).await?;
         }
 
         // The worker that unpacks it either sees that record, or has stored the head or the joined
@@ -271,9 +242,11 @@ impl Ledger {
         let joined = self.joined().await?;
         let ledger = joined.as_ref().unwrap_or(self);
         match (ledger.head().await?, start) {
+            // The batch was unpacked meanwhile, or has joined another one.
             (Some(head), _) if head.kind == kind => ledger.cancel().await,
             // Workers of an earlier release only understand the head.
             (None, Some((start, job))) => start.unpack_early(self, job).await.map(|()| true),
+            // The worker that unpacks it will find the record.
             (None, None) if may_come && joined.is_none() => Ok(true),
             _ => Err(self.unknown(kind)),
         }
@@ -296,165 +269,4 @@ pub(crate) async fn was_cancelled(queue: &Queue, job: JobId) -> Result<bool> {
         )),
         None => Ok(false),
     }
-}
-
-/// Returns whether a workflow does not run one of its jobs: the job is skipped, or was a duplicate.
-///
-/// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
-/// workflow is retried.
-pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
-    let Some((workflow, at)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
-        return Ok(false);
-    };
-
-    let ledger = Ledger::new(queue, workflow);
-    let (Some(head), Some(node)) = (ledger.head().await?, at.checked_sub(CALLBACKS)) else {
-        return Ok(false);
-    };
-
-    // A healthy workflow skips nothing, which saves reading its graph.
-    let is_setback = |mark: &Mark| mark.has_ended() && *mark != Mark::Succeeded;
-    Ok(match head.dependents.get(at) {
-        Mark::Void => true,
-        Mark::Unset if head.dependents.0.iter().skip(CALLBACKS).any(is_setback) => {
-            let states = ledger.shape(&head).await?.states(&head);
-            states.get(node) == Some(&NodeState::Skipped)
-        }
-        _ => false,
-    })
-}
-
-/// Returns the workflow and the position among its dependents that the id of a job stands for.
-fn position_of(job: JobId) -> Option<(BatchId, usize)> {
-    match BatchId::of_job(job)? {
-        (workflow, Role::Dependent(at))
-            if workflow.is_of_workflow() && at < CALLBACKS + MAX_JOBS =>
-        {
-            Some((workflow, at))
-        }
-        _ => None,
-    }
-}
-
-/// A job of a workflow.
-pub(crate) struct WorkflowJob {
-    ledger: Ledger,
-    queue: QueueName,
-    at: usize,
-    /// Whether the job still waits for other jobs, and so is in no queue yet.
-    pub(crate) is_waiting: bool,
-    /// Whether it is released and has not ended. Its push may still be to come.
-    pub(crate) is_enqueued: bool,
-}
-
-impl WorkflowJob {
-    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which
-    /// takes more calls.
-    pub(crate) async fn find(
-        queue: &Queue,
-        name: &QueueName,
-        id: JobId,
-        searches: bool,
-    ) -> Result<Option<Self>> {
-        if queue.optional_store().is_none() {
-            return Ok(None);
-        }
-
-        let workflows = match position_of(id) {
-            Some((workflow, _)) => vec![workflow],
-            None if searches => begun_before(queue, id).await?,
-            None => Vec::new(),
-        };
-
-        for workflow in workflows {
-            let ledger = Ledger::new(queue, workflow);
-            let head = ledger.head().await?;
-            let Some(head) = head.filter(|head| head.kind == Kind::Workflow && !head.is_final())
-            else {
-                continue;
-            };
-
-            let graph = ledger.graph().await?;
-            if let Some(at) = graph
-                .0
-                .iter()
-                .position(|job| job.id == id && job.queue == *name)
-            {
-                let state = graph.states(&head)[at];
-                return Ok(Some(Self {
-                    ledger,
-                    queue: name.clone(),
-                    at: CALLBACKS + at,
-                    is_waiting: state == NodeState::Waiting,
-                    is_enqueued: state == NodeState::Enqueued
-                        && !head.dependents.get(CALLBACKS + at).has_fanned_out(),
-                }));
-            }
-        }
-
-        Ok(None)
-    }
-
-    /// Cancels the job unless it has been pushed or has ended. Returns whether it is cancelled.
-    pub(crate) async fn cancel(&self) -> Result<bool> {
-        let Self { ledger, at, .. } = self;
-        let is_unpushed =
-            |head: &Head| matches!(head.dependents.get(*at), Mark::Unset | Mark::Released);
-        let Some(head) = ledger.head().await?.filter(|head| is_unpushed(head)) else {
-            return Ok(false);
-        };
-        ledger.abandon_if_late(&head, ledger.now().await?).await?;
-
-        let key = [ledger.job_key(*at)];
-        let job = ledger
-            .read_documents::<StoredJob>(&key)
-            .await?
-            .pop()
-            .flatten();
-        let ends = Ends::new(
-            &self.queue,
-            ending::Cause::Cancelled,
-            Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
-        );
-        let intention = Intention::store(&ledger.queue, ends).await?;
-
-        let timer = ledger.take_over_soon().await?;
-        let is_cancelled = AtomicBool::new(false);
-        let cancel = |head: &mut Head| {
-            if is_unpushed(head) {
-                // Its push may be under way, and only the head then keeps it from running.
-                head.has_copies |= head.dependents.get(*at) == Mark::Released;
-                head.dependents.set(*at, Mark::Cancelled);
-            }
-            is_cancelled.store(head.dependents.get(*at) == Mark::Cancelled, Relaxed);
-        };
-        ledger.advance(false, cancel).await?;
-        ledger.stop_timer(timer).await;
-
-        if !is_cancelled.load(Relaxed) {
-            intention.withdraw().await;
-            return Ok(false);
-        }
-        intention.tell().await.map(|()| true)
-    }
-}
-
-/// Returns the workflows of an earlier release to which a job may belong.
-async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
-    let kind = Kind::Workflow;
-    let own = BatchId(job.as_uuid());
-    let next_millisecond = BatchId(uuid::Uuid::from_u64_pair((own.time() + 1) << 16, 0));
-    let page = PageRequest {
-        limit: SEARCHED,
-        after: Some(Ledger::new(queue, next_millisecond).index_key(kind).id),
-    };
-    let listed = queue.store("workflows")?.list(kind.listed(), page).await?;
-    let ids = listed
-        .items
-        .iter()
-        .filter_map(|(key, record)| Versioned::<Listed>::decode_or_warn(key, record));
-    Ok(ids
-        .map(|listed| listed.value.id)
-        .filter(|id| !id.is_of_workflow() && id.time() + BUILDING > own.time())
-        .collect())
 }

@@ -9,6 +9,7 @@ use crate::{
     batch::{
         BatchId,
         records::{kinds::TIMER, ledger::Ledger, marks::Mark},
+        running::advance::{NO_REPAIR, REPAIR},
     },
     driver::PageRequest,
     ending::{Cause, Ends, OnEnd, Ties},
@@ -38,6 +39,7 @@ impl OnEnd for RemovedMembers {
     }
 }
 
+/// Gives removed jobs this mark in their batches, and then deletes the payloads of the dependents among them.
 async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Result<()> {
     let mut batches = BTreeMap::<_, Vec<_>>::new();
     for (job, of) in jobs
@@ -87,7 +89,7 @@ pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
 /// Records the end of a cancelled job that a move leaves out, if it belongs to a batch.
 pub(crate) async fn dropped(queue: &Queue, body: &[u8]) -> Result<()> {
     let job = Vec::from_iter(Envelope::decode(body).map(Ties::of));
-    record(queue, &job, Mark::Cancelled, false).await
+    record(queue, &job, Mark::Cancelled, NO_REPAIR).await
 }
 
 /// Returns whether any batch or workflow is kept. Each has a timer.
@@ -114,6 +116,6 @@ impl Ledger {
             }
         }
 
-        self.record(&ends, true).await
+        self.record(&ends, REPAIR).await
     }
 }

@@ -21,7 +21,7 @@ use crate::{
             kinds::TIMER,
             ledger::Ledger,
         },
-        running::member::AT_ONCE,
+        running::{advance::{NO_REPAIR, REPAIR}, member::AT_ONCE},
     },
     concurrent,
     driver::RecordKey,
@@ -147,6 +147,7 @@ impl Ledger {
         Ok((key, write.listed().wakes_in(Duration::from_millis(wait))))
     }
 
+    /// Repairs the batch, and does what its phase requires. The timer is deleted last, after the next one is stored, so it fires again after a crash.
     async fn fire(&self, key: &RecordKey, timer: Timer) -> Result<()> {
         let now = self.now().await?;
         let owns = timer.owns;
@@ -165,7 +166,7 @@ impl Ledger {
             }
         }
 
-        let head = self.advance(true, |_| {}).await?;
+        let head = self.advance(REPAIR, |_| {}).await?;
         let state = head.as_ref().map(|head| head.state);
         let from = timer.from.filter(|(before, _)| Some(*before) == state);
         let mut search = Search::from(from.map_or(0, |(_, position)| position), LONG_SEARCH);
@@ -252,7 +253,7 @@ impl Ledger {
         match self.fate(&situation, search).await? {
             Next::CheckAt(next) => Ok(Some(next)),
             Next::Expire(next) => {
-                self.advance(false, |current| current.expire(head, now))
+                self.advance(NO_REPAIR, |current| current.expire(head, now))
                     .await?;
                 Ok(Some(next))
             }

@@ -17,6 +17,14 @@ const ROLE: u128 = (4 << NUMBER_BITS) - 1;
 const IS_WORKFLOW: u128 = ROLE + 1;
 const IS_PACKED: u128 = IS_WORKFLOW << 1;
 
+/// The values of the two bits that say what the number of a role counts.
+const INITIAL_MEMBER: u128 = 1;
+const ADDED_MEMBER: u128 = 2;
+const DEPENDENT: u128 = 3;
+
+/// The upper half of a UUIDv7 has 48 bits of time, and then this many other bits.
+const BITS_AFTER_TIME: u32 = 16;
+
 impl BatchId {
     /// Turns a random id into that of a new batch. `is_packed` if a
     /// [`BatchStart`](crate::batch::BatchStart) creates it.
@@ -47,15 +55,20 @@ impl BatchId {
 
     /// Returns when the id was made, in milliseconds since the Unix epoch.
     pub(crate) fn time(self) -> u64 {
-        self.0.as_u64_pair().0 >> 16
+        self.0.as_u64_pair().0 >> BITS_AFTER_TIME
+    }
+
+    /// Returns a lower bound of the ids that are made in this millisecond.
+    pub(crate) fn lowest_at(time: u64) -> Self {
+        Self(Uuid::from_u64_pair(time << BITS_AFTER_TIME, 0))
     }
 
     /// Returns the id of a job of this batch, unless its number is too large for that.
     pub(crate) fn job(self, role: Role) -> Option<JobId> {
         let (what, number): (u128, u128) = match role {
-            Role::Member(number @ ..FIRST_ADDED) => (1, number.into()),
-            Role::Member(number) => (2, (number - FIRST_ADDED).into()),
-            Role::Dependent(at) => (3, at as u128),
+            Role::Member(number @ ..FIRST_ADDED) => (INITIAL_MEMBER, number.into()),
+            Role::Member(number) => (ADDED_MEMBER, (number - FIRST_ADDED).into()),
+            Role::Dependent(at) => (DEPENDENT, at as u128),
             Role::Start => return None,
         };
 
@@ -68,9 +81,9 @@ impl BatchId {
         let id = job.as_uuid().as_u128();
         let number = (id & NUMBER) as u64;
         let role = match (id & ROLE) >> NUMBER_BITS {
-            1 => Role::Member(number),
-            2 => Role::Member(FIRST_ADDED + number),
-            3 => Role::Dependent(number as usize),
+            INITIAL_MEMBER => Role::Member(number),
+            ADDED_MEMBER => Role::Member(FIRST_ADDED + number),
+            DEPENDENT => Role::Dependent(number as usize),
             _ => return None,
         };
 

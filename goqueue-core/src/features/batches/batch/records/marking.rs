@@ -25,7 +25,7 @@ use super::{
 use crate::{
     driver::{Record, RecordKey, RecordPatch},
     error::Result,
-    store::{Attempt, Entry, UNTIL_DELETED, decode, until_written},
+    store::{Attempt, Entry, Store, UNTIL_DELETED, decode, until_written},
 };
 
 /// The number of pages that are changed at the same time.
@@ -58,6 +58,7 @@ enum Basis {
     /// It [expects](Change::usual_marks) them, which saves a read. The patch fails if they are
     /// different.
     Usual,
+    /// It reads the page. Every attempt after a conflict does so.
     Read,
 }
 
@@ -71,6 +72,15 @@ impl Change<'_> {
             ends.for_each(|(at, _)| usual.set(*at, Mark::Queued));
         }
         usual
+    }
+
+    /// Sets the new marks in `marks`. Returns whether one of these members had ended before.
+    fn apply_to(&self, marks: &mut Marks) -> bool {
+        let mut is_repeated = false;
+        for (at, mark) in &self.marks {
+            is_repeated |= marks.record(*at, *mark);
+        }
+        is_repeated
     }
 }
 
@@ -105,9 +115,9 @@ impl Page {
         let changed = Vec::from_iter((0..marks.len()).filter(differs));
         for adjacent in changed.chunk_by(|a, b| a + 1 == *b) {
             let bytes = |of: &Marks| Bytes::from_iter(adjacent.iter().map(|at| of.get(*at) as u8));
-            let at = marks_at + adjacent[0];
-            patch.expected.push((at, bytes(before)));
-            patch.changes.push((at, bytes(&self.marks)));
+            let offset = marks_at + adjacent[0];
+            patch.expected.push((offset, bytes(before)));
+            patch.changes.push((offset, bytes(&self.marks)));
         }
 
         patch
@@ -148,6 +158,7 @@ impl Ledger {
         })
     }
 
+    /// Sets the marks of one page. Keeps the page in `seen`, which may save `counts_at_end` a read.
     async fn mark_page(&self, change: Change<'_>) -> Result<Marked> {
         let attempt = |basis| self.try_to_mark(&change, basis);
         let (page, is_repeated) = until_written(Basis::Usual, attempt).await?;
@@ -181,29 +192,41 @@ impl Ledger {
             marks: before.clone(),
             changed_at: self.roughly_now().await?,
         };
-        let mut is_repeated = false;
-        for (at, mark) in &change.marks {
-            is_repeated |= page.marks.record(*at, *mark);
-        }
+        let is_repeated = change.apply_to(&mut page.marks);
+
+        // Only marks that were read can be unchanged. A guessed mark is `Unset`, or `Queued` for a member that ends, so the new mark differs and the patch checks the guess.
         if page.marks == before {
             return Ok(Attempt::Done((page, is_repeated)));
         }
 
         page.widen(change.number, change.head);
-        let patch = page.patch(key.clone(), &before);
-        let stored = match entry {
-            // The stored page has another layout, or is too short for these members.
-            Some(mut entry) if patch.to_write(entry.stored()).is_none() => {
-                entry.value = page;
-                let is_written = store.write_one(entry.write()).await?;
-                is_written.then_some(entry.value)
-            }
-            _ => decode(&key, store.patch(patch).await?.as_ref())?,
-        };
+        let stored = write_page(store, &key, page, &before, entry).await?;
 
         Ok(match stored {
             Some(page) => Attempt::Done((page, is_repeated)),
             None => Attempt::Conflict(Basis::Read),
         })
+    }
+}
+
+/// Stores `page` with a patch if possible, and otherwise whole. `entry` is the record that has the marks `before`, or `None` if they were guessed.
+///
+/// Returns the stored page, which also has the marks of other workers. `None` is a conflict: the record was not as expected, and the caller has to read it.
+async fn write_page(
+    store: Store<'_>,
+    key: &RecordKey,
+    page: Page,
+    before: &Marks,
+    entry: Option<Entry<Page>>,
+) -> Result<Option<Page>> {
+    let patch = page.patch(key.clone(), before);
+    match entry {
+        // The stored page has another layout, or is too short for these members.
+        Some(mut entry) if patch.to_write(entry.stored()).is_none() => {
+            entry.value = page;
+            let is_written = store.write_one(entry.write()).await?;
+            Ok(is_written.then_some(entry.value))
+        }
+        _ => decode(key, store.patch(patch).await?.as_ref()),
     }
 }

@@ -34,6 +34,11 @@ use crate::{
 /// Changes a head, and returns whether to repair. Called again after a conflict.
 type Change<'a> = &'a (dyn Fn(&mut Head) -> bool + Sync);
 
+/// For the parameter `repairs`: the caller also pushes what others have released and may not have pushed.
+pub(crate) const REPAIR: bool = true;
+/// For the parameter `repairs`: the caller pushes only what its own change releases.
+pub(crate) const NO_REPAIR: bool = false;
+
 /// The time after which a timer repeats a failed push, in milliseconds.
 const PUSH_AGAIN: u64 = 1_000;
 /// The time after which a timer takes over a push from another caller.
@@ -114,6 +119,7 @@ impl Ledger {
         Ok(())
     }
 
+    /// Sets the marks of members, and advances the head if they may affect it.
     async fn record_members(&self, ends: &[(u64, Mark)], repairs: bool) -> Result<()> {
         if ends.is_empty() {
             return Ok(());
@@ -138,7 +144,7 @@ impl Ledger {
     }
 
     /// Changes the head, enqueues what is then due, and tells the workflow that waits for this
-    /// batch.
+    /// batch. Returns the new head, or `None` if the batch has none. `change` is called again after a conflict.
     pub(crate) async fn advance(
         &self,
         repairs: bool,
@@ -220,7 +226,7 @@ impl Ledger {
                 }
                 head.senders
                     .retain(|sender| *sender != token || !rest.is_empty());
-                false
+                NO_REPAIR
             };
 
             self.continue_from(last.stored);
@@ -246,7 +252,7 @@ impl Ledger {
         Ok(Some(last.head))
     }
 
-    /// Stores a change with all that follows from it.
+    /// Stores a change with all that follows from it. Returns `None` if the batch has no head.
     async fn decide(&self, token: u64, change: Change<'_>) -> Result<Option<Decided>> {
         let store = self.store()?;
         let attempt = |known: Option<Record>| async move {
@@ -256,6 +262,7 @@ impl Ledger {
             let (write, mut decided) = match self.follow(entry, token, change, now).await? {
                 (Some(write), Some(decided)) => (write, decided),
                 (_, decided) if is_read => return Ok(Attempt::Done(decided)),
+                // No write would check that the remembered head is current, so it has to be read.
                 _ => return Ok(Attempt::Conflict(None)),
             };
 
@@ -285,7 +292,7 @@ impl Ledger {
         Ok(Some(decided))
     }
 
-    /// Applies a change to a head, with all that follows from it.
+    /// Applies a change to a head, with all that follows from it. Returns no write if the head is unchanged, and neither part if it does not exist.
     async fn follow(
         &self,
         mut entry: Entry<Head>,

@@ -1,0 +1,205 @@
+//! Finds and cancels a single job of a workflow that is in no queue. `records/mod.rs` explains the terms.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use crate::{
+    batch::{
+        BatchId,
+        creation::definition::{Listed, StoredJob},
+        records::{
+            graph::{MAX_JOBS, NodeState},
+            head::{CALLBACKS, Head, Kind},
+            ledger::Ledger,
+            marks::Mark,
+        },
+        running::advance::NO_REPAIR,
+    },
+    driver::PageRequest,
+    ending::{self, Ends, Intention, Ties},
+    error::Result,
+    job::{JobId, QueueName, membership::Role},
+    queue::Queue,
+    store::Versioned,
+};
+
+/// How many workflows of an earlier release are searched for a job: those that were begun last
+/// before its id was made.
+const SEARCHED: usize = 100;
+/// How much older than the job's id such a workflow may be, in milliseconds.
+const BUILDING: u64 = 3_600_000;
+
+/// Returns whether a workflow does not run one of its jobs: the job is skipped, or was a duplicate.
+///
+/// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
+/// workflow is retried.
+pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
+    let Some((workflow, dependent)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
+        return Ok(false);
+    };
+
+    let ledger = Ledger::new(queue, workflow);
+    let (Some(head), Some(node_index)) = (ledger.head().await?, dependent.checked_sub(CALLBACKS)) else {
+        return Ok(false);
+    };
+
+    // A healthy workflow skips nothing, which saves reading its graph.
+    let is_setback = |mark: &Mark| mark.has_ended() && *mark != Mark::Succeeded;
+    Ok(match head.dependents.get(dependent) {
+        Mark::Void => true,
+        Mark::Unset if head.dependents.0.iter().skip(CALLBACKS).any(is_setback) => {
+            let states = ledger.shape(&head).await?.states(&head);
+            states.get(node_index) == Some(&NodeState::Skipped)
+        }
+        _ => false,
+    })
+}
+
+/// Returns the workflow and the position among its dependents that the id of a job stands for.
+fn position_of(job: JobId) -> Option<(BatchId, usize)> {
+    match BatchId::of_job(job)? {
+        (workflow, Role::Dependent(dependent))
+            if workflow.is_of_workflow() && dependent < CALLBACKS + MAX_JOBS =>
+        {
+            Some((workflow, dependent))
+        }
+        _ => None,
+    }
+}
+
+/// A job of a workflow.
+pub(crate) struct WorkflowJob {
+    ledger: Ledger,
+    queue: QueueName,
+    /// Its position among the dependents of the head.
+    dependent: usize,
+    /// Whether the job still waits for other jobs, and so is in no queue yet.
+    pub(crate) is_waiting: bool,
+    /// Whether it is released and has not ended. Its push may still be to come.
+    pub(crate) is_enqueued: bool,
+}
+
+impl WorkflowJob {
+    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which
+    /// takes more calls. Returns `None` if no workflow has the job, or the state of its workflow is final.
+    pub(crate) async fn find(
+        queue: &Queue,
+        name: &QueueName,
+        id: JobId,
+        searches: bool,
+    ) -> Result<Option<Self>> {
+        if queue.optional_store().is_none() {
+            return Ok(None);
+        }
+
+        let workflows = match position_of(id) {
+            Some((workflow, _)) => vec![workflow],
+            None if searches => begun_before(queue, id).await?,
+            None => Vec::new(),
+        };
+
+        for workflow in workflows {
+            let ledger = Ledger::new(queue, workflow);
+            let head = ledger.head().await?;
+            let Some(head) = head.filter(|head| head.kind == Kind::Workflow && !head.is_final())
+            else {
+                continue;
+            };
+
+            let graph = ledger.graph().await?;
+            if let Some(node_index) = graph
+                .0
+                .iter()
+                .position(|job| job.id == id && job.queue == *name)
+            {
+                let state = graph.states(&head)[node_index];
+                let dependent = CALLBACKS + node_index;
+                return Ok(Some(Self {
+                    ledger,
+                    queue: name.clone(),
+                    dependent,
+                    is_waiting: state == NodeState::Waiting,
+                    is_enqueued: state == NodeState::Enqueued
+                        && !head.dependents.get(dependent).has_fanned_out(),
+                }));
+            }
+        }
+
+        Ok(None)
+    }
+
+    /// Cancels the job unless it has been pushed or has ended. Returns whether it is cancelled.
+    pub(crate) async fn cancel(&self) -> Result<bool> {
+        let Self { ledger, dependent, .. } = self;
+        let is_unpushed =
+            |head: &Head| matches!(head.dependents.get(*dependent), Mark::Unset | Mark::Released);
+        let Some(head) = ledger.head().await?.filter(|head| is_unpushed(head)) else {
+            return Ok(false);
+        };
+
+        // A cancelled job would make the workflow count as started, so this check comes first.
+        ledger.abandon_if_late(&head, ledger.now().await?).await?;
+
+        let key = [ledger.job_key(*dependent)];
+        let job = ledger
+            .read_documents::<StoredJob>(&key)
+            .await?
+            .pop()
+            .flatten();
+        let ends = Ends::new(
+            &self.queue,
+            ending::Cause::Cancelled,
+            Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
+        );
+
+        // A crash before this write leaves the job as it is. After it, a worker finishes the intention: unless it finds the job in its queue, it tells the listeners, and the one in `removal.rs` sets the mark.
+        let intention = Intention::store(&ledger.queue, ends).await?;
+
+        // The write of the head may release other dependents. After a crash between that write and their push, this timer pushes them. After a crash before that write, the timer cancels nothing.
+        let timer = ledger.take_over_soon().await?;
+
+        // The closure runs again after each conflict, and its last run decides. It has to be `Fn + Sync`, hence the atomic.
+        let is_cancelled = AtomicBool::new(false);
+        let cancel = |head: &mut Head| {
+            if is_unpushed(head) {
+                // Its push may be under way, and only the head then keeps it from running.
+                head.has_copies |= head.dependents.get(*dependent) == Mark::Released;
+                head.dependents.set(*dependent, Mark::Cancelled);
+            }
+            is_cancelled.store(head.dependents.get(*dependent) == Mark::Cancelled, Relaxed);
+        };
+        ledger.advance(NO_REPAIR, cancel).await?;
+        // The released dependents are now pushed, or have another timer. A crash after this call leaves only the intention.
+        ledger.stop_timer(timer).await;
+
+        if !is_cancelled.load(Relaxed) {
+            // The job was pushed or has ended since the first read.
+            intention.withdraw().await;
+            return Ok(false);
+        }
+
+        // This deletes the intention last, so a worker tells the listeners again after a crash.
+        intention.tell().await.map(|()| true)
+    }
+}
+
+/// Returns the workflows of an earlier release to which a job may belong.
+async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
+    let kind = Kind::Workflow;
+    let own = BatchId(job.as_uuid());
+
+    // The list has the newest first, so the page begins with the workflows of the job's own millisecond.
+    let next_millisecond = BatchId::lowest_at(own.time() + 1);
+    let page = PageRequest {
+        limit: SEARCHED,
+        after: Some(Ledger::new(queue, next_millisecond).index_key(kind).id),
+    };
+    let listed = queue.store("workflows")?.list(kind.listed(), page).await?;
+    let ids = listed
+        .items
+        .iter()
+        .filter_map(|(key, record)| Versioned::<Listed>::decode_or_warn(key, record));
+    Ok(ids
+        .map(|listed| listed.value.id)
+        .filter(|id| !id.is_of_workflow() && id.time() + BUILDING > own.time())
+        .collect())
+}
