@@ -38,7 +38,9 @@ struct Lock<'a> {
     store: Store<'a>,
     key: RecordKey,
     lease: Duration,
+    /// The condition of the next write: no record at first, and then the version that `take` has stored.
     condition: WriteCondition,
+    /// Until when the last confirmed write holds the lock.
     until: Instant,
     /// A write whose reply has not come, and until when it holds the lock if it was done.
     unanswered: Option<(Record, Instant)>,
@@ -125,6 +127,7 @@ fn invalid_target(problem: &str) -> Error {
 }
 
 impl Mover {
+    /// Refuses a target that is the source, and sets `shares_state`.
     pub(super) async fn compare_backends(&self) -> Result<()> {
         self.check_distinct().await?;
 

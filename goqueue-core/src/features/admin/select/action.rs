@@ -20,6 +20,8 @@ use crate::{
 /// How many jobs one step changes: few enough to react to an interrupt.
 const CHUNK: usize = 200;
 
+// The text of a position has each stage as one digit (`position.rs`), so these numbers must stay.
+
 /// The stage of a job that need not wait for the change of any other.
 pub(super) const FIRST_STAGE: u8 = 0;
 /// In a move to another queue, the stage of jobs without an ordering key that may block others.

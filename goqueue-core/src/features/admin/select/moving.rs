@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
-use super::{action::transfer, chosen::Entry};
+use super::{action::transfer, chosen::{Entry, NO_KEY}};
 use crate::{
     concurrent,
     control::{Cancellations, cancellations_key, exempt_from_names, is_requeued},
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// A job that may move.
 struct Candidate {
-    /// The hash of its ordering key, or 0.
+    /// The hash of its ordering key, or `NO_KEY`.
     key: u64,
     job: MovedJob,
     size: usize,
@@ -46,7 +46,7 @@ pub(super) async fn move_jobs(
     to: &QueueName,
     jobs: &[Entry],
 ) -> Result<u64> {
-    let together = |one: u64, other: u64| one != 0 && one == other;
+    let together = |one: u64, other: u64| one != NO_KEY && one == other;
     let units = jobs.chunk_by(|one, other| together(one.0, other.0));
     let jobs = Vec::from_iter(
         units

@@ -24,7 +24,7 @@ use crate::{
             head::{CALLBACKS, Head, Kind},
             ledger::Ledger,
             marks::Mark,
-            pages::FIRST_ADDED,
+            pages::{FAN_PARENT, FIRST_ADDED},
         },
         running::{advance::NO_REPAIR, member::Member},
     },
@@ -200,7 +200,7 @@ impl CurrentBatch {
                     .fan
                     .get_or_try_init(|| ledger.fan_out(head, at))
                     .await?,
-                0,
+                FAN_PARENT,
             ),
             _ => return Err(Error::BatchClosed(self.id)),
         };
@@ -334,6 +334,7 @@ impl Ledger {
         Ok(counts.into_iter().map(first).collect())
     }
 
+    /// Marks added members as queued, so that the batch waits for them. Each list has the member numbers of one caller.
     async fn enlist(&self, head: &Head, lists: Vec<Vec<u64>>) -> Result<Vec<()>> {
         let marks: Vec<_> = lists
             .iter()

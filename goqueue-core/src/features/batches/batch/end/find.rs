@@ -15,7 +15,7 @@ use crate::{
         head::{CALLBACKS, Head, Kind},
         ledger::Ledger,
         marks::Mark,
-        pages::{FIRST_ADDED, PAGE},
+        pages::{FAN_PARENT, FIRST_ADDED, PAGE},
     },
     concurrent,
     driver::{JobInfo, JobState},
@@ -176,7 +176,7 @@ impl Ledger {
             && last.iter().all(Option::is_some)
     }
 
-    /// Returns the next roles to look for, from at most one record of marks.
+    /// Returns the next roles to look for, from at most one record of marks. Moves `position` past the marks that it has checked.
     async fn next_roles(&self, head: &Head, which: Which, position: &mut u64) -> Result<Vec<Role>> {
         let dependents = head.dependents.0.len() as u64;
         let marks = match position.checked_sub(dependents) {
@@ -259,7 +259,7 @@ impl Ledger {
 
         for role in roles {
             let node = match (role, head.parent) {
-                (Role::Member(0), Some((workflow, at))) => Some((workflow, at)),
+                (Role::Member(FAN_PARENT), Some((workflow, at))) => Some((workflow, at)),
                 (Role::Dependent(at @ CALLBACKS..), _) => Some((self.id, at)),
                 _ => None,
             };

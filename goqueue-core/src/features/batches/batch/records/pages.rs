@@ -23,6 +23,8 @@ pub(crate) const PAGE: u64 = 1_024;
 /// from 0, and each of them is pending even before it has a mark. An added member gets its number
 /// before it is stored, so it only counts once it has a mark.
 pub(crate) const FIRST_ADDED: u64 = 1 << 40;
+/// In the batch of a fan-out, the member number of the workflow's job that has fanned out.
+pub(crate) const FAN_PARENT: u64 = 0;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Page {
@@ -140,7 +142,7 @@ impl Ledger {
         match role {
             Role::Member(number) => self.mark_of(number).await,
             Role::Dependent(at) if head.dependents.get(at).has_fanned_out() => {
-                self.fan(at).mark_of(0).await
+                self.fan(at).mark_of(FAN_PARENT).await
             }
             Role::Dependent(at) => Ok(head.dependents.get(at)),
             Role::Start => Ok(Mark::Unset),

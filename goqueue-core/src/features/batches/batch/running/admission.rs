@@ -198,6 +198,7 @@ impl Ledger {
                     .iter()
                     .map(|number| (*number, page.mark_of(*number))),
             );
+            // `is_first_run` then admits further added members of this page without a call.
             self.seen.keep(members[0], page);
         }
 

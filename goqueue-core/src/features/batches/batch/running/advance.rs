@@ -22,6 +22,7 @@ use crate::{
             head::{CALLBACKS, Head, Kind},
             ledger::{CHUNK, Ledger},
             marks::Mark,
+            pages::FAN_PARENT,
         },
     },
     driver::Record,
@@ -112,7 +113,7 @@ impl Ledger {
             // A cancellation may have ended the batch of the job first.
             let own = head.dependents.get(at);
             if own.has_fanned_out() || (own == Mark::Cancelled && at >= CALLBACKS) {
-                self.fan(at).record_members(&[(0, mark)], repairs).await?;
+                self.fan(at).record_members(&[(FAN_PARENT, mark)], repairs).await?;
             }
         }
 

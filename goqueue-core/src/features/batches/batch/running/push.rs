@@ -32,6 +32,7 @@ const VAIN_LOOKUPS: usize = 2;
 
 /// A job whose unique key is taken.
 struct Duplicate {
+    /// Its position among the jobs of the push.
     at: usize,
     job: Envelope,
     role: Role,
@@ -39,6 +40,7 @@ struct Duplicate {
     holder: JobId,
 }
 
+/// What to do with a job whose unique key is taken.
 enum Next {
     StayDuplicate,
     Push,
@@ -149,6 +151,7 @@ impl Ledger {
         Ok(results)
     }
 
+    /// Replaces `holders.heads` with the current heads to which the ids of the holders lead, for `judge`.
     async fn read_heads(&self, duplicates: &[Duplicate], holders: &mut Holders) -> Result<()> {
         let ids = duplicates
             .iter()

@@ -131,6 +131,7 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
         (ledger, count)
     };
 
+    // A batch has an entry, even an empty one, for as long as it has a future in `writes`. That keeps a second write from starting.
     let mut waiting = BTreeMap::<BatchId, Waiting>::new();
     let mut writes = FuturesUnordered::new();
     let mut received = Vec::new();
@@ -210,6 +211,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
     }
 }
 
+/// Stores the outputs of these runs, and then their ends. So a job that the ends release finds the outputs, and a crash in between leaves outputs without an end.
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     let mut ends = Vec::with_capacity(runs.len());
     let mut outputs = BTreeMap::new();
@@ -275,6 +277,7 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     ledger.record(&ends, repairs).await
 }
 
+/// Notes the planned waits of these runs in the head, and in the heads of their fan-outs.
 async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     let Some(longest) = runs.iter().filter_map(planned_wait).max() else {
         return Ok(());
