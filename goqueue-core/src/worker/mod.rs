@@ -37,6 +37,13 @@
 // dropped, the worker still shuts down in order: it waits for the reservation in progress and
 // releases its jobs. That counts as no attempt, since a deploy is not a failure of the job.
 
+// The other files:
+// - `builder/` and `settings.rs` configure a worker; `handle.rs` and `signal.rs` control it.
+// - `shared.rs` has the state that its tasks share.
+// - `alarm.rs`, `dormancy.rs` and `outage.rs` build on the poll: timers, idle workers and a failing state store.
+// - `in_place.rs` runs a job without claiming it.
+// - `unserved.rs` maintains the queues that have no worker.
+
 mod alarm;
 mod builder;
 mod dormancy;

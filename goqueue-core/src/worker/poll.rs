@@ -3,6 +3,12 @@
 //!
 //! No call waits for a change. So a state store needs no notifications, and none can be missed.
 //! Only a [dormant](super::dormancy) worker uses one, to learn of timers before its next poll.
+//!
+//! Three methods wait for a read:
+//!
+//! - `next_read` is for background work. It waits for the regular read, so it adds no call unless the worker is dormant.
+//! - `read_again` is for a job that waits in its slot. It starts a read at once.
+//! - `catch_up` comes before new jobs start. It only waits if the worker was dormant.
 
 use std::{
     mem,
@@ -18,7 +24,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, MissedTickBehavior, interval},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFuture};
 
 use super::{Shared, alarm::Heard};
 use crate::{context::RunningJob, error::Result, store::alarm_key};
@@ -28,17 +34,37 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Poll {
+    /// Set by the first successful `read_watched`, and never cleared.
     has_read: AtomicBool,
     /// Whether the last regular read has failed.
     has_failed: AtomicBool,
     /// Notified by jobs that wait for the next read.
     wanted: Notify,
-    /// Cancelled at the end of the next read that begins.
-    next_read: Mutex<CancellationToken>,
+    /// The read that begins next. Waiters clone it, and `run` replaces it when it begins.
+    next_read: Mutex<Read>,
     /// The first read of a worker that was dormant. All jobs wait for it, not only the one that has
     /// woken the worker.
-    read_after_waking: Mutex<Option<CancellationToken>>,
+    read_after_waking: Mutex<Option<Read>>,
+    /// Set by `read_watched`, and awaited by the timers in `alarm.rs`.
     pub(super) alarm: Heard,
+}
+
+/// Signals the end of one read, successful or not. The token only serves as a latch.
+#[derive(Clone, Debug, Default)]
+struct Read(CancellationToken);
+
+impl Read {
+    fn finish_on_drop(self) -> DropGuard {
+        self.0.drop_guard()
+    }
+
+    fn finished(&self) -> WaitForCancellationFuture<'_> {
+        self.0.cancelled()
+    }
+
+    fn is_finished(&self) -> bool {
+        self.0.is_cancelled()
+    }
 }
 
 /// Reads every second, and when a job asks for it. Runs until aborted, since running jobs can also
@@ -74,7 +100,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         alarms.mark_unchanged();
 
-        let _done = mem::take(&mut *poll.next_read.lock()).drop_guard();
+        // Dropped at the end of the iteration, so that waiters see the new `has_failed`.
+        let _done = mem::take(&mut *poll.next_read.lock()).finish_on_drop();
         let answer = read_and_follow_up(&shared).await;
 
         _failing = answer
@@ -103,6 +130,7 @@ async fn read_and_follow_up(shared: &Shared) -> Result<()> {
 
 impl Shared {
     /// Reads the watched records with a call of its own.
+    /// Unlike a regular read, it runs no follow-ups and does not end the three waits below.
     pub(crate) async fn read_watched(&self) -> Result<()> {
         if let Some(store) = self.patient.optional_store() {
             let watches = &self.hooks.watches;
@@ -134,13 +162,14 @@ impl Shared {
     }
 
     /// Waits for the end of a regular read that begins after now. Returns whether it has succeeded.
+    /// Never returns without a state store, since the poll then makes no reads.
     pub(crate) async fn next_read(&self) -> bool {
         let read = self.poll.next_read.lock().clone();
         if self.wake() {
             self.poll.wanted.notify_one();
         }
 
-        read.cancelled().await;
+        read.finished().await;
         !self.poll.has_failed.load(Ordering::Acquire)
     }
 
@@ -153,12 +182,12 @@ impl Shared {
                 *read = Some(self.poll.next_read.lock().clone());
                 self.poll.wanted.notify_one();
             }
-            read.take_if(|read| read.is_cancelled());
+            read.take_if(|read| read.is_finished());
             read.clone()
         };
 
         if let Some(read) = &read {
-            self.stop.run_until_cancelled(read.cancelled()).await;
+            self.stop.run_until_cancelled(read.finished()).await;
         }
         read.is_some()
     }
@@ -176,7 +205,7 @@ impl Shared {
         tokio::select! {
             biased;
             () = job.token().cancelled() => false,
-            () = read.cancelled() => works(),
+            () = read.finished() => works(),
         }
     }
 }

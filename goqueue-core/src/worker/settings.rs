@@ -9,6 +9,7 @@ use crate::{
 };
 
 /// The validated settings of a worker.
+/// `WorkerBuilder` documents the fields that have a setter.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// The number of slots at the start.
@@ -29,6 +30,7 @@ pub(crate) struct Settings {
     pub(crate) retry: RetryPolicy,
     pub(crate) dead_letter: DeadLetterMode,
     /// Whether a feature needs the timing of each run.
+    /// The history sets it, and `settle/result.rs` reads it.
     pub(crate) times_runs: bool,
     pub(crate) test_mode: TestMode,
     /// Whether the queue is that of a `TestQueue`, whose test expects exact delays.
@@ -53,9 +55,11 @@ impl Settings {
         self.test_mode == TestMode::SkipsTime
     }
 
+    /// Returns whether the mode is `LeavesGroups`. False for `SkipsTime`.
     pub(crate) fn leaves_groups(&self) -> bool {
         self.test_mode == TestMode::LeavesGroups
     }
+
     /// Returns the retry policy and the maximum attempts of a job, given its own options.
     pub(crate) fn retry_of(
         &self,

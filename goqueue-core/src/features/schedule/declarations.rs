@@ -37,6 +37,7 @@ fn dispute_key(name: &str) -> RecordKey {
 /// What a worker knows about the records of its schedules.
 #[derive(Debug)]
 pub(crate) struct Declarations {
+    /// When `compare` last succeeded. `None` at first and after a conflict.
     compared: Option<Instant>,
     /// In the order of the schedules.
     each: Vec<Declaration>,
@@ -46,6 +47,7 @@ pub(crate) struct Declarations {
 struct Declaration {
     /// Whether the worker's rule was the stored one at some time since its start.
     was_stored: bool,
+    /// Set by `step` if this worker cannot decode or parse the stored schedule. Read by `readable`.
     is_unreadable: bool,
     /// The version of the open dispute, and since when this worker knows it.
     dispute: Option<(u64, Instant)>,
@@ -173,6 +175,7 @@ impl Declaration {
         })
     }
 
+    /// Notes when this version of the dispute was first seen, and returns whether it has stayed for `UNANSWERED`.
     fn is_unanswered(&mut self, dispute: Option<u64>) -> bool {
         if self.dispute.map(|(version, _)| version) != dispute {
             self.dispute = dispute.map(|version| (version, Instant::now()));

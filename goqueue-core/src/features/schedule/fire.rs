@@ -371,6 +371,7 @@ async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<b
 }
 
 /// Returns whether the last job has not ended, or the batch that it has created.
+/// Also copies the batch from the job's outcome to `job`, which the caller stores.
 async fn is_live(firing: &Firing<'_>, job: &mut LastJob) -> Result<bool> {
     let last = firing.queue.job(job.queue.as_str(), job.id);
     // In the usual case the job is done, and all schedules share this read.

@@ -4,6 +4,11 @@
 //! usually live there. A job that succeeds too late to be acknowledged is remembered: if this
 //! worker gets it again, it acknowledges the job without running it.
 
+// Files:
+// - `running.rs` has the jobs that the worker holds.
+// - `blockers.rs` pauses handlers when blocked threads delay a renewal.
+// - `isolation.rs` tracks which suspect runs alone.
+
 pub(super) mod blockers;
 mod isolation;
 pub(crate) mod running;
@@ -138,6 +143,7 @@ async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
     !concurrent::unordered(CALLS, calls).await.contains(&false)
 }
 
+/// Extends leases with one call. Returns whether the call succeeded, even if leases were lost.
 async fn extend(shared: &Shared, jobs: &[Arc<RunningJob>], lease: Duration) -> bool {
     let now = Instant::now();
     let leases: Vec<Lease> = jobs.iter().map(|job| job.lease().clone()).collect();

@@ -24,11 +24,14 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct RunningSet {
     lease: Duration,
+    /// Jobs get a key of their own, since a worker may hold two deliveries with one id.
     next_key: AtomicU64,
     jobs: Mutex<HashMap<u64, Arc<RunningJob>, FixedState>>,
     /// When all jobs were stopped. Jobs added later are stopped as well.
     stopped_at: OnceLock<Instant>,
+    /// Wakes one waiter: the fetcher, or a suspect in `alone` while the worker is closed.
     changed: Notify,
+    /// The number of `begin_follow_up` calls without their `end_follow_up`. Read by `is_idle`.
     follow_ups: AtomicUsize,
     pub(crate) isolation: Isolation,
     /// Jobs that succeeded, but whose lease expired before they could be acknowledged.

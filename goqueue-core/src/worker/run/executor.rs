@@ -134,7 +134,8 @@ async fn execute(
 /// now, because that may deserialize the payload, which may be the cause of the crashes.
 async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, context: &JobContext) -> Decision {
     let envelope = Arc::clone(context.envelope());
-    handler::run(shared, &plan(shared, running, envelope, true)).await
+    let asks_type = true;
+    handler::run(shared, &plan(shared, running, envelope, asks_type)).await
 }
 
 /// Creates the context of a run. The options of the job's type only apply if `asks_type` is set.

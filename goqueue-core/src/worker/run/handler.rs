@@ -34,6 +34,7 @@ use crate::{
 /// The error of a run that an operator has stopped.
 const STOPPED: &str = "the run was stopped by an operator";
 
+/// Runs an admitted job, waits for its blocking threads, and lets the `AtEnd` hooks see and revise the result.
 pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     let running = context.running();
     if !running.attachments.iter().all(|value| value.begin()) {
@@ -128,6 +129,7 @@ async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Futur
 }
 
 /// Returns whether an answer does not count, because the handler was stopped.
+/// Also remembers a success that came after the lease was lost, so that a redelivery need not run.
 fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
     match running.interruption() {
         None => is_failure(answer) && has_yielded_to_shutdown(running),

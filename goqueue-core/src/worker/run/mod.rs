@@ -4,6 +4,12 @@
 //! polls it once. Jobs that finish without waiting never become a task; all others continue in a
 //! task of their own.
 
+// Files:
+// - `executor.rs` takes one job through `admission.rs`, `handler.rs` and `decision.rs`.
+// - `siblings.rs`, `unknown.rs` and `unreadable.rs` leave jobs to workers that can run them.
+// - `stopping.rs` tells a handler to stop.
+// - `suspects/` isolates jobs that may have killed their workers.
+
 pub(super) mod admission;
 pub(super) mod decision;
 mod executor;

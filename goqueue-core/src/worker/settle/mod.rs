@@ -4,6 +4,11 @@
 //! single job is settled at once. A call that fails is repeated while the leases are valid. A group
 //! that the backend refuses is split until the invalid settlement is alone.
 
+// Files:
+// - `result.rs` has `Run`, the result that passes through this stage.
+// - `route.rs` takes it through `dead_letter.rs` and the recorders to the settler in this file.
+// - `release.rs` returns jobs that have not started, in their order.
+
 mod dead_letter;
 mod release;
 mod result;
@@ -123,6 +128,7 @@ impl Stage {
     }
 
     /// Ends the stage after the results that it has.
+    /// Only the first channel is closed here. Each recorder closes the next one when it ends (`route::record`).
     pub(super) fn close(&self) {
         self.channel(0).close();
     }
@@ -331,6 +337,7 @@ impl Pauses {
     }
 }
 
+/// Changes the outcome of a run to `LeaseLost` if the backend has rejected its lease.
 fn confirm(shared: &Shared, run: &mut Run, outcome: LeaseOutcome) {
     // An earlier try of the same call may have taken effect although its response was lost. Then
     // this worker has ended the lease itself.

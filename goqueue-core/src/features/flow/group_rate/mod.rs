@@ -33,6 +33,8 @@ const SLICES: u64 = 64;
 const LONGEST_TURN: u64 = 600_000_000;
 /// The number of writes with refunds that a record remembers.
 const REFUNDS: usize = 16;
+/// The store's clock has milliseconds, and the record has microseconds.
+const MICROS_PER_MILLI: u64 = 1_000;
 
 pub(crate) const KIND: RecordKind = RecordKind {
     name: "grouprate",
@@ -114,6 +116,7 @@ impl GroupRate {
         store.combiner(&self.key).submit(request, serve).await
     }
 
+    /// Applies the requests with one conditional write. Returns a turn for each, which means nothing for a refund.
     async fn attempt(
         &self,
         store: Store<'_>,
@@ -123,7 +126,7 @@ impl GroupRate {
         // this read and the write below causes a conflict.
         let (mut starts, now) =
             try_join(store.entry::<Starts>(self.key.clone()), store.now()).await?;
-        let now = now * 1_000;
+        let now = now * MICROS_PER_MILLI;
         let period = self.time.as_micros() as u64;
 
         let refunds = requests.iter().filter_map(|request| match request {
@@ -138,7 +141,7 @@ impl GroupRate {
                 Request::Refund(_) => now,
             };
             if turn > now {
-                Turn::In(Duration::from_millis((turn - now).div_ceil(1_000)))
+                Turn::In(Duration::from_millis((turn - now).div_ceil(MICROS_PER_MILLI)))
             } else {
                 Turn::Now {
                     until: counts_until(now, period),
@@ -162,7 +165,7 @@ impl GroupRate {
 
 /// Returns until when a start counts. The clock is rounded down to milliseconds.
 fn counts_until(now: u64, period: u64) -> u64 {
-    now + period + 1_000
+    now + period + MICROS_PER_MILLI
 }
 
 /// Times are microseconds since the Unix epoch, by the clock of the store.

@@ -39,6 +39,7 @@ pub(super) struct Counter {
     active: u32,
     /// Until this time, the limit is known to be full.
     full_until: Instant,
+    /// Whether the last exchange gave the worker all that was free. Set by `raise`.
     was_full: bool,
 }
 
@@ -109,6 +110,14 @@ impl Counter {
     }
 }
 
+/// Starts that were used close together. All count as used at `last`.
+#[derive(Debug)]
+pub(super) struct UsedStarts {
+    first: Instant,
+    pub(super) last: Instant,
+    pub(super) count: u32,
+}
+
 /// A request of the fetcher for room.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -126,6 +135,7 @@ impl Request {
     }
 }
 
+/// What the worker will hold after an exchange.
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) permits: Step,
@@ -134,22 +144,26 @@ pub(super) struct Plan {
     pub(super) lacks: Amount,
 }
 
+/// One worker's part of a limit. Reservations, permits and the pool's task share it through `Pool::lock`.
 #[derive(Debug)]
 pub(super) struct Allowance {
     pub(super) limit: Arc<Limit>,
     pub(super) permits: Counter,
     pub(super) starts: Counter,
-    /// The starts that are not stored yet: the first and the last of each group, and their number.
-    pub(super) started: Vec<(Instant, Instant, u32)>,
+    /// The used starts that are not stored yet, oldest first. `count_start` adds them, and an exchange or `reuse_starts` takes them.
+    pub(super) started: Vec<UsedStarts>,
     pub(super) reuse: Reuse,
+    /// Set by `ask`, and cleared by the exchange that answers it.
     pub(super) request: Option<Request>,
     pub(super) demand: Demand,
     /// The number of reservations that are about to use the room.
     pub(super) pins: u32,
     /// Unused room is kept until then.
     pub(super) kept_until: Instant,
-    /// The most permits taken at once since `peak_at`, and in the period before.
-    peaks: [u32; 2],
+    /// The most permits taken or planned at once since `peak_at`. `plan` keeps that many.
+    peak: u32,
+    /// The same for the period before `peak_at`.
+    previous_peak: u32,
     peak_at: Instant,
     /// Jobs may run until then.
     pub(super) valid_until: Instant,
@@ -188,7 +202,8 @@ impl Allowance {
             demand: Demand::default(),
             pins: 0,
             kept_until: now,
-            peaks: [0; 2],
+            peak: 0,
+            previous_peak: 0,
             peak_at: now,
             valid_until: now,
             open_until: now,
@@ -204,6 +219,7 @@ impl Allowance {
         }
     }
 
+    /// Returns the counters that restrict jobs. The starts only do so if the limit has a rate.
     fn counters(&self) -> impl Iterator<Item = &Counter> {
         std::iter::once(&self.permits).chain(self.limit.rate.map(|_| &self.starts))
     }
@@ -284,7 +300,7 @@ impl Allowance {
             "limit rule 1"
         );
 
-        self.peaks[0] = self.peaks[0].max(self.permits.taken);
+        self.peak = self.peak.max(self.permits.taken);
         jobs
     }
 
@@ -295,6 +311,7 @@ impl Allowance {
     }
 
     /// Counts a job that is about to enter the middleware. Returns whether it may.
+    /// It counts the job either way, so the caller has to call `refrain` after a refusal.
     pub(super) fn begin(&mut self, now: Instant) -> bool {
         self.permits.active += 1;
         self.starts.active += 1;
@@ -356,10 +373,11 @@ impl Allowance {
         }
 
         match self.started.last_mut() {
-            Some((first, last, count)) if now - *first < rate.window() / PARTS => {
-                (*last, *count) = (now.max(*last), *count + 1);
+            Some(group) if now - group.first < rate.window() / PARTS => {
+                group.last = now.max(group.last);
+                group.count += 1;
             }
-            _ => self.started.push((now, now, 1)),
+            _ => self.started.push(UsedStarts { first: now, last: now, count: 1 }),
         }
     }
 
@@ -426,6 +444,8 @@ impl Allowance {
 
     /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, how
     /// many more starts it has a `claim` to, and how many it has `used` since the last time.
+    ///
+    /// Decreases apply at once. The caller applies the increases with `Counter::raise` after the store has accepted them.
     pub(super) fn plan(
         &mut self,
         stored: Amount,
@@ -434,68 +454,96 @@ impl Allowance {
         used: u32,
         now: Instant,
     ) -> Plan {
-        let running = self.permits.taken;
-        let starting = self.starts.taken;
-        let is_idle = self.is_idle(now);
-        if is_idle || now >= self.peak_at + PEAK {
-            self.peaks = [running, if is_idle { 0 } else { self.peaks[0] }];
-            self.peak_at = now;
-        }
+        self.age_peaks(now);
 
+        let running = self.permits.taken;
         let request = self.request.as_ref();
         let asked = request.map_or(0, |request| request.taken.min(running) + request.jobs);
-        let kept = self.peaks[0].max(self.peaks[1]).min(self.permits.granted);
+        let kept = self.peak.max(self.previous_peak).min(self.permits.granted);
         let mut permits = asked.max(kept).max(running).min(free.permits);
 
-        let mut starts = 0;
-        let needed = starting + permits.saturating_sub(running);
-        let share = |all: u32| (all / self.limit.queues.len().max(1) as u32).max(1);
-        let most = Amount::of(&self.limit);
-
+        // Each unused permit needs a start, in addition to those that reserved jobs have taken.
+        let needed_starts = self.starts.taken + permits.saturating_sub(running);
+        let share = self.share_of_one_queue();
         let lacks = Amount {
-            permits: asked
-                .min(share(most.permits))
-                .saturating_sub(permits.max(running)),
-            starts: needed
-                .min(share(most.starts))
-                .min(claim)
-                .saturating_sub(free.starts),
+            permits: asked.min(share.permits).saturating_sub(permits.max(running)),
+            starts: needed_starts.min(share.starts).min(claim).saturating_sub(free.starts),
         };
 
+        let mut starts = 0;
         if self.limit.rate.is_some() {
             if stored.starts < self.starts.active {
+                // Makes `has_start` refuse the jobs that were reserved before now.
                 self.lapsed_at = now;
             }
 
-            // A stock that doubles while it is used up, so that a distant limit costs few calls.
-            let room = self.starts.room();
-            let spare = free.starts / 4;
-            let stock = match (self.keeps_stock(now), self.reuse.is_on) {
-                (false, _) => 0,
-                (true, false) => used.saturating_mul(2).max(room / 2).min(spare),
-                (true, true) => room.min(spare.max(self.reuse.freed)),
-            };
-
-            starts = needed
-                .max(starting + stock)
-                // The starts that a claim in progress has taken count too, or each exchange during
-                // a claim would add more.
-                .min(starting.max(self.most_starts()))
-                .min(free.starts);
-
-            let coming = starts.saturating_sub(starting) + self.unreported();
-            permits = permits.min(running.saturating_add(coming));
-            if self.reuse.is_on && self.limit.concurrency.is_none() && running > 0 {
-                // Keep the permits: no worker waits for them, and each change is a write.
-                permits = permits.max(self.permits.granted).min(free.permits);
-            }
+            starts = self.starts_to_hold(needed_starts, free.starts, used, now);
+            permits = self.permits_under_rate(permits, starts, free.permits);
         }
 
-        self.peaks[0] = self.peaks[0].max(permits.min(asked));
+        self.peak = self.peak.max(permits.min(asked));
         Plan {
             permits: self.permits.lower(permits, stored.permits, free.permits),
             starts: self.starts.lower(starts, stored.starts, free.starts),
             lacks,
         }
+    }
+
+    /// Begins a new period once `PEAK` has passed. An idle worker forgets its peaks at once.
+    fn age_peaks(&mut self, now: Instant) {
+        let is_idle = self.is_idle(now);
+        if is_idle || now >= self.peak_at + PEAK {
+            self.previous_peak = if is_idle { 0 } else { self.peak };
+            self.peak = self.permits.taken;
+            self.peak_at = now;
+        }
+    }
+
+    /// Returns an equal part of the limit for each of its queues, at least 1.
+    fn share_of_one_queue(&self) -> Amount {
+        let queues = self.limit.queues.len().max(1) as u32;
+        let all = Amount::of(&self.limit);
+        Amount {
+            permits: (all.permits / queues).max(1),
+            starts: (all.starts / queues).max(1),
+        }
+    }
+
+    /// Returns how many of the `free` starts to hold: those that are `needed`, or more for a stock.
+    fn starts_to_hold(&self, needed: u32, free: u32, used: u32, now: Instant) -> u32 {
+        let taken = self.starts.taken;
+        let wanted = needed.max(taken + self.stock(free, used, now));
+
+        // The starts that a claim in progress has taken count too, or each exchange during a claim would add more.
+        let most = taken.max(self.most_starts());
+        wanted.min(most).min(free)
+    }
+
+    /// Returns how many starts to keep for jobs that are not reserved yet.
+    fn stock(&self, free: u32, used: u32, now: Instant) -> u32 {
+        let unused = self.starts.room();
+        let quarter_of_free = free / 4;
+
+        if !self.keeps_stock(now) {
+            0
+        } else if self.reuse.is_on {
+            unused.min(quarter_of_free.max(self.reuse.freed))
+        } else {
+            // The stock doubles while it is used up, so that a distant limit costs few calls.
+            used.saturating_mul(2).max(unused / 2).min(quarter_of_free)
+        }
+    }
+
+    /// Returns how many permits to hold with this many `starts`. A permit without a start lets no further job run.
+    fn permits_under_rate(&self, wanted: u32, starts: u32, free: u32) -> u32 {
+        let running = self.permits.taken;
+        let coming = starts.saturating_sub(self.starts.taken) + self.unreported();
+        let permits = wanted.min(running.saturating_add(coming));
+
+        if self.reuse.is_on && self.limit.concurrency.is_none() && running > 0 {
+            // Keep the permits: no worker waits for them, and each change is a write.
+            return permits.max(self.permits.granted).min(free);
+        }
+        permits
     }
 }

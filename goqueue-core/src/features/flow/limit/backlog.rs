@@ -24,10 +24,13 @@ const PROBES: u8 = 2;
 pub(super) struct Backlog {
     /// When a claim left the queue empty, and when to poll it.
     empty: Option<(Instant, Instant)>,
+    /// Set by a notification, and taken by the next claim.
     is_woken: bool,
     /// Whether the claim in progress follows a notification.
     was_woken: bool,
+    /// The least pause after an empty claim. It doubles until a claim finds a job.
     poll_pause: Duration,
+    /// The pause after an empty claim if a notification comes. It doubles while notifications bring no job.
     wake_pause: Duration,
     /// How many jobs the last reservation would have taken.
     pub(super) wanted: u32,
@@ -79,6 +82,7 @@ impl Backlog {
         self.probes > 0
     }
 
+    /// Assumes a backlog: the next claim is due at once, and is no probe.
     pub(super) fn forget(&mut self) {
         (self.empty, self.probes) = (None, 0);
     }

@@ -166,7 +166,7 @@ impl Pool {
 
         if !own.reuse.is_on && !own.started.is_empty() {
             let started = mem::take(&mut own.started).into_iter();
-            let started = started.map(|(_, last, count)| (clock.latest(last), count));
+            let started = started.map(|group| (clock.latest(group.last), group.count));
             let started = Vec::from_iter(started);
             usage.advance(&own.limit, time, &started);
             notes.unsent.extend(started);

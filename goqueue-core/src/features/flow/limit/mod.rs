@@ -89,6 +89,11 @@
 //    permit has expired in the store.
 // 4. A worker never counts on more permits than its entry in the store has.
 
+// The other files:
+// - `catalog.rs` stores the definitions of all limits, and `admin.rs` lists and changes them.
+// - `worker.rs` keeps a pool for each limit of a worker, and `pool.rs` decides when an exchange is due.
+// - `backlog.rs` decides when to poll a limited queue.
+
 mod admin;
 mod allowance;
 mod backlog;

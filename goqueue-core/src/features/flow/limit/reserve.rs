@@ -62,6 +62,7 @@ impl Limited {
 
     /// Asks all limits for room. A limit that was full is asked first, so that the others are not
     /// held in vain.
+    /// Returns guards that keep the room, or none if a limit has no room.
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
         let mut pools = Vec::from_iter(&*self.pools);
         let mut pins = Vec::new();
@@ -319,10 +320,12 @@ impl Limits {
 /// The limited queues during one pass over all queues.
 struct Round<'a>(Vec<Entry<'a>>);
 
+/// One limited queue in a `Round`. Dropping it returns the room that no job has got.
 struct Entry<'a> {
     queue: &'a Limited,
     is_due: bool,
     probe: Probe,
+    /// How many jobs the queue could have given without limits. `take` sets it, and `claim` copies it to the backlog.
     wanted: u32,
     /// The room that is taken for the claim in progress.
     taken: u32,
@@ -331,8 +334,11 @@ struct Entry<'a> {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Probe {
+    /// The claim needs its permits first.
     None,
+    /// The queue is probed if the worker has no room for it.
     Allowed,
+    /// The claim of the probe is in progress.
     Sent,
     /// The probe has found a job, which has no permit yet.
     Found,

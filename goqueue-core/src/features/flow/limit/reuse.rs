@@ -14,11 +14,12 @@ use super::{
     usage::{Usage, sum},
 };
 
-/// The number of workers from which starts are reused. Fewer workers rarely write at the same time.
+/// Starts are reused only if at least this many workers hold the limit. Fewer rarely write at the same time.
 const CROWD: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Reuse {
+    /// Set by `decide_reuse` in each exchange.
     pub(super) is_on: bool,
     /// The number of starts that became free last.
     pub(super) freed: u32,
@@ -36,7 +37,7 @@ impl Allowance {
 
     /// Returns the number of used starts that the store counts as held.
     pub(super) fn unreported(&self) -> u32 {
-        sum(self.started.iter().map(|(_, _, count)| *count))
+        sum(self.started.iter().map(|group| group.count))
     }
 
     pub(super) fn note_duration(&mut self, reserved_at: Instant, now: Instant) {
@@ -80,6 +81,7 @@ impl Allowance {
 
     /// Frees the used starts whose window has passed. Returns when to call this again, and whether
     /// there were any.
+    /// The time is `None` while starts are not reused.
     pub(super) fn reuse_starts(&mut self, now: Instant) -> (Option<Instant>, bool) {
         let window = self.window();
         if !self.reuse.is_on || window > SHORT_WINDOW {
@@ -88,15 +90,15 @@ impl Allowance {
 
         let passed = self
             .started
-            .extract_if(.., |(_, last, _)| *last + window <= now);
-        let freed = sum(passed.map(|(_, _, count)| count));
+            .extract_if(.., |group| group.last + window <= now);
+        let freed = sum(passed.map(|group| group.count));
         if freed > 0 {
             self.starts.add(freed);
             self.reuse.freed = freed;
             self.kept_until = self.kept_until.max(now + LINGER.max(window / 5));
         }
 
-        let first = self.started.first().map_or(now, |(_, last, _)| *last);
+        let first = self.started.first().map_or(now, |group| group.last);
         (Some(first + window), freed > 0)
     }
 }

@@ -71,8 +71,12 @@ impl KeyStarts {
         }
     }
 
+    /// Returns whether no transaction pins the job, after a short wait. With `frees_key`, this also frees its key.
     async fn is_unpinned(&self, queue: &Queue, job: &KeyHolder) -> Result<bool> {
-        let serve = |jobs: Vec<KeyHolder>| async move { ask(queue, &jobs, false).await };
+        let serve = |jobs: Vec<KeyHolder>| async move {
+            let waits = false;
+            ask(queue, &jobs, waits).await
+        };
         if self.first_calls.submit(job.clone(), serve).await? {
             return Ok(true);
         }
@@ -91,7 +95,8 @@ impl KeyStarts {
             let began = Instant::now();
             while began.elapsed() < PATIENCE {
                 sleep(began.elapsed() / 2).await;
-                if ask(&queue, &job, true).await? == [true] {
+                let waits = true;
+                if ask(&queue, &job, waits).await? == [true] {
                     return Ok(true);
                 }
             }
@@ -105,12 +110,14 @@ impl KeyStarts {
     }
 }
 
+/// Returns for each job whether it is unpinned.
 async fn ask(queue: &Queue, jobs: &[KeyHolder], waits: bool) -> Result<Vec<bool>> {
     let routing = queue.driver().routing();
     let routing = routing.ok_or_else(|| queue.unsupported("unique_key"))?;
     routing.start_holders(jobs, waits).await
 }
 
+/// Returns `None` if the job has no unique key, or cannot be decoded.
 fn holder(running: &RunningJob) -> Option<KeyHolder> {
     let job = running.envelope().ok()?;
     Some(KeyHolder {

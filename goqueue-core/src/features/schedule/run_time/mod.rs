@@ -12,6 +12,8 @@
 //!
 //! Earlier releases do not know these kinds of records, and leave them alone.
 
+// `set.rs` creates schedules, `change.rs` writes a record with its timer, and `firing.rs` serves the due timers.
+
 mod change;
 mod firing;
 mod set;
@@ -72,6 +74,7 @@ fn id_at(time: u64) -> String {
 }
 
 /// Returns whether the timer with this id is for a later time.
+/// An id is `TIME-RANDOM`, and `~` sorts after `-`.
 fn is_after(id: &str, time: u64) -> bool {
     *id > *format!("{}~", id_at(time))
 }

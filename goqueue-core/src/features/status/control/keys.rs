@@ -43,6 +43,14 @@ const AT_ONCE: usize = 16;
 const STOPPING: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// A new job that the backend has dropped, since `holder` has its unique key.
+struct Duplicate {
+    /// Its index among the jobs of the push.
+    position: usize,
+    holder: JobId,
+    job: NewJob,
+}
+
 /// What the state store says about the cancelled jobs of a queue.
 #[derive(Default)]
 struct Known {
@@ -100,20 +108,20 @@ impl Queue {
                 && may_yield_for_batch(holder, &job)
             {
                 let of_queue = duplicates.entry(job.queue.clone()).or_default();
-                of_queue.push((at, holder, job));
+                of_queue.push(Duplicate { position: at, holder, job });
             }
         }
 
         for (queue, mut again) in duplicates {
-            let holders = Vec::from_iter(again.iter().map(|(_, holder, _)| *holder));
+            let holders = Vec::from_iter(again.iter().map(|one| one.holder));
             let known = self.cancellations(&queue, &holders).await;
-            again.retain(|(_, holder, _)| known.cause_of(*holder) == Some(Cause::BatchCancelled));
+            again.retain(|one| known.cause_of(one.holder) == Some(Cause::BatchCancelled));
             if again.is_empty() {
                 continue;
             }
 
-            let jobs = Vec::from_iter(again.iter().map(|(.., job)| job.clone()));
-            let keys = Vec::from_iter(set_of(again.iter().filter_map(|(.., job)| key_of(job))));
+            let jobs = Vec::from_iter(again.iter().map(|one| one.job.clone()));
+            let keys = Vec::from_iter(set_of(again.iter().filter_map(|one| key_of(&one.job))));
             let pushed = match self.end_holders(&known, &queue, keys).await {
                 Ok(()) => self.push_jobs(jobs).await,
                 Err(error) => Err(error),
@@ -124,8 +132,8 @@ impl Queue {
                 let refusal = |error| PushOutcome::Refused(Error::Batch(error));
                 Vec::from_iter(iter::repeat_n(Arc::new(error), again.len()).map(refusal))
             });
-            for ((at, ..), outcome) in again.iter().zip(pushed) {
-                outcomes[*at] = outcome;
+            for (duplicate, outcome) in again.iter().zip(pushed) {
+                outcomes[duplicate.position] = outcome;
             }
         }
 

@@ -188,6 +188,7 @@ async fn remove_ended(shared: &Shared, controls: &Controls, jobs: &mut Vec<Waiti
     Ok(())
 }
 
+/// Returns why a waiting job has to be removed, or `None` if it stays.
 async fn cause_of(shared: &Shared, controls: &Controls, job: &Waiting) -> Result<Option<Cause>> {
     let envelope = job.envelope.as_deref();
     if controls
@@ -312,6 +313,7 @@ async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName
     Ok(waited > STALLED || age.is_some_and(|age| age < waited + LATEST))
 }
 
+/// Scans the jobs in one state. `turn` keeps the scan that this worker has claimed, so that a retry need not claim it again.
 async fn pass_in(
     shared: &Shared,
     controls: &Controls,

@@ -10,7 +10,7 @@ use super::{
     FinishedOutcome,
     run::{Details, Draft},
     steps::stored_steps,
-    writer::{PATIENCE, PER_CALL},
+    writer::{PATIENCE, RUNS_PER_CALL},
 };
 use crate::{
     driver::StoredRun,
@@ -46,7 +46,7 @@ impl OnEnd for CancelledJobs {
             let failed_at = &queue.finished_backend().failed_at;
             for jobs in ends
                 .live()
-                .chunks(PER_CALL.0)
+                .chunks(RUNS_PER_CALL)
                 .filter(|_| queue.keeps_finished())
             {
                 if failed_at.lock().is_some_and(|at| at.elapsed() < PAUSE) {

@@ -28,10 +28,13 @@ pub struct LogLine {
 pub(super) struct Log {
     first: Vec<LogLine>,
     last: VecDeque<LogLine>,
-    /// The bytes of `first` and of `last`.
+    /// The bytes of `first`, with the overhead of each line.
     #[cfg(feature = "job-logs")]
-    sizes: (usize, usize),
-    /// The number of lines between them.
+    first_size: usize,
+    /// The same for `last`.
+    #[cfg(feature = "job-logs")]
+    last_size: usize,
+    /// The number of lines between `first` and `last`.
     left_out: u64,
     /// The bytes of text that are not kept.
     cut: u64,
@@ -51,18 +54,18 @@ impl Log {
         let size = line.text.len() + OVERHEAD;
         self.cut += cut;
 
-        if self.last.is_empty() && self.sizes.0 + size <= PART {
-            self.sizes.0 += size;
+        if self.last.is_empty() && self.first_size + size <= PART {
+            self.first_size += size;
             return self.first.push(line);
         }
 
-        self.sizes.1 += size;
+        self.last_size += size;
         self.last.push_back(line);
 
-        while self.sizes.1 > PART
+        while self.last_size > PART
             && let Some(old) = self.last.pop_front()
         {
-            self.sizes.1 -= old.text.len() + OVERHEAD;
+            self.last_size -= old.text.len() + OVERHEAD;
             self.cut += old.text.len() as u64;
             self.left_out += 1;
         }

@@ -42,6 +42,13 @@
 //! A job is still found if its attempts are stored after its end, unless 4,096 or more attempts are
 //! stored that late. A program starts even while `finished.url` is unreachable.
 
+// The store has *runs*, not jobs: an entry for each run of a handler, and for each end without one.
+// - `recorder.rs` collects the runs of a worker, with logs from `layer.rs` and `log.rs`.
+// - `cancelled.rs` adds the jobs that end outside a worker, and `steps.rs` reads their steps.
+// - `run.rs` encodes a run, `writer.rs` stores it, and `trim.rs` deletes old ones.
+// - `query.rs` finds runs, and `entry.rs` combines them into a finished job.
+// - `labels.rs` lists the encryption keys that they need.
+
 pub(crate) mod cancelled;
 mod entry;
 mod labels;

@@ -15,7 +15,7 @@ use super::{
     run::{Details, Draft, storable},
     steps::stored_steps,
     trim::Trimmer,
-    writer::{PATIENCE, PER_CALL, Writer},
+    writer::{PATIENCE, RUNS_PER_CALL, Writer},
 };
 use crate::{
     codec::StoredValue,
@@ -226,7 +226,7 @@ impl Recorder for FinishedJobs {
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut group = Vec::new();
-            while runs.recv_many(&mut group, PER_CALL.0).await > 0 {
+            while runs.recv_many(&mut group, RUNS_PER_CALL).await > 0 {
                 let with_steps = self.add_stored_steps(&group).await;
                 let numbers = group
                     .iter()

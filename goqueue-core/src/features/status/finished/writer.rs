@@ -20,7 +20,8 @@ use crate::{
 /// How long a job or a caller waits for the store.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 /// The most runs of one call, and their bytes.
-pub(super) const PER_CALL: (usize, usize) = (500, 1 << 20);
+pub(super) const RUNS_PER_CALL: usize = 500;
+const BYTES_PER_CALL: usize = 1 << 20;
 /// The most bytes of runs that wait in memory.
 const MAX_WAITING: usize = 16 << 20;
 /// The time between two warnings.
@@ -74,6 +75,7 @@ impl Queue {
 
 impl Writer {
     /// Takes a run. Returns the number to [wait for](Self::wait_for).
+    /// A run that does not fit into memory gets 0, which needs no wait.
     pub(super) fn add(&self, queue: &Queue, run: StoredRun) -> u64 {
         let mut state = self.state.lock();
         if state.bytes + run.size() > MAX_WAITING {
@@ -164,7 +166,7 @@ impl Writer {
             }
 
             // Until it has caught up, the store is too slow to wait for.
-            state.is_away = !is_done || (state.is_away && state.runs.len() > PER_CALL.0);
+            state.is_away = !is_done || (state.is_away && state.runs.len() > RUNS_PER_CALL);
             let may_warn = result.is_err() && state.may_warn();
             drop(state);
             self.called.notify_waiters();
@@ -192,8 +194,8 @@ impl Writer {
         if runs.is_empty() {
             let mut state = self.state.lock();
             let mut bytes = 0;
-            while runs.len() < PER_CALL.0
-                && bytes < PER_CALL.1
+            while runs.len() < RUNS_PER_CALL
+                && bytes < BYTES_PER_CALL
                 && let Some(run) = state.runs.pop_front()
             {
                 bytes += run.size();

@@ -25,11 +25,13 @@ pub(super) struct Histogram {
     counts: Vec<u64>,
 }
 
+/// Returns the index of a value's bucket. Each power of two has two buckets, and the second highest bit chooses between them.
 fn bucket(value: u64) -> usize {
     let shift = value.max(2).ilog2() - 1;
     2 * shift as usize + (value >> shift) as usize
 }
 
+/// Returns the smallest value of a bucket.
 fn lower_bound(bucket: usize) -> f64 {
     match bucket {
         0 | 1 => bucket as f64,
@@ -69,6 +71,7 @@ impl Histogram {
             .resize(bucket(self.max) - bucket(self.min) + 1, 0);
     }
 
+    /// Returns `None` if nothing was recorded.
     pub(super) fn percentiles(&self) -> Option<Percentiles> {
         Some(Percentiles {
             p50: self.quantile(0.5)?,

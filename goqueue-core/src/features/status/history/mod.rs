@@ -27,6 +27,10 @@
 // holds about 150 busy job names. Beyond that, the rarest names of the step are counted as
 // `(other)`, and so are jobs without a handler.
 
+// A *step* is the time that one record covers, such as a minute (`period.rs`).
+// - `reporter.rs` counts runs, `refusal.rs` classifies those that were put back, and `backlogs.rs` counts ready jobs.
+// - `record.rs` and `histogram.rs` have the stored form, and `query.rs` reads it.
+
 mod backlogs;
 mod histogram;
 mod period;

@@ -37,7 +37,10 @@ type Dead = (JobId, u32, Duration);
 /// changed.
 type Note = fn(&mut JobRecord, u32) -> bool;
 
-const ANY_DELIVERY: u32 = u32::MAX - 1;
+/// The stored `attempt` of a dead job that has left its queue. It makes `Outcome::is_former` true for every delivery.
+const LEFT_QUEUE: u32 = u32::MAX;
+/// Matches every dead outcome that lacks that note.
+const ANY_DELIVERY: u32 = LEFT_QUEUE - 1;
 
 impl AtEnd for Outcomes {
     fn stays<'a>(
@@ -82,7 +85,7 @@ impl AtEnd for Outcomes {
 /// it was missing.
 fn note_left_queue(record: &mut JobRecord, delivery: u32) -> bool {
     match &mut record.outcome {
-        Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = u32::MAX,
+        Some(Outcome::Dead { attempt, .. }) if *attempt <= delivery => *attempt = LEFT_QUEUE,
         _ => return false,
     }
     true

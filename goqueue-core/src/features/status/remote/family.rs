@@ -24,7 +24,8 @@ use crate::{
 const MOST_BYTES: usize = 4 << 20;
 /// The limits for indirect dependencies: how many of their outputs are added, and up to which total
 /// size of all outputs. Web frameworks limit bodies to as little as 100 kB.
-const FARTHER: (usize, usize) = (100, 64 << 10);
+const MOST_INDIRECT: usize = 100;
+const MOST_BYTES_WITH_INDIRECT: usize = 64 << 10;
 /// The number of outputs per call.
 const CHUNK: usize = 32;
 
@@ -67,42 +68,39 @@ impl Part {
     }
 
     /// Adds the outputs for the dependent at this position.
+    /// Dependents are numbered with the callbacks first, so node `n` of the graph is dependent `CALLBACKS + n`.
     async fn add_outputs(
         &mut self,
         ledger: &Ledger,
         head: &Head,
-        at: usize,
+        dependent: usize,
     ) -> Result<(), JobError> {
         let graph = ledger.graph().await?;
-        let own = at.checked_sub(CALLBACKS);
+        let own = dependent.checked_sub(CALLBACKS);
         self.job = own.and_then(|own| Some(graph.0.get(own)?.name.clone()));
 
         let (mut earlier, direct) = earlier(graph, own);
         self.omitted = earlier.len();
-        earlier.truncate(direct + FARTHER.0);
+        earlier.truncate(direct + MOST_INDIRECT);
 
         let mut bytes = 0;
         for chunk in earlier.chunks(CHUNK) {
-            let keys = Vec::from_iter(chunk.iter().map(|at| ledger.output_key(CALLBACKS + at)));
+            let keys = Vec::from_iter(chunk.iter().map(|node| ledger.output_key(CALLBACKS + node)));
             let values = ledger.store()?.get_all::<StoredValue>(&keys).await?;
 
-            for (at, value) in chunk.iter().zip(values) {
+            for (node, value) in chunk.iter().zip(values) {
                 // A run that was lost before its end counted may have left an output.
-                let mark = ledger.mark_of_job(head, Role::Dependent(CALLBACKS + at));
-                let name = &graph.0[*at].name;
+                let mark = ledger.mark_of_job(head, Role::Dependent(CALLBACKS + node));
+                let name = &graph.0[*node].name;
                 let has_succeeded = mark.await? == Mark::Succeeded;
                 let value = value.filter(|_| has_succeeded).unwrap_or_default();
                 let json: Box<RawValue> =
                     value.decode(ledger.queue.codecs(), &format!("output of `{name}`"))?;
 
                 bytes += name.len() + json.get().len();
-                if bytes
-                    > if self.outputs.len() < direct {
-                        MOST_BYTES
-                    } else {
-                        FARTHER.1
-                    }
-                {
+                let is_direct = self.outputs.len() < direct;
+                let most_bytes = if is_direct { MOST_BYTES } else { MOST_BYTES_WITH_INDIRECT };
+                if bytes > most_bytes {
                     return Ok(());
                 }
 

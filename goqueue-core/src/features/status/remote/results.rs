@@ -37,16 +37,19 @@ const TAKEN: u8 = u8::MAX;
 const PAGE: usize = 200;
 const AT_ONCE: usize = 16;
 
+/// The record that tells workers that the result of a job has arrived.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Note {
     pub(super) job: JobId,
     /// Whether the result ends the job. Otherwise the job is retried: it is only made due, and is
     /// then reserved as usual.
     pub(super) is_final: bool,
+    /// How often `follow` has left the note again, or `TAKEN`.
     pub(super) tries: u8,
 }
 
-fn bell_key(queue: &QueueName) -> RecordKey {
+/// Returns the key of an empty record whose version changes with each note of the queue.
+fn new_notes_key(queue: &QueueName) -> RecordKey {
     NEW_NOTES.key(queue.as_str())
 }
 
@@ -54,26 +57,34 @@ impl Note {
     pub(super) async fn leave(self, store: Store<'_>, queue: &QueueName) -> Result<()> {
         let key = NOTE.key(format!("{queue}/{}", random_uuid()));
         let note = Write::set(key, &self).listed();
-        let bell = Write::set(bell_key(queue), &BTreeMap::<(), ()>::new());
-        store.write(vec![note, bell]).await.map(drop)
+        let notification = Write::set(new_notes_key(queue), &BTreeMap::<(), ()>::new());
+        store.write(vec![note, notification]).await.map(drop)
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Results {
-    /// The versions of the watched records, and the queues that may have notes.
-    state: Mutex<(Vec<Option<u64>>, BTreeSet<QueueName>)>,
+    state: Mutex<State>,
+    /// Wakes `run` when a queue is added to `State::pending`.
     has_notes: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The versions of the watched records at the last poll, in the order of the worker's queues.
+    versions: Vec<Option<u64>>,
+    /// The queues that may have notes. `update` adds them, and `run` takes them.
+    pending: BTreeSet<QueueName>,
 }
 
 impl Results {
     pub(super) fn keys(shared: &Shared) -> Vec<RecordKey> {
         let queues = shared.settings.queues.iter();
-        Vec::from_iter(queues.map(|(queue, _)| bell_key(queue)))
+        Vec::from_iter(queues.map(|(queue, _)| new_notes_key(queue)))
     }
 
     pub(super) fn update(&self, shared: &Shared, records: &[Option<Record>]) {
-        let (versions, rung) = &mut *self.state.lock();
+        let State { versions, pending } = &mut *self.state.lock();
         versions.resize(records.len(), None);
 
         for (((queue, _), record), known) in
@@ -81,7 +92,7 @@ impl Results {
         {
             let version = record.as_ref().map(|record| record.version);
             if mem::replace(known, version) != version {
-                rung.insert(queue.clone());
+                pending.insert(queue.clone());
                 self.has_notes.notify_one();
             }
         }
@@ -90,13 +101,13 @@ impl Results {
     pub(super) async fn run(&self, shared: &Shared) {
         loop {
             self.has_notes.notified().await;
-            let queues = mem::take(&mut self.state.lock().1);
+            let queues = mem::take(&mut self.state.lock().pending);
             sleep(HEAD_START).await;
 
             for queue in queues {
                 if let Err(error) = take_notes(shared, &queue).await {
                     tracing::debug!(%error, %queue, "failed to read which jobs have results; retrying");
-                    self.state.lock().1.insert(queue);
+                    self.state.lock().pending.insert(queue);
                     self.has_notes.notify_one();
                 }
             }
@@ -104,6 +115,7 @@ impl Results {
     }
 }
 
+/// Takes the notes of a queue, acts on them, and deletes them.
 async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
     let store = shared.patient.store("callbacks")?;
     let prefix = format!("{queue}/");
@@ -129,6 +141,7 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
             }
         }
 
+        // After a crash from here on, the next scan deletes the taken notes, and their jobs end when they are next reserved.
         let notes = notes.into_iter().zip(store.write(claims).await?);
         let notes = notes.filter_map(|(note, is_own)| is_own.then_some(note));
         let follow = |note| follow(shared, store, queue, note);
@@ -143,6 +156,7 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
     Ok(())
 }
 
+/// Runs the job of a note in place, or makes it due. Leaves a new note if that is not possible now.
 async fn follow(shared: &Shared, store: Store<'_>, queue: &QueueName, mut note: Note) {
     let is_done = async {
         let Some(job) = shared.patient.look_up(queue, note.job).await? else {

@@ -151,8 +151,15 @@ impl Ticket {
     }
 
     async fn standing(&self, queue: &Queue) -> Result<Standing> {
+        // Positions in `keys` and `records`.
+        const RESULT: usize = 0;
+        const BEAT: usize = 1;
+        const LIST: usize = 2;
+        const STEP: usize = 3;
+
         // Look up the job before the records. If the job ends in between, the later read finds its
         // result.
+        // `None` means that the job is gone, and `Some(None)` that the backend cannot tell.
         let found = if queue.can_look_up() {
             queue
                 .follow(&self.queue, self.job)
@@ -171,16 +178,16 @@ impl Ticket {
         ];
         let records = queue.store(FEATURE)?.read(&keys).await?;
 
-        let list: Cancellations = decode(&keys[2], records[2].as_ref())?.unwrap_or_default();
+        let list: Cancellations = decode(&keys[LIST], records[LIST].as_ref())?.unwrap_or_default();
         let is_named = job.as_ref().is_some_and(|job| list.by_name(job).is_some());
         let is_cancelled = list.has_job(self.job) || (is_named && !list.has_requeued);
 
         Ok(Standing {
-            has_result: records[0].is_some(),
-            has_step: records[3].is_some(),
+            has_result: records[RESULT].is_some(),
+            has_step: records[STEP].is_some(),
             tags: (found.is_some() && !is_cancelled)
                 .then(|| job.map_or(Vec::new(), |job| job.tags)),
-            heartbeat: decode(&keys[1], records[1].as_ref())?,
+            heartbeat: decode(&keys[BEAT], records[BEAT].as_ref())?,
         })
     }
 

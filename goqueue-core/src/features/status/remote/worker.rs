@@ -23,7 +23,8 @@ use crate::{
 
 /// The bounds of the delay of a job that is put back, and the time between two such jobs within
 /// these bounds.
-const DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const SHORTEST_DELAY: Duration = Duration::from_secs(1);
+const LONGEST_DELAY: Duration = Duration::from_secs(30);
 const SPACING: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl Endpoints {
     pub(super) fn next_delay(&self) -> Duration {
         let now = Instant::now();
         let mut last = self.last_due.lock();
-        *last = (*last + SPACING).clamp(now + DELAYS.0, now + DELAYS.1);
+        *last = (*last + SPACING).clamp(now + SHORTEST_DELAY, now + LONGEST_DELAY);
         *last - now
     }
 }

@@ -10,6 +10,8 @@
 //! alone, a *mark* in the state store says so, until the worker opens again. Only a job that has
 //! left its mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
 
+// `mark.rs` stores the mark, and `excuses.rs` the losses that do not count. `deliveries.rs` finds suspects on backends that do not count lost workers.
+
 mod deliveries;
 pub(super) mod excuses;
 mod mark;
@@ -48,7 +50,8 @@ use crate::{
 };
 
 /// The range of the time for which a suspect is put off.
-const PUT_OFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const SHORTEST_PUT_OFF: Duration = Duration::from_secs(1);
+const LONGEST_PUT_OFF: Duration = Duration::from_secs(60);
 
 /// Returns whether a job needs the turn to run.
 pub(crate) fn is_suspect(shared: &Shared, job: &RunningJob) -> bool {
@@ -63,6 +66,7 @@ fn is_near_limit(shared: &Shared, lost: u32) -> bool {
 }
 
 /// Returns the position of the suspect that gets the turn.
+/// `None` if there is no suspect, or if all have to wait for the turn.
 pub(crate) fn choose(shared: &Shared, jobs: &[Arc<RunningJob>]) -> Option<usize> {
     let suspects = (0..jobs.len()).filter(|at| is_suspect(shared, &jobs[*at]));
     let first = suspects.clone().next()?;
@@ -94,7 +98,7 @@ fn can_put_off(shared: &Shared) -> bool {
 /// lasted, the less often suspects come back to ask.
 fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
     let isolation = &shared.running.isolation;
-    let half = isolation.since_last_turn().clamp(PUT_OFF.0, PUT_OFF.1) / 2;
+    let half = isolation.since_last_turn().clamp(SHORTEST_PUT_OFF, LONGEST_PUT_OFF) / 2;
     let delay = half + jitter(half, job.started);
     let delay = delay.min(isolation.rest_of_break().unwrap_or(delay));
 
@@ -242,7 +246,7 @@ async fn unless_stopped<T>(
 /// start.
 async fn admit_again(shared: &Shared, context: &JobContext, patience: Duration) -> Admission {
     let began = Instant::now();
-    let patience = patience.min(PUT_OFF.1);
+    let patience = patience.min(LONGEST_PUT_OFF);
     loop {
         if !shared.may_still_start(context) {
             return Err(Refusal::Later(Duration::ZERO));
