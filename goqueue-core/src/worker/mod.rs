@@ -40,7 +40,8 @@
 // The other files:
 // - `builder/` and `settings.rs` configure a worker; `handle.rs` and `signal.rs` control it.
 // - `shared.rs` has the state that its tasks share.
-// - `alarm.rs`, `dormancy.rs` and `outage.rs` build on the poll: timers, idle workers and a failing state store.
+// - `alarm.rs`, `dormancy.rs` and `outage.rs` build on the poll: timers, idle workers and a failing
+//   state store.
 // - `in_place.rs` runs a job without claiming it.
 // - `unserved.rs` maintains the queues that have no worker.
 

@@ -6,7 +6,8 @@
 //!
 //! Three methods wait for a read:
 //!
-//! - `next_read` is for background work. It waits for the regular read, so it adds no call unless the worker is dormant.
+//! - `next_read` is for background work. It waits for the regular read, so it adds no call unless
+//!   the worker is dormant.
 //! - `read_again` is for a job that waits in its slot. It starts a read at once.
 //! - `catch_up` comes before new jobs start. It only waits if the worker was dormant.
 

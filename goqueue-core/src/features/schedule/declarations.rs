@@ -175,7 +175,8 @@ impl Declaration {
         })
     }
 
-    /// Notes when this version of the dispute was first seen, and returns whether it has stayed for `UNANSWERED`.
+    /// Notes when this version of the dispute was first seen, and returns whether it has stayed for
+    /// `UNANSWERED`.
     fn is_unanswered(&mut self, dispute: Option<u64>) -> bool {
         if self.dispute.map(|(version, _)| version) != dispute {
             self.dispute = dispute.map(|version| (version, Instant::now()));

@@ -31,9 +31,11 @@
 // its job has a key or a delay, as with [`Overlap::Queue`], if its last job has not succeeded, or
 // after downtime.
 
-// A schedule is *declared* by a worker, or *set* at run time (`run_time/`). To *fire* it is to enqueue the jobs of its due times.
+// A schedule is *declared* by a worker, or *set* at run time (`run_time/`). To *fire* it is to
+// enqueue the jobs of its due times.
 // - `expression.rs` and `timetable.rs` compute the times, and `record.rs` has the stored state.
-// - `scheduler.rs` asks for due schedules, `hold.rs` keeps other workers out, and `fire.rs` fires them.
+// - `scheduler.rs` asks for due schedules, `hold.rs` keeps other workers out, and `fire.rs` fires
+//   them.
 // - `declarations.rs` and `renames.rs` update the records after a deploy.
 // - `admin.rs`, `list.rs` and `late.rs` have the methods of `Queue`.
 

@@ -2,7 +2,8 @@
 
 // Files:
 // - `stats.rs`, `latency.rs`, `load.rs` and `health.rs` measure the worker in memory.
-// - `presence.rs` stores its report for other processes, and `info.rs` and `runs.rs` read such reports.
+// - `presence.rs` stores its report for other processes, and `info.rs` and `runs.rs` read such
+//   reports.
 // - `report.rs` has the counts that a stopped worker returns.
 
 pub(super) mod health;

@@ -34,7 +34,8 @@ use crate::{
 /// The error of a run that an operator has stopped.
 const STOPPED: &str = "the run was stopped by an operator";
 
-/// Runs an admitted job, waits for its blocking threads, and lets the `AtEnd` hooks see and revise the result.
+/// Runs an admitted job, waits for its blocking threads, and lets the `AtEnd` hooks see and revise
+/// the result.
 pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
     let running = context.running();
     if !running.attachments.iter().all(|value| value.begin()) {

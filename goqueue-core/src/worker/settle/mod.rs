@@ -127,8 +127,8 @@ impl Stage {
         self.settler.send(run)
     }
 
-    /// Ends the stage after the results that it has.
-    /// Only the first channel is closed here. Each recorder closes the next one when it ends (`route::record`).
+    /// Ends the stage after the results that it has. Only the first channel is closed here. Each
+    /// recorder closes the next one when it ends (`route::record`).
     pub(super) fn close(&self) {
         self.channel(0).close();
     }

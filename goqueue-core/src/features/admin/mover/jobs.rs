@@ -172,7 +172,8 @@ impl Pass<'_> {
         Ok(cancelled)
     }
 
-    /// Returns the jobs of a page that can move, fitted to the target. `cancelled` has sorted positions, and `bound` those of jobs whose batch stays.
+    /// Returns the jobs of a page that can move, fitted to the target. `cancelled` has sorted
+    /// positions, and `bound` those of jobs whose batch stays.
     fn movable(
         &mut self,
         page: &[ExportedJob],
@@ -357,7 +358,8 @@ impl Pass<'_> {
             .await
     }
 
-    /// Removes jobs from the source, and returns their number. Ends the pass if one could not be removed.
+    /// Removes jobs from the source, and returns their number. Ends the pass if one could not be
+    /// removed.
     async fn remove(&mut self, export: &mut dyn Export, positions: &[usize]) -> Result<u64> {
         if positions.is_empty() {
             return Ok(0);

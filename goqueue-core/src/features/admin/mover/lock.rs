@@ -38,7 +38,8 @@ struct Lock<'a> {
     store: Store<'a>,
     key: RecordKey,
     lease: Duration,
-    /// The condition of the next write: no record at first, and then the version that `take` has stored.
+    /// The condition of the next write: no record at first, and then the version that `take` has
+    /// stored.
     condition: WriteCondition,
     /// Until when the last confirmed write holds the lock.
     until: Instant,

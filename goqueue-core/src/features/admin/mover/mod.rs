@@ -99,8 +99,10 @@
 // The files:
 //
 // - `lock.rs` compares the backends, and allows one mover per queue.
-// - `records.rs` copies the state store. `settings.rs`, `schedules.rs` and `batches.rs` handle the records with rules of their own.
-// - `jobs.rs` makes one *pass* over the jobs of a queue. `prepare.rs` fits each job to the target, and `store.rs` stores it there.
+// - `records.rs` copies the state store. `settings.rs`, `schedules.rs` and `batches.rs` handle the
+//   records with rules of their own.
+// - `jobs.rs` makes one *pass* over the jobs of a queue. `prepare.rs` fits each job to the target,
+//   and `store.rs` stores it there.
 // - `dead_letters.rs` moves the dead letters.
 // - `outbox.rs` repeats passes until it is stopped.
 // - `report.rs` counts what has moved and what stays.
@@ -139,7 +141,8 @@ pub(crate) use settings::MOVED;
 /// The name of the lock for the records of the state store. No queue has it.
 const ALL_STATE: &str = "*";
 
-/// A move starts no further pass once it has removed more than this many times the jobs that were waiting in the queue at first. That leaves room for jobs that arrive meanwhile.
+/// A move starts no further pass once it has removed more than this many times the jobs that were
+/// waiting in the queue at first. That leaves room for jobs that arrive meanwhile.
 const MAX_BACKLOG_FACTOR: u64 = 2;
 
 type OnProgress = Box<dyn Fn(&MoveReport) + Send + Sync>;
@@ -172,9 +175,11 @@ pub struct Mover {
     report: Mutex<MoveReport>,
     /// Whether source and target have the same state store. `compare_backends` sets it.
     shares_state: AtomicBool,
-    /// Whether parents and the children that they call may move. `carry_state` sets it, and `prepare.rs` reads it.
+    /// Whether parents and the children that they call may move. `carry_state` sets it, and
+    /// `prepare.rs` reads it.
     calls: Mutex<Calls>,
-    /// The timers of waits that were copied, with their original times. `carry_state` adds them, and `start_timers` takes them.
+    /// The timers of waits that were copied, with their original times. `carry_state` adds them,
+    /// and `start_timers` takes them.
     timers: Mutex<Vec<RecordWrite>>,
     /// `until` cancels it, and the work checks it between steps.
     stop: CancellationToken,
@@ -274,7 +279,8 @@ impl Mover {
         .await
     }
 
-    /// Checks the settings, and runs `work`. After `stop`, it still awaits `work`, so that the current step completes.
+    /// Checks the settings, and runs `work`. After `stop`, it still awaits `work`, so that the
+    /// current step completes.
     async fn until(
         &self,
         stop: impl Future<Output = ()>,
@@ -364,7 +370,9 @@ impl Mover {
                 .await?;
         }
 
-        // The timers start last, since a worker of the target would delete a record whose job has not arrived. A crash before this leaves them postponed (`JOBS_ARRIVE` in `records.rs`) until the move is repeated.
+        // The timers start last, since a worker of the target would delete a record whose job has
+        // not arrived. A crash before this leaves them postponed (`JOBS_ARRIVE` in `records.rs`)
+        // until the move is repeated.
         self.start_timers().await
     }
 
@@ -378,7 +386,8 @@ impl Mover {
             let pass = self.pass(queue, Mode::Backlog).await?;
             removed += pass.removed;
             // Producers must not keep the move from ending.
-            if pass.removed == 0 || removed > MAX_BACKLOG_FACTOR * (before.ready + before.scheduled) {
+            if pass.removed == 0 || removed > MAX_BACKLOG_FACTOR * (before.ready + before.scheduled)
+            {
                 break pass.left;
             }
         };

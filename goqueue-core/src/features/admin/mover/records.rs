@@ -67,7 +67,8 @@ fn rule_for(key: &RecordKey) -> OnMove {
 }
 
 impl Mover {
-    /// Carries the records over. It also fills `calls` and `timers`, so it has to run before the jobs move.
+    /// Carries the records over. It also fills `calls` and `timers`, so it has to run before the
+    /// jobs move.
     pub(super) async fn carry_state(&self, scope: &Scope) -> Result<()> {
         let Some(source) = self.source.optional_store() else {
             return Ok(());

@@ -151,7 +151,8 @@ impl Action {
                 all.rev().take(CHUNK).collect()
             }
             _ => {
-                // The chunk grows to include all jobs of its last ordering key, which move together.
+                // The chunk grows to include all jobs of its last ordering key, which move
+                // together.
                 let last_key = all.clone().nth(CHUNK - 1).map_or(NO_KEY, |(key, _)| key);
                 let is_taken = |(at, (key, _)): &(usize, Entry)| {
                     *at < CHUNK || (*key != NO_KEY && *key == last_key)

@@ -453,7 +453,8 @@ impl Change {
     /// Changes exactly these jobs, without reading any list.
     pub fn of_ids(mut self, jobs: impl IntoIterator<Item = (QueueName, JobId)>) -> Self {
         for (queue, id) in jobs {
-            self.details.summary.matched += u64::from(self.at.chosen.insert(FIRST_STAGE, &queue, (NO_KEY, id)));
+            self.details.summary.matched +=
+                u64::from(self.at.chosen.insert(FIRST_STAGE, &queue, (NO_KEY, id)));
         }
         self.details.is_narrowed = true;
         self.end_search();

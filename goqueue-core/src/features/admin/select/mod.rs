@@ -40,11 +40,15 @@
 
 // The files:
 //
-// - Selecting: `condition.rs` and `state.rs` say which jobs are meant, `words.rs` matches texts, and `job.rs` is one result.
-// - Reading: `reader.rs` goes through the *lists*, one for each queue and state, and `cursor.rs` is its position. `page.rs` reads one page, and `by_key.rs` looks up unique keys.
+// - Selecting: `condition.rs` and `state.rs` say which jobs are meant, `words.rs` matches texts,
+//   and `job.rs` is one result.
+// - Reading: `reader.rs` goes through the *lists*, one for each queue and state, and `cursor.rs` is
+//   its position. `page.rs` reads one page, and `by_key.rs` looks up unique keys.
 // - Listing and counting: `list.rs`, `summary.rs` and `retries.rs`.
-// - Changing: `change.rs` runs the steps, `action.rs` orders the jobs, `chosen.rs` holds them, and `position.rs` is the progress.
-// - Parts of single actions: `moving.rs` for moves, `followed.rs` for retries, and `workflows.rs` for cancellations.
+// - Changing: `change.rs` runs the steps, `action.rs` orders the jobs, `chosen.rs` holds them, and
+//   `position.rs` is the progress.
+// - Parts of single actions: `moving.rs` for moves, `followed.rs` for retries, and `workflows.rs`
+//   for cancellations.
 
 mod action;
 mod by_key;

@@ -9,7 +9,10 @@ use std::{collections::BTreeMap, time::Duration};
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
-use super::{action::transfer, chosen::{Entry, NO_KEY}};
+use super::{
+    action::transfer,
+    chosen::{Entry, NO_KEY},
+};
 use crate::{
     concurrent,
     control::{Cancellations, cancellations_key, exempt_from_names, is_requeued},

@@ -122,7 +122,8 @@
 
 // The files:
 //
-// - `handle.rs` is the reference to one batch. `status.rs` computes its status, and `watch.rs` follows it.
+// - `handle.rs` is the reference to one batch. `status.rs` computes its status, and `watch.rs`
+//   follows it.
 // - `list.rs` lists batches, and `search.rs` finds and erases them by tag, key or name.
 
 pub(crate) mod creation;

@@ -72,7 +72,9 @@ impl Queue {
         // The limit is checked after each chunk, so this reads exactly one.
         let most_read = 0;
 
-        let (found, _read) = self.find_batches(of_workflows, &all, page, most_read).await?;
+        let (found, _read) = self
+            .find_batches(of_workflows, &all, page, most_read)
+            .await?;
         Ok(found)
     }
 }

@@ -68,7 +68,11 @@ impl State {
 
         let since = records.map(|(start, _)| start.since);
         let since = since.filter(|since| (reached.millis()..=stamp.millis()).contains(since));
-        Duration::from_millis(stamp.millis().saturating_sub(since.unwrap_or(reached.millis())))
+        Duration::from_millis(
+            stamp
+                .millis()
+                .saturating_sub(since.unwrap_or(reached.millis())),
+        )
     }
 
     /// Notes that the handler gets the result of a wait, which `was_missed` if it came while no run

@@ -265,7 +265,8 @@ impl Conductor<'_> {
         }
     }
 
-    /// Wakes the task, and waits for a change or until this time. Always returns `None`, which lets the run go on.
+    /// Wakes the task, and waits for a change or until this time. Always returns `None`, which lets
+    /// the run go on.
     async fn wait(&mut self, until: Option<Instant>) -> Option<JobError> {
         work::wake(self.journal, self.cx);
         tokio::select! {
@@ -281,7 +282,8 @@ impl Conductor<'_> {
     }
 
     /// Waits for a change. If it `frees_slot`, it does not keep other jobs from running meanwhile,
-    /// such as its children. Returns the answer that ends the run if the worker stops while no step is running.
+    /// such as its children. Returns the answer that ends the run if the worker stops while no step
+    /// is running.
     async fn linger(&mut self, mut until: Instant, frees_slot: bool) -> Option<JobError> {
         let Some(worker) = Shared::of(self.cx) else {
             return self.wait(Some(until)).await;
@@ -315,7 +317,8 @@ impl Conductor<'_> {
         waited.unwrap_or_else(|| Some(self.run_elsewhere()))
     }
 
-    /// Waits for a slot or a change. Returns the answer that ends the run if no slot has come in time and no step is running.
+    /// Waits for a slot or a change. Returns the answer that ends the run if no slot has come in
+    /// time and no step is running.
     async fn take_slot(&mut self) -> Option<JobError> {
         let cx = self.cx;
         let take = async move {

@@ -42,7 +42,8 @@ const MAX_SLOTLESS: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Journals {
-    /// Set by `remember_worker`. `settled` needs it to spawn `wake_ended`, and wakes no job without it.
+    /// Set by `remember_worker`. `settled` needs it to spawn `wake_ended`, and wakes no job without
+    /// it.
     worker: OnceLock<Weak<Shared>>,
     pub(crate) clock: Clock,
     /// The number of jobs that linger without a slot. Each `Slotless` adds one until it is dropped.
@@ -78,7 +79,8 @@ impl Journals {
         cx.state::<Arc<Self>>().ok().map(|journals| &**journals)
     }
 
-    /// Keeps a handle of the worker for `settled`, which only borrows the worker and has no context to get a handle from.
+    /// Keeps a handle of the worker for `settled`, which only borrows the worker and has no context
+    /// to get a handle from.
     fn remember_worker(&self, cx: &JobContext) {
         self.worker.get_or_init(|| {
             Shared::of(cx)
@@ -196,7 +198,8 @@ impl AtEnd for Journals {
                 (step_retry, state.may_be_woken_early())
             };
 
-            let must_protect_delay = may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
+            let must_protect_delay =
+                may_be_woken && cx.queue_handle().can_look_up() && !delay.is_zero();
             let store = cx.queue_handle().optional_store();
             let Some(store) = store.filter(|_| must_protect_delay || step_retry.is_some()) else {
                 return;
@@ -227,7 +230,8 @@ impl AtEnd for Journals {
         })
     }
 
-    /// Spawns two tasks: one wakes the suspended jobs whose waits have already ended, and one keeps or deletes the steps of all jobs.
+    /// Spawns two tasks: one wakes the suspended jobs whose waits have already ended, and one keeps
+    /// or deletes the steps of all jobs.
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let mut jobs = Vec::new();
         let mut waits = Vec::new();
@@ -246,7 +250,12 @@ impl AtEnd for Journals {
                 waits.extend(
                     mem::take(&mut suspension.waits)
                         .into_iter()
-                        .map(|(name, inbox)| OpenWait { queue: queue.clone(), job: id, name, inbox }),
+                        .map(|(name, inbox)| OpenWait {
+                            queue: queue.clone(),
+                            job: id,
+                            name,
+                            inbox,
+                        }),
                 );
             }
 
@@ -290,14 +299,21 @@ impl State {
         self.suspension.as_mut()?.step_error.take()
     }
 
-    /// Returns whether a sender or a child could make the job due although it is not suspended, through the waiter of a wait that the handler is not using.
+    /// Returns whether a sender or a child could make the job due although it is not suspended,
+    /// through the waiter of a wait that the handler is not using.
     fn may_be_woken_early(&self) -> bool {
-        let is_left_over = |name: &str, known: &Known| known.may_have_waiter() && !self.leaves.is_used(name);
-        self.suspension.is_none() && self.known.iter().any(|(name, known)| is_left_over(name, known))
+        let is_left_over =
+            |name: &str, known: &Known| known.may_have_waiter() && !self.leaves.is_used(name);
+        self.suspension.is_none()
+            && self
+                .known
+                .iter()
+                .any(|(name, known)| is_left_over(name, known))
     }
 }
 
-/// Stores in the history when the step retry is due, or without one, when the job is due. A run that begins earlier reads that time, and keeps to it (`load.rs`).
+/// Stores in the history when the step retry is due, or without one, when the job is due. A run
+/// that begins earlier reads that time, and keeps to it (`load.rs`).
 async fn save_retry_time(
     work: &Work<'_>,
     job_delay: Duration,
@@ -325,7 +341,8 @@ struct OpenWait {
     inbox: Option<String>,
 }
 
-/// Wakes the jobs whose waits have ended while they were still running, when no sender could make them due. If the worker is lost before this, a timer wakes them (`wait/wake.rs`).
+/// Wakes the jobs whose waits have ended while they were still running, when no sender could make
+/// them due. If the worker is lost before this, a timer wakes them (`wait/wake.rs`).
 async fn wake_ended(queue: &Queue, waits: Vec<OpenWait>) -> Result<()> {
     let store = queue.store(capability::WAITS)?;
     let keys = Vec::from_iter(waits.iter().map(|wait| step::key(wait.job, &wait.name)));
@@ -336,9 +353,14 @@ async fn wake_ended(queue: &Queue, waits: Vec<OpenWait>) -> Result<()> {
         // Any message is a reason to wake the job, so the search may stop at the first.
         let searches_all = false;
         let has_message = match wait.inbox {
-            Some(key) => inbox::first(store, &key, Some((wait.job, wait.name.as_str())), searches_all)
-                .await?
-                .is_some(),
+            Some(key) => inbox::first(
+                store,
+                &key,
+                Some((wait.job, wait.name.as_str())),
+                searches_all,
+            )
+            .await?
+            .is_some(),
             None => false,
         };
         if has_message || ending.is_some() {

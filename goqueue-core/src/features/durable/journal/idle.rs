@@ -318,7 +318,8 @@ impl State {
         JobError::snooze(time)
     }
 
-    /// Suspends the run for this time, and returns its answer. Replaces an earlier suspension, including its step retry.
+    /// Suspends the run for this time, and returns its answer. Replaces an earlier suspension,
+    /// including its step retry.
     pub(super) fn snooze(
         &mut self,
         time: Duration,

@@ -61,14 +61,19 @@
 //!
 //! # Further terms
 //!
-//! - A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by which a sender or a child finds the job. The value of a step is an ending too.
-//! - A leaf is *known* once the run has read or written its records. `State::known` is the run's copy of them.
+//! - A wait has up to three records: its *start*, its *ending* (the result), and a *waiter*, by
+//!   which a sender or a child finds the job. The value of a step is an ending too.
+//! - A leaf is *known* once the run has read or written its records. `State::known` is the run's
+//!   copy of them.
 //! - A leaf is *inside* if the conductor can reach it.
-//! - A *suspension* ends a run with a snooze that the journal has chosen, mostly because the handler only waits.
+//! - A *suspension* ends a run with a snooze that the journal has chosen, mostly because the
+//!   handler only waits.
 //! - A job *lingers* while it stays in memory although it seems only to wait.
-//! - A *step retry* is the next try of a step whose error the handler holds beside a wait. It has its own delay, and spends no attempt of the job.
+//! - A *step retry* is the next try of a step whose error the handler holds beside a wait. It has
+//!   its own delay, and spends no attempt of the job.
 //! - After a *halt*, no further leaf gets a turn, and the job is snoozed or fails.
-//! - A result is *missed* if it came while the job was not running. A run gets such results in their order, in a *catch-up*. A *follower* is a step that runs because of one.
+//! - A result is *missed* if it came while the job was not running. A run gets such results in
+//!   their order, in a *catch-up*. A *follower* is a step that runs because of one.
 //!
 //! # Files
 //!

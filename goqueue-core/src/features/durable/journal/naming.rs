@@ -16,7 +16,8 @@ use crate::{
     wait::record::{Ending, Start},
 };
 
-/// How well a record matches a wait. The timeout counts for more than the site, since its field comes first.
+/// How well a record matches a wait. The timeout counts for more than the site, since its field
+/// comes first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Likeness {
     has_timeout: bool,
@@ -85,14 +86,19 @@ impl State {
     /// Returns whether the record with this name has the timeout of a wait, and whether it has its
     /// position in the source.
     fn likeness(&self, name: &str, origin: &Origin, goal: &Goal) -> Likeness {
-        self.records_of(name).map_or(Likeness::default(), |(start, _)| {
-            let until = goal.time().map(|time| later(start.since, time));
-            let has_timeout = start.until() == until;
-            // A deploy can move one call to the former line of another, which must not swap their
-            // messages.
-            let has_site = start.site == Some(origin.site) || (has_timeout && goal.is_message());
-            Likeness { has_timeout, has_site }
-        })
+        self.records_of(name)
+            .map_or(Likeness::default(), |(start, _)| {
+                let until = goal.time().map(|time| later(start.since, time));
+                let has_timeout = start.until() == until;
+                // A deploy can move one call to the former line of another, which must not swap their
+                // messages.
+                let has_site =
+                    start.site == Some(origin.site) || (has_timeout && goal.is_message());
+                Likeness {
+                    has_timeout,
+                    has_site,
+                }
+            })
     }
 
     /// Renames the waits that have begun before their records were read.

@@ -62,7 +62,8 @@ impl Known {
         self.has_waiter.is_none() && self.may_have_waiter()
     }
 
-    /// Returns whether this is a stored wait other than a sleep, whose waiter is not known to be gone.
+    /// Returns whether this is a stored wait other than a sleep, whose waiter is not known to be
+    /// gone.
     pub(super) fn may_have_waiter(&self) -> bool {
         self.has_waiter != Some(false)
             && self
@@ -86,7 +87,8 @@ pub(super) struct State {
     pub(super) log: Log,
     pub(super) activity: Activity,
 
-    /// The records of leaves as this run has read or written them, by name. A leaf without an entry is `Phase::Unread`.
+    /// The records of leaves as this run has read or written them, by name. A leaf without an entry
+    /// is `Phase::Unread`.
     pub(super) known: BTreeMap<String, Box<Known>>,
     /// The records of failures that were read, by their names.
     pub(super) failed: BTreeMap<String, Option<Failed>>,
@@ -122,7 +124,8 @@ pub(super) struct State {
     pub(super) is_final: bool,
 
     pub(super) halt: Option<Halt>,
-    /// Set by `suspend` and `snooze` (`idle.rs`). After the run, `hooks.rs` takes its step retry, its error and its waits.
+    /// Set by `suspend` and `snooze` (`idle.rs`). After the run, `hooks.rs` takes its step retry,
+    /// its error and its waits.
     pub(super) suspension: Option<Suspension>,
     /// The job as it is to start afresh.
     pub(super) restart: Option<Bytes>,
@@ -357,7 +360,13 @@ fn stamp_of(known: &Known) -> Stamp {
         (Some(ending), Some(On::Signal { until, .. })) if ending.is_timeout() => {
             Stamp::deadline(*until)
         }
-        (Some(Ending { ran: Some((_, ended_at)), .. }), _) => Stamp(*ended_at, 0),
+        (
+            Some(Ending {
+                ran: Some((_, ended_at)),
+                ..
+            }),
+            _,
+        ) => Stamp(*ended_at, 0),
         _ => Stamp::default(),
     }
 }

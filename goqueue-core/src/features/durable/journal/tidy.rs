@@ -37,7 +37,8 @@ struct Left {
 }
 
 impl State {
-    /// Marks the waiter of a wait as gone, and returns it for the caller to delete. Returns `None` if there is no waiter.
+    /// Marks the waiter of a wait as gone, and returns it for the caller to delete. Returns `None`
+    /// if there is no waiter.
     fn left(&mut self, job: JobId, name: &str) -> Option<Left> {
         let known = self
             .known

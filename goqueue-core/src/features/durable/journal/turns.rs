@@ -53,9 +53,11 @@ impl Candidate<'_> {
 struct Candidates<'a> {
     /// The result with the lowest rank.
     first: Option<Candidate<'a>>,
-    /// The first result of a step of this run. While a missed result is held back, only followers count.
+    /// The first result of a step of this run. While a missed result is held back, only followers
+    /// count.
     step: Option<Candidate<'a>>,
-    /// Whether a result is *due*: it is not from a step of this run, and the catch-up does not hold it back.
+    /// Whether a result is *due*: it is not from a step of this run, and the catch-up does not hold
+    /// it back.
     is_any_due: bool,
     /// Whether `first` is due, and has let an earlier turn pass.
     is_first_overdue: bool,
@@ -261,7 +263,12 @@ impl State {
             return Choice::Poll;
         }
 
-        let Candidates { first, step, is_any_due, is_first_overdue } = self.candidates();
+        let Candidates {
+            first,
+            step,
+            is_any_due,
+            is_first_overdue,
+        } = self.candidates();
         if !is_first_overdue && self.leaves.all().any(Leaf::is_unclear) {
             // The waits were checked while the value of a step was stored, so a value may go first.
             // An error has to wait for such a check.
@@ -274,7 +281,11 @@ impl State {
         // A result that is there already overtakes the calls, and the steps that were begun after
         // its own leaf.
         let overtaken_from = match first.filter(|_| is_any_due) {
-            Some(Candidate { rank: Rank::Event(..), number, .. }) => number,
+            Some(Candidate {
+                rank: Rank::Event(..),
+                number,
+                ..
+            }) => number,
             Some(stored) => return stored.turn(),
             None => u32::MAX,
         };
@@ -305,7 +316,11 @@ impl State {
 
         match first {
             Some(first) if is_any_due => first.turn(),
-            Some(Candidate { rank: Rank::Event(stamp, _), name, .. }) => {
+            Some(Candidate {
+                rank: Rank::Event(stamp, _),
+                name,
+                ..
+            }) => {
                 let name = name.clone();
                 self.catch_up(name, stamp, others)
             }
@@ -313,7 +328,8 @@ impl State {
         }
     }
 
-    /// Ends the catch-up if an earlier run has stored a wait that follows from the results so far, since that run has not missed them.
+    /// Ends the catch-up if an earlier run has stored a wait that follows from the results so far,
+    /// since that run has not missed them.
     fn end_needless_catch_up(&mut self) {
         let is_stored_follower = |(name, leaf): (&String, &Leaf)| {
             self.activity.is_follower(leaf.number)
@@ -328,11 +344,16 @@ impl State {
     fn candidates(&self) -> Candidates<'_> {
         let results = || {
             self.leaves.named().filter_map(|(name, leaf)| {
-                Some(Candidate { rank: leaf.rank()?, number: leaf.number, name })
+                Some(Candidate {
+                    rank: leaf.rank()?,
+                    number: leaf.number,
+                    name,
+                })
             })
         };
 
-        // The run is behind while its catch-up has yet to reach a missed result. The waits that have ended during this run are not due until then.
+        // The run is behind while its catch-up has yet to reach a missed result. The waits that
+        // have ended during this run are not due until then.
         let is_ahead = |stamp: Stamp| {
             self.activity
                 .caught_up()
@@ -344,7 +365,11 @@ impl State {
         let is_due = |rank: Rank| match rank {
             Rank::Listed(_) | Rank::Stored(_) => true,
             Rank::Event(stamp, was_missed) => {
-                if was_missed { !is_ahead(stamp) } else { !is_behind }
+                if was_missed {
+                    !is_ahead(stamp)
+                } else {
+                    !is_behind
+                }
             }
             Rank::Step(_) => false,
         };
@@ -356,10 +381,19 @@ impl State {
             .filter(|step| !is_behind || self.activity.is_follower(step.number))
             .min();
         let is_first_overdue = first.is_some_and(|first| {
-            is_due(first.rank) && self.leaves.get(first.name).is_some_and(|leaf| leaf.is_overdue)
+            is_due(first.rank)
+                && self
+                    .leaves
+                    .get(first.name)
+                    .is_some_and(|leaf| leaf.is_overdue)
         });
 
-        Candidates { first, step, is_any_due, is_first_overdue }
+        Candidates {
+            first,
+            step,
+            is_any_due,
+            is_first_overdue,
+        }
     }
 
     /// Holds a missed result back while the handler is busy with the consequences of an earlier
@@ -499,7 +533,8 @@ impl State {
         Poll::Ready(result.map(Turn::Ended))
     }
 
-    /// Notes that the handler gets the result of a leaf, which `take_turn` has already removed from the open ones.
+    /// Notes that the handler gets the result of a leaf, which `take_turn` has already removed from
+    /// the open ones.
     fn note_result(
         &mut self,
         cx: &JobContext,
@@ -557,8 +592,7 @@ impl State {
             if let Some(error) = error {
                 let first_at = stored_failure.map(|failed| failed.at);
                 let is_repeated = first_at.is_some();
-                self.log
-                    .note_failure(name, leaf, error, place, is_repeated);
+                self.log.note_failure(name, leaf, error, place, is_repeated);
                 self.note_error(name, leaf, error, first_at.flatten());
                 if has_rivals {
                     self.log.note_kept(error, Kept::InJoin);
@@ -589,7 +623,8 @@ impl State {
         }
     }
 
-    /// Returns whether other leaves than the steps around this one are open. If so, the order of their results may matter, and the job needs a history.
+    /// Returns whether other leaves than the steps around this one are open. If so, the order of
+    /// their results may matter, and the job needs a history.
     fn note_rivals_of(&mut self, leaf: &Leaf) -> bool {
         let is_rival =
             |(other, rival): (&String, &Leaf)| rival.is_inside() && !leaf.within.contains(other);
@@ -613,8 +648,15 @@ impl State {
         }
     }
 
-    /// Remembers a signal that the handler gets, and warns once per run if it has got the same one before.
-    fn note_received_signal(&mut self, cx: &JobContext, leaf: &Leaf, key: &str, stamp: Option<Stamp>) {
+    /// Remembers a signal that the handler gets, and warns once per run if it has got the same one
+    /// before.
+    fn note_received_signal(
+        &mut self,
+        cx: &JobContext,
+        leaf: &Leaf,
+        key: &str,
+        stamp: Option<Stamp>,
+    ) {
         let is_repeated = !self.signals.insert((key.to_owned(), stamp));
         if is_repeated && leaf.is_live && !mem::replace(&mut self.has_repeated_signal, true) {
             tracing::warn!(

@@ -15,7 +15,8 @@
 //! }
 //! ```
 //!
-//! A step runs again if its worker is killed before the value is stored, so keep it idempotent. The value may have up to `state::MAX_OUTPUT` bytes as JSON.
+//! A step runs again if its worker is killed before the value is stored, so keep it idempotent. The
+//! value may have up to `state::MAX_OUTPUT` bytes as JSON.
 //!
 //! Guides: `docs/src/waits.md` and `docs/src/steps-in-production.md`.
 //!
@@ -60,7 +61,8 @@
 //! vanishes unnoticed, workers delete them after about a month. Without a worker, they expire after
 //! 400 days. A job logs a warning about a stored step that it has not used.
 
-// This folder has the records of steps. The code that runs steps is in `journal/`, and the limit on their values is `MAX_OUTPUT` in `codec/value.rs`.
+// This folder has the records of steps. The code that runs steps is in `journal/`, and the limit on
+// their values is `MAX_OUTPUT` in `codec/value.rs`.
 //
 // - `history.rs`: the record of the events that a later run has to repeat.
 // - `index.rs`: the list of a job's steps, by which workers renew and delete them.

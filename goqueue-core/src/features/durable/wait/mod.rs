@@ -47,7 +47,9 @@
 //!
 //! # Lingering
 //!
-//! If a handler awaits something else beside a wait, the worker keeps it in memory until it has used no step or wait for five seconds. The job *lingers*, and the worker runs another one meanwhile.
+//! If a handler awaits something else beside a wait, the worker keeps it in memory until it has
+//! used no step or wait for five seconds. The job *lingers*, and the worker runs another one
+//! meanwhile.
 //!
 //! | case | what happens |
 //! | --- | --- |
@@ -69,7 +71,8 @@
 //! | looks at the error of a step only after a `join!` with a wait or a call | The step is [retried](crate::step) first, so the handler may never see the error. | Handle the error inside the branch. |
 //! | calls `downcast_ref` on the error of a step, and then waits or is interrupted | Later runs have only the kind and the text of the error, or a `ChildError`. The call returns `None`, with a warning. | Return the cases as the value of the step. |
 
-// This folder has the records of waits, and the code that ends waits. The job's own side is in `journal/`, whose `mod.rs` defines the terms.
+// This folder has the records of waits, and the code that ends waits. The job's own side is in
+// `journal/`, whose `mod.rs` defines the terms.
 //
 // | part | files |
 // | --- | --- |

@@ -214,7 +214,8 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
     Ok(pages.until_due())
 }
 
-/// Does the work of a timer. The timer is deleted last, and only if none of its jobs is running, so it fires again after a crash or an error.
+/// Does the work of a timer. The timer is deleted last, and only if none of its jobs is running, so
+/// it fires again after a crash or an error.
 pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<()> {
     let store = queue.store(capability::WAITS)?;
 
@@ -278,7 +279,8 @@ async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     Ok(keys)
 }
 
-/// Returns the state that the job had. If that is not `Running`, its next run begins after now. Returns `None` if the job was not found.
+/// Returns the state that the job had. If that is not `Running`, its next run begins after now.
+/// Returns `None` if the job was not found.
 async fn wake_one(queue: &Queue, waiter: &Waiter) -> Result<Option<JobState>> {
     if !queue.can_look_up() {
         return Ok(Some(JobState::Ready));

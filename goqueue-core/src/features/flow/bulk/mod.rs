@@ -41,7 +41,8 @@
 // Each job is reserved, passes the middleware and is settled by itself. Only the call of the
 // handler is shared. So leases, batches, outcomes and layers need no second path for these jobs.
 
-// `gather.rs` collects the jobs of a call, `call.rs` makes the call and splits it after a failure, and `jobs.rs` has the argument of the handler.
+// `gather.rs` collects the jobs of a call, `call.rs` makes the call and splits it after a failure,
+// and `jobs.rs` has the argument of the handler.
 
 mod call;
 mod gather;

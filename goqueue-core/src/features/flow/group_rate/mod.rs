@@ -116,7 +116,8 @@ impl GroupRate {
         store.combiner(&self.key).submit(request, serve).await
     }
 
-    /// Applies the requests with one conditional write. Returns a turn for each, which means nothing for a refund.
+    /// Applies the requests with one conditional write. Returns a turn for each, which means
+    /// nothing for a refund.
     async fn attempt(
         &self,
         store: Store<'_>,
@@ -141,7 +142,9 @@ impl GroupRate {
                 Request::Refund(_) => now,
             };
             if turn > now {
-                Turn::In(Duration::from_millis((turn - now).div_ceil(MICROS_PER_MILLI)))
+                Turn::In(Duration::from_millis(
+                    (turn - now).div_ceil(MICROS_PER_MILLI),
+                ))
             } else {
                 Turn::Now {
                     until: counts_until(now, period),

@@ -144,13 +144,15 @@ pub(super) struct Plan {
     pub(super) lacks: Amount,
 }
 
-/// One worker's part of a limit. Reservations, permits and the pool's task share it through `Pool::lock`.
+/// One worker's part of a limit. Reservations, permits and the pool's task share it through
+/// `Pool::lock`.
 #[derive(Debug)]
 pub(super) struct Allowance {
     pub(super) limit: Arc<Limit>,
     pub(super) permits: Counter,
     pub(super) starts: Counter,
-    /// The used starts that are not stored yet, oldest first. `count_start` adds them, and an exchange or `reuse_starts` takes them.
+    /// The used starts that are not stored yet, oldest first. `count_start` adds them, and an
+    /// exchange or `reuse_starts` takes them.
     pub(super) started: Vec<UsedStarts>,
     pub(super) reuse: Reuse,
     /// Set by `ask`, and cleared by the exchange that answers it.
@@ -377,7 +379,11 @@ impl Allowance {
                 group.last = now.max(group.last);
                 group.count += 1;
             }
-            _ => self.started.push(UsedStarts { first: now, last: now, count: 1 }),
+            _ => self.started.push(UsedStarts {
+                first: now,
+                last: now,
+                count: 1,
+            }),
         }
     }
 
@@ -445,7 +451,8 @@ impl Allowance {
     /// Decides how much to hold, given what is `stored` for this worker, what is `free` for it, how
     /// many more starts it has a `claim` to, and how many it has `used` since the last time.
     ///
-    /// Decreases apply at once. The caller applies the increases with `Counter::raise` after the store has accepted them.
+    /// Decreases apply at once. The caller applies the increases with `Counter::raise` after the
+    /// store has accepted them.
     pub(super) fn plan(
         &mut self,
         stored: Amount,
@@ -466,8 +473,13 @@ impl Allowance {
         let needed_starts = self.starts.taken + permits.saturating_sub(running);
         let share = self.share_of_one_queue();
         let lacks = Amount {
-            permits: asked.min(share.permits).saturating_sub(permits.max(running)),
-            starts: needed_starts.min(share.starts).min(claim).saturating_sub(free.starts),
+            permits: asked
+                .min(share.permits)
+                .saturating_sub(permits.max(running)),
+            starts: needed_starts
+                .min(share.starts)
+                .min(claim)
+                .saturating_sub(free.starts),
         };
 
         let mut starts = 0;
@@ -514,7 +526,8 @@ impl Allowance {
         let taken = self.starts.taken;
         let wanted = needed.max(taken + self.stock(free, used, now));
 
-        // The starts that a claim in progress has taken count too, or each exchange during a claim would add more.
+        // The starts that a claim in progress has taken count too, or each exchange during a claim
+        // would add more.
         let most = taken.max(self.most_starts());
         wanted.min(most).min(free)
     }
@@ -534,7 +547,8 @@ impl Allowance {
         }
     }
 
-    /// Returns how many permits to hold with this many `starts`. A permit without a start lets no further job run.
+    /// Returns how many permits to hold with this many `starts`. A permit without a start lets no
+    /// further job run.
     fn permits_under_rate(&self, wanted: u32, starts: u32, free: u32) -> u32 {
         let running = self.permits.taken;
         let coming = starts.saturating_sub(self.starts.taken) + self.unreported();

@@ -30,7 +30,8 @@ pub(super) struct Backlog {
     was_woken: bool,
     /// The least pause after an empty claim. It doubles until a claim finds a job.
     poll_pause: Duration,
-    /// The pause after an empty claim if a notification comes. It doubles while notifications bring no job.
+    /// The pause after an empty claim if a notification comes. It doubles while notifications bring
+    /// no job.
     wake_pause: Duration,
     /// How many jobs the last reservation would have taken.
     pub(super) wanted: u32,

@@ -91,7 +91,8 @@
 
 // The other files:
 // - `catalog.rs` stores the definitions of all limits, and `admin.rs` lists and changes them.
-// - `worker.rs` keeps a pool for each limit of a worker, and `pool.rs` decides when an exchange is due.
+// - `worker.rs` keeps a pool for each limit of a worker, and `pool.rs` decides when an exchange is
+//   due.
 // - `backlog.rs` decides when to poll a limited queue.
 
 mod admin;

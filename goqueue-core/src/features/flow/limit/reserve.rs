@@ -325,7 +325,8 @@ struct Entry<'a> {
     queue: &'a Limited,
     is_due: bool,
     probe: Probe,
-    /// How many jobs the queue could have given without limits. `take` sets it, and `claim` copies it to the backlog.
+    /// How many jobs the queue could have given without limits. `take` sets it, and `claim` copies
+    /// it to the backlog.
     wanted: u32,
     /// The room that is taken for the claim in progress.
     taken: u32,

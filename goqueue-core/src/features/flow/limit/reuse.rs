@@ -14,7 +14,8 @@ use super::{
     usage::{Usage, sum},
 };
 
-/// Starts are reused only if at least this many workers hold the limit. Fewer rarely write at the same time.
+/// Starts are reused only if at least this many workers hold the limit. Fewer rarely write at the
+/// same time.
 const CROWD: usize = 8;
 
 #[derive(Debug, Default)]

@@ -71,7 +71,8 @@ impl KeyStarts {
         }
     }
 
-    /// Returns whether no transaction pins the job, after a short wait. With `frees_key`, this also frees its key.
+    /// Returns whether no transaction pins the job, after a short wait. With `frees_key`, this also
+    /// frees its key.
     async fn is_unpinned(&self, queue: &Queue, job: &KeyHolder) -> Result<bool> {
         let serve = |jobs: Vec<KeyHolder>| async move {
             let waits = false;

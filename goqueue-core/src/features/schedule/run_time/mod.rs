@@ -12,7 +12,8 @@
 //!
 //! Earlier releases do not know these kinds of records, and leave them alone.
 
-// `set.rs` creates schedules, `change.rs` writes a record with its timer, and `firing.rs` serves the due timers.
+// `set.rs` creates schedules, `change.rs` writes a record with its timer, and `firing.rs` serves
+// the due timers.
 
 mod change;
 mod firing;

@@ -108,7 +108,11 @@ impl Queue {
                 && may_yield_for_batch(holder, &job)
             {
                 let of_queue = duplicates.entry(job.queue.clone()).or_default();
-                of_queue.push(Duplicate { position: at, holder, job });
+                of_queue.push(Duplicate {
+                    position: at,
+                    holder,
+                    job,
+                });
             }
         }
 

@@ -2,10 +2,14 @@
 //! public types are exported by [`state`](crate::state).
 
 // Files:
-// - `pause.rs` and `cancel.rs` write the two records of a queue: its pause, and its *list* of cancellations.
-// - `stop.rs` adds requests to stop a run to the list, and `requeue.rs` exempts dead letters from it.
-// - `watch.rs` applies both records to the jobs of a worker, and `review.rs` removes cancelled jobs that wait.
-// - `keys.rs` ends a cancelled job whose unique key is needed, and `replaced.rs` a job that was replaced while it ran.
+// - `pause.rs` and `cancel.rs` write the two records of a queue: its pause, and its *list* of
+//   cancellations.
+// - `stop.rs` adds requests to stop a run to the list, and `requeue.rs` exempts dead letters from
+//   it.
+// - `watch.rs` applies both records to the jobs of a worker, and `review.rs` removes cancelled jobs
+//   that wait.
+// - `keys.rs` ends a cancelled job whose unique key is needed, and `replaced.rs` a job that was
+//   replaced while it ran.
 
 mod cancel;
 mod keys;

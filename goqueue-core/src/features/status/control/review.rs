@@ -313,7 +313,8 @@ async fn has_stale_ready(shared: &Shared, controls: &Controls, queue: &QueueName
     Ok(waited > STALLED || age.is_some_and(|age| age < waited + LATEST))
 }
 
-/// Scans the jobs in one state. `turn` keeps the scan that this worker has claimed, so that a retry need not claim it again.
+/// Scans the jobs in one state. `turn` keeps the scan that this worker has claimed, so that a retry
+/// need not claim it again.
 async fn pass_in(
     shared: &Shared,
     controls: &Controls,

@@ -1,6 +1,7 @@
 //! Tells under which encryption keys the payloads, outputs and steps of finished jobs are stored.
 //!
-//! A *label* names one key or codec that a value was encoded with. Each encoded value begins with its labels (`codec/encoded.rs`).
+//! A *label* names one key or codec that a value was encoded with. Each encoded value begins with
+//! its labels (`codec/encoded.rs`).
 
 use super::{
     query::{CHUNK, READ},
@@ -10,8 +11,8 @@ use crate::{codec::Encoded, driver::RunPosition, error::Result, queue::Queue};
 
 impl Queue {
     /// Returns the labels of the encoded values of some runs before a position, and the position to
-    /// continue at.
-    /// Each string has the labels of one value, separated by commas. Pass `None` to begin at the newest run; a returned `None` means that no run is left.
+    /// continue at. Each string has the labels of one value, separated by commas. Pass `None` to
+    /// begin at the newest run; a returned `None` means that no run is left.
     pub(crate) async fn labels_of_runs(
         &self,
         before: Option<RunPosition>,
@@ -29,7 +30,8 @@ impl Queue {
                 continue;
             }
 
-            // `Runs::new` has the same fallback, so no reader decodes the values of a run with unreadable details, or needs their keys.
+            // `Runs::new` has the same fallback, so no reader decodes the values of a run with
+            // unreadable details, or needs their keys.
             let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
             let of_steps = details.steps.iter().filter_map(|step| step.encoded());
             labels.extend(of_steps.map(|encoded| encoded.labels().to_owned()));

@@ -25,7 +25,8 @@ pub(super) struct Histogram {
     counts: Vec<u64>,
 }
 
-/// Returns the index of a value's bucket. Each power of two has two buckets, and the second highest bit chooses between them.
+/// Returns the index of a value's bucket. Each power of two has two buckets, and the second highest
+/// bit chooses between them.
 fn bucket(value: u64) -> usize {
     let shift = value.max(2).ilog2() - 1;
     2 * shift as usize + (value >> shift) as usize

@@ -37,7 +37,8 @@ type Dead = (JobId, u32, Duration);
 /// changed.
 type Note = fn(&mut JobRecord, u32) -> bool;
 
-/// The stored `attempt` of a dead job that has left its queue. It makes `Outcome::is_former` true for every delivery.
+/// The stored `attempt` of a dead job that has left its queue. It makes `Outcome::is_former` true
+/// for every delivery.
 const LEFT_QUEUE: u32 = u32::MAX;
 /// Matches every dead outcome that lacks that note.
 const ANY_DELIVERY: u32 = LEFT_QUEUE - 1;

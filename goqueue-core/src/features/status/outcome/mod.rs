@@ -1,9 +1,11 @@
 //! The status, progress and result of tracked jobs. The public types are exported by
 //! [`state`](crate::state).
 
-// A job is *tracked* if a record keeps its progress and its *outcome*, which says how it has ended (`record.rs`).
+// A job is *tracked* if a record keeps its progress and its *outcome*, which says how it has ended
+// (`record.rs`).
 // - `context.rs` and `returned.rs` take the progress and the output of a handler.
-// - `recorder.rs` writes the record in a worker, `cancelled.rs` outside one, and `dead.rs` for dead letters.
+// - `recorder.rs` writes the record in a worker, `cancelled.rs` outside one, and `dead.rs` for dead
+//   letters.
 // - `job_ref.rs`, `details.rs`, `progress.rs` and `watch.rs` read it.
 // - `job_ref.rs`, `cancel_in.rs`, `cancel_many.rs` and `run_now.rs` cancel jobs or make them due.
 

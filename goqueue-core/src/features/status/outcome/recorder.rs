@@ -317,8 +317,8 @@ fn is_superseded(outcome: &Outcome, running: &RunningJob) -> bool {
     has_lease && outcome.is_former(running.attempt())
 }
 
-/// Returns the stored outcome of a job.
-/// Also gives `Tracked` the record that its next conditional write expects, so callers use this after a conflict.
+/// Returns the stored outcome of a job. Also gives `Tracked` the record that its next conditional
+/// write expects, so callers use this after a conflict.
 async fn recorded_outcome(shared: &Shared, running: &RunningJob) -> Result<Option<Outcome>> {
     let Some(tracked) = running.tracked() else {
         return Ok(None);

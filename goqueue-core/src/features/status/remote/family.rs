@@ -67,8 +67,8 @@ impl Part {
         }
     }
 
-    /// Adds the outputs for the dependent at this position.
-    /// Dependents are numbered with the callbacks first, so node `n` of the graph is dependent `CALLBACKS + n`.
+    /// Adds the outputs for the dependent at this position. Dependents are numbered with the
+    /// callbacks first, so node `n` of the graph is dependent `CALLBACKS + n`.
     async fn add_outputs(
         &mut self,
         ledger: &Ledger,
@@ -99,7 +99,11 @@ impl Part {
 
                 bytes += name.len() + json.get().len();
                 let is_direct = self.outputs.len() < direct;
-                let most_bytes = if is_direct { MOST_BYTES } else { MOST_BYTES_WITH_INDIRECT };
+                let most_bytes = if is_direct {
+                    MOST_BYTES
+                } else {
+                    MOST_BYTES_WITH_INDIRECT
+                };
                 if bytes > most_bytes {
                     return Ok(());
                 }

@@ -141,7 +141,8 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
             }
         }
 
-        // After a crash from here on, the next scan deletes the taken notes, and their jobs end when they are next reserved.
+        // After a crash from here on, the next scan deletes the taken notes, and their jobs end
+        // when they are next reserved.
         let notes = notes.into_iter().zip(store.write(claims).await?);
         let notes = notes.filter_map(|(note, is_own)| is_own.then_some(note));
         let follow = |note| follow(shared, store, queue, note);

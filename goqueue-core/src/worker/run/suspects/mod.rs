@@ -10,7 +10,8 @@
 //! alone, a *mark* in the state store says so, until the worker opens again. Only a job that has
 //! left its mark behind becomes a dead letter. `trial.rs` decides for how long the worker closes.
 
-// `mark.rs` stores the mark, and `excuses.rs` the losses that do not count. `deliveries.rs` finds suspects on backends that do not count lost workers.
+// `mark.rs` stores the mark, and `excuses.rs` the losses that do not count. `deliveries.rs` finds
+// suspects on backends that do not count lost workers.
 
 mod deliveries;
 pub(super) mod excuses;
@@ -98,7 +99,10 @@ fn can_put_off(shared: &Shared) -> bool {
 /// lasted, the less often suspects come back to ask.
 fn put_off(shared: &Shared, job: &RunningJob) -> Refusal {
     let isolation = &shared.running.isolation;
-    let half = isolation.since_last_turn().clamp(SHORTEST_PUT_OFF, LONGEST_PUT_OFF) / 2;
+    let half = isolation
+        .since_last_turn()
+        .clamp(SHORTEST_PUT_OFF, LONGEST_PUT_OFF)
+        / 2;
     let delay = half + jitter(half, job.started);
     let delay = delay.min(isolation.rest_of_break().unwrap_or(delay));
 

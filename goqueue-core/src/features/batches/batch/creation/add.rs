@@ -334,7 +334,8 @@ impl Ledger {
         Ok(counts.into_iter().map(first).collect())
     }
 
-    /// Marks added members as queued, so that the batch waits for them. Each list has the member numbers of one caller.
+    /// Marks added members as queued, so that the batch waits for them. Each list has the member
+    /// numbers of one caller.
     async fn enlist(&self, head: &Head, lists: Vec<Vec<u64>>) -> Result<Vec<()>> {
         let marks: Vec<_> = lists
             .iter()

@@ -120,7 +120,8 @@ impl Ledger {
             let mut steps = self.records(&mut definition).await?;
             let soon = definition.head.created_at + TAKE_OVER;
             let (timer, write) = self.timer(soon, None, None).await?;
-            // This timer is stored with the records to which the head refers, and so before the head.
+            // This timer is stored with the records to which the head refers, and so before the
+            // head.
             steps[1].push(write);
 
             if definition.head.kind == Kind::Workflow {
@@ -240,7 +241,8 @@ impl Ledger {
         }
     }
 
-    /// Enqueues what is due in a sealed batch, and then deletes the timer that would do so after a crash.
+    /// Enqueues what is due in a sealed batch, and then deletes the timer that would do so after a
+    /// crash.
     async fn start(&self, timer: RecordKey, repairs: bool) -> Result<()> {
         self.accept(self.advance(repairs, |_| {}).await?).await?;
         self.stop_timer(timer).await;

@@ -1,4 +1,5 @@
-//! Cancels a batch or workflow as a whole, and removes its jobs. `records/mod.rs` explains the terms.
+//! Cancels a batch or workflow as a whole, and removes its jobs. `records/mod.rs` explains the
+//! terms.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -54,7 +55,8 @@ impl Ledger {
 
     /// Cancels the batch and its fan-outs. Returns whether it exists and is cancelled.
     ///
-    /// If this caller is lost after the write of the head, the timer of `cancel_only` does the remaining steps.
+    /// If this caller is lost after the write of the head, the timer of `cancel_only` does the
+    /// remaining steps.
     async fn cancel_for(&self, cause: Cause) -> Result<bool> {
         let Some(head) = self.cancel_only(cause).await? else {
             return Ok(false);
@@ -65,7 +67,8 @@ impl Ledger {
         Ok(head.cancelled_at.is_some())
     }
 
-    /// Stores the cancellation in the head, and leaves the fan-outs and the queued jobs to the caller. Returns the new head, or `None` if the batch has none.
+    /// Stores the cancellation in the head, and leaves the fan-outs and the queued jobs to the
+    /// caller. Returns the new head, or `None` if the batch has none.
     async fn cancel_only(&self, cause: Cause) -> Result<Option<Head>> {
         let now = self.now().await?;
         // The timer is set first, so that workers finish what this caller begins.
@@ -222,7 +225,8 @@ impl Ledger {
         Ok(())
     }
 
-    /// Cancels a batch that has no head, if a [`BatchStart`] may still create it. Returns whether it is cancelled. `early.rs` lists the races.
+    /// Cancels a batch that has no head, if a [`BatchStart`] may still create it. Returns whether
+    /// it is cancelled. `early.rs` lists the races.
     pub(crate) async fn cancel_early(&self, kind: Kind) -> Result<bool> {
         let now = self.now().await?;
         let start = self.find_start(kind).await?.and_then(|job| {

@@ -1,11 +1,16 @@
-//! The record of an *early cancellation*: one of a packed batch that has no head yet. `records/mod.rs` explains the terms.
+//! The record of an *early cancellation*: one of a packed batch that has no head yet.
+//! `records/mod.rs` explains the terms.
 //!
-//! `cancel_early` in `cancel.rs` writes this record, and then reads the join and the head. `BatchStart::unpack` writes the head or the join, and then reads this record. So at least one of them sees the other's write:
+//! `cancel_early` in `cancel.rs` writes this record, and then reads the join and the head.
+//! `BatchStart::unpack` writes the head or the join, and then reads this record. So at least one of
+//! them sees the other's write:
 //!
 //! - The worker has stored the head first. The caller cancels the batch as usual.
 //! - The worker has joined another batch first. The caller cancels that one.
-//! - The caller is first, and finds the `BatchStart` in a queue. It unpacks the batch itself, which reads this record and cancels it.
-//! - The caller is first, and the `BatchStart` is still in a transaction or an outbox. The worker reads this record before it pushes any member, and cancels the batch.
+//! - The caller is first, and finds the `BatchStart` in a queue. It unpacks the batch itself, which
+//!   reads this record and cancels it.
+//! - The caller is first, and the `BatchStart` is still in a transaction or an outbox. The worker
+//!   reads this record before it pushes any member, and cancels the batch.
 //!
 //! If each sees the other's write, both cancel the batch, and the head keeps the first time.
 

@@ -176,7 +176,8 @@ impl Ledger {
             && last.iter().all(Option::is_some)
     }
 
-    /// Returns the next roles to look for, from at most one record of marks. Moves `position` past the marks that it has checked.
+    /// Returns the next roles to look for, from at most one record of marks. Moves `position` past
+    /// the marks that it has checked.
     async fn next_roles(&self, head: &Head, which: Which, position: &mut u64) -> Result<Vec<Role>> {
         let dependents = head.dependents.0.len() as u64;
         let marks = match position.checked_sub(dependents) {

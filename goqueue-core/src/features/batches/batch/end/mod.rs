@@ -2,10 +2,12 @@
 
 // The files:
 //
-// - `cancel.rs` cancels a whole batch, and `early.rs` has the record for one that is not unpacked yet.
+// - `cancel.rs` cancels a whole batch, and `early.rs` has the record for one that is not unpacked
+//   yet.
 // - `workflow_job.rs` finds and cancels one job of a workflow that is in no queue.
 // - `removal.rs` sets the marks of jobs that are removed from their queues.
-// - `timers.rs` sets and fires the timers. `phase.rs` decides what a timer does, and `cleanup.rs` answers its questions and deletes the records.
+// - `timers.rs` sets and fires the timers. `phase.rs` decides what a timer does, and `cleanup.rs`
+//   answers its questions and deletes the records.
 // - `waits.rs` finds the planned waits, which postpone the deadline.
 // - `find.rs` finds the jobs of a batch in the queues.
 // - `stalled.rs` notices batches whose records are lost.

@@ -39,7 +39,8 @@ impl OnEnd for RemovedMembers {
     }
 }
 
-/// Gives removed jobs this mark in their batches, and then deletes the payloads of the dependents among them.
+/// Gives removed jobs this mark in their batches, and then deletes the payloads of the dependents
+/// among them.
 async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Result<()> {
     let mut batches = BTreeMap::<_, Vec<_>>::new();
     for (job, of) in jobs

@@ -21,7 +21,10 @@ use crate::{
             kinds::TIMER,
             ledger::Ledger,
         },
-        running::{advance::{NO_REPAIR, REPAIR}, member::AT_ONCE},
+        running::{
+            advance::{NO_REPAIR, REPAIR},
+            member::AT_ONCE,
+        },
     },
     concurrent,
     driver::RecordKey,
@@ -147,7 +150,8 @@ impl Ledger {
         Ok((key, write.listed().wakes_in(Duration::from_millis(wait))))
     }
 
-    /// Repairs the batch, and does what its phase requires. The timer is deleted last, after the next one is stored, so it fires again after a crash.
+    /// Repairs the batch, and does what its phase requires. The timer is deleted last, after the
+    /// next one is stored, so it fires again after a crash.
     async fn fire(&self, key: &RecordKey, timer: Timer) -> Result<()> {
         let now = self.now().await?;
         let owns = timer.owns;

@@ -1,4 +1,5 @@
-//! Finds and cancels a single job of a workflow that is in no queue. `records/mod.rs` explains the terms.
+//! Finds and cancels a single job of a workflow that is in no queue. `records/mod.rs` explains the
+//! terms.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -33,12 +34,14 @@ const BUILDING: u64 = 3_600_000;
 /// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
 /// workflow is retried.
 pub(crate) async fn is_left_out(queue: &Queue, job: JobId) -> Result<bool> {
-    let Some((workflow, dependent)) = position_of(job).filter(|_| queue.optional_store().is_some()) else {
+    let Some((workflow, dependent)) = position_of(job).filter(|_| queue.optional_store().is_some())
+    else {
         return Ok(false);
     };
 
     let ledger = Ledger::new(queue, workflow);
-    let (Some(head), Some(node_index)) = (ledger.head().await?, dependent.checked_sub(CALLBACKS)) else {
+    let (Some(head), Some(node_index)) = (ledger.head().await?, dependent.checked_sub(CALLBACKS))
+    else {
         return Ok(false);
     };
 
@@ -80,7 +83,8 @@ pub(crate) struct WorkflowJob {
 
 impl WorkflowJob {
     /// Finds a job by its id. Those of an earlier release are only found with `searches`, which
-    /// takes more calls. Returns `None` if no workflow has the job, or the state of its workflow is final.
+    /// takes more calls. Returns `None` if no workflow has the job, or the state of its workflow is
+    /// final.
     pub(crate) async fn find(
         queue: &Queue,
         name: &QueueName,
@@ -129,9 +133,15 @@ impl WorkflowJob {
 
     /// Cancels the job unless it has been pushed or has ended. Returns whether it is cancelled.
     pub(crate) async fn cancel(&self) -> Result<bool> {
-        let Self { ledger, dependent, .. } = self;
-        let is_unpushed =
-            |head: &Head| matches!(head.dependents.get(*dependent), Mark::Unset | Mark::Released);
+        let Self {
+            ledger, dependent, ..
+        } = self;
+        let is_unpushed = |head: &Head| {
+            matches!(
+                head.dependents.get(*dependent),
+                Mark::Unset | Mark::Released
+            )
+        };
         let Some(head) = ledger.head().await?.filter(|head| is_unpushed(head)) else {
             return Ok(false);
         };
@@ -151,13 +161,18 @@ impl WorkflowJob {
             Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
         );
 
-        // A crash before this write leaves the job as it is. After it, a worker finishes the intention: unless it finds the job in its queue, it tells the listeners, and the one in `removal.rs` sets the mark.
+        // A crash before this write leaves the job as it is. After it, a worker finishes the
+        // intention: unless it finds the job in its queue, it tells the listeners, and the one in
+        // `removal.rs` sets the mark.
         let intention = Intention::store(&ledger.queue, ends).await?;
 
-        // The write of the head may release other dependents. After a crash between that write and their push, this timer pushes them. After a crash before that write, the timer cancels nothing.
+        // The write of the head may release other dependents. After a crash between that write and
+        // their push, this timer pushes them. After a crash before that write, the timer cancels
+        // nothing.
         let timer = ledger.take_over_soon().await?;
 
-        // The closure runs again after each conflict, and its last run decides. It has to be `Fn + Sync`, hence the atomic.
+        // The closure runs again after each conflict, and its last run decides. It has to be
+        // `Fn + Sync`, hence the atomic.
         let is_cancelled = AtomicBool::new(false);
         let cancel = |head: &mut Head| {
             if is_unpushed(head) {
@@ -168,7 +183,8 @@ impl WorkflowJob {
             is_cancelled.store(head.dependents.get(*dependent) == Mark::Cancelled, Relaxed);
         };
         ledger.advance(NO_REPAIR, cancel).await?;
-        // The released dependents are now pushed, or have another timer. A crash after this call leaves only the intention.
+        // The released dependents are now pushed, or have another timer. A crash after this call
+        // leaves only the intention.
         ledger.stop_timer(timer).await;
 
         if !is_cancelled.load(Relaxed) {
@@ -187,7 +203,8 @@ async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
     let kind = Kind::Workflow;
     let own = BatchId(job.as_uuid());
 
-    // The list has the newest first, so the page begins with the workflows of the job's own millisecond.
+    // The list has the newest first, so the page begins with the workflows of the job's own
+    // millisecond.
     let next_millisecond = BatchId::lowest_at(own.time() + 1);
     let page = PageRequest {
         limit: SEARCHED,

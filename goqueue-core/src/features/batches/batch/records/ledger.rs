@@ -36,7 +36,8 @@ pub(crate) struct Ledger {
     pub(crate) queue: Queue,
     pub(crate) id: BatchId,
     clock: Clock,
-    /// The last head that was read or written, and when. The inner `None` means that the read found no head.
+    /// The last head that was read or written, and when. The inner `None` means that the read found
+    /// no head.
     recent: Mutex<Option<(Instant, Option<Arc<Head>>)>>,
     /// Shares one read among the callers of `recent_head`.
     reading: Combiner<(), Option<Arc<Head>>>,

@@ -194,7 +194,8 @@ impl Ledger {
         };
         let is_repeated = change.apply_to(&mut page.marks);
 
-        // Only marks that were read can be unchanged. A guessed mark is `Unset`, or `Queued` for a member that ends, so the new mark differs and the patch checks the guess.
+        // Only marks that were read can be unchanged. A guessed mark is `Unset`, or `Queued` for a
+        // member that ends, so the new mark differs and the patch checks the guess.
         if page.marks == before {
             return Ok(Attempt::Done((page, is_repeated)));
         }
@@ -209,9 +210,11 @@ impl Ledger {
     }
 }
 
-/// Stores `page` with a patch if possible, and otherwise whole. `entry` is the record that has the marks `before`, or `None` if they were guessed.
+/// Stores `page` with a patch if possible, and otherwise whole. `entry` is the record that has the
+/// marks `before`, or `None` if they were guessed.
 ///
-/// Returns the stored page, which also has the marks of other workers. `None` is a conflict: the record was not as expected, and the caller has to read it.
+/// Returns the stored page, which also has the marks of other workers. `None` is a conflict: the
+/// record was not as expected, and the caller has to read it.
 async fn write_page(
     store: Store<'_>,
     key: &RecordKey,

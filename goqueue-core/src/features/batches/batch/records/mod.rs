@@ -8,22 +8,27 @@
 //!   its jobs.
 //! - A *dependent* is a callback or a job of a workflow. It waits in the state store until a write
 //!   of the head *releases* it.
-//! - A *node* is a job in the graph of a workflow. The callbacks are the first dependents, so node `n` is dependent `CALLBACKS + n`.
+//! - A *node* is a job in the graph of a workflow. The callbacks are the first dependents, so node
+//!   `n` is dependent `CALLBACKS + n`.
 //! - A caller *repairs* when it also pushes the dependents that others have released.
 //! - A *mark* is the state of one job, as one character. The marks of members are in *pages*, and
 //!   those of dependents are in the head.
 //! - A job of a workflow *fans out* when it adds members to a batch of its own.
 //! - A *packed* batch is enqueued as one `BatchStart` job, which a worker *unpacks*.
-//! - A packed batch *joins* the batch that already has its key. It keeps no head of its own, only a record with the other's id.
+//! - A packed batch *joins* the batch that already has its key. It keeps no head of its own, only a
+//!   record with the other's id.
 //! - A repeated push stores another *copy* of a job. All copies have the same *copy key*, and a
 //!   record called the *choice* says which one runs.
 
 // The files:
 //
-// - `ledger.rs` gives access to the records, `kinds.rs` declares them, and `head.rs` is the main one.
-// - `marks.rs` defines the marks. `pages.rs` reads and counts those of members, and `marking.rs` sets them.
+// - `ledger.rs` gives access to the records, `kinds.rs` declares them, and `head.rs` is the main
+//   one.
+// - `marks.rs` defines the marks. `pages.rs` reads and counts those of members, and `marking.rs`
+//   sets them.
 // - `graph.rs` has the jobs of a workflow, and `shape.rs` their dependencies.
-// - `documents.rs` stores the graph and the waiting jobs, and `labels.rs` has the codec labels of those jobs.
+// - `documents.rs` stores the graph and the waiting jobs, and `labels.rs` has the codec labels of
+//   those jobs.
 // - `copies.rs` chooses the copy that runs.
 // - `outputs.rs` has the outputs of a fan-out.
 // - `ids.rs` derives the ids of jobs from that of their batch.

@@ -180,7 +180,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the counts and the time of the last change. With `stops_at_pending`, it skips pages: the time may be too early, and the counts are only complete if no member is pending.
+    /// Returns the counts and the time of the last change. With `stops_at_pending`, it skips pages:
+    /// the time may be too early, and the counts are only complete if no member is pending.
     async fn scan(&self, head: &Head, stops_at_pending: bool) -> Result<(Counts, u64)> {
         let mut counts = Counts::default();
         let mut changed_at = head.changed_at;

@@ -35,7 +35,8 @@ use crate::{
 /// Changes a head, and returns whether to repair. Called again after a conflict.
 type Change<'a> = &'a (dyn Fn(&mut Head) -> bool + Sync);
 
-/// For the parameter `repairs`: the caller also pushes what others have released and may not have pushed.
+/// For the parameter `repairs`: the caller also pushes what others have released and may not have
+/// pushed.
 pub(crate) const REPAIR: bool = true;
 /// For the parameter `repairs`: the caller pushes only what its own change releases.
 pub(crate) const NO_REPAIR: bool = false;
@@ -113,7 +114,9 @@ impl Ledger {
             // A cancellation may have ended the batch of the job first.
             let own = head.dependents.get(at);
             if own.has_fanned_out() || (own == Mark::Cancelled && at >= CALLBACKS) {
-                self.fan(at).record_members(&[(FAN_PARENT, mark)], repairs).await?;
+                self.fan(at)
+                    .record_members(&[(FAN_PARENT, mark)], repairs)
+                    .await?;
             }
         }
 
@@ -145,7 +148,8 @@ impl Ledger {
     }
 
     /// Changes the head, enqueues what is then due, and tells the workflow that waits for this
-    /// batch. Returns the new head, or `None` if the batch has none. `change` is called again after a conflict.
+    /// batch. Returns the new head, or `None` if the batch has none. `change` is called again after
+    /// a conflict.
     pub(crate) async fn advance(
         &self,
         repairs: bool,
@@ -293,7 +297,8 @@ impl Ledger {
         Ok(Some(decided))
     }
 
-    /// Applies a change to a head, with all that follows from it. Returns no write if the head is unchanged, and neither part if it does not exist.
+    /// Applies a change to a head, with all that follows from it. Returns no write if the head is
+    /// unchanged, and neither part if it does not exist.
     async fn follow(
         &self,
         mut entry: Entry<Head>,

@@ -114,7 +114,8 @@ impl Batches {
         Arc::clone(self.ledgers.lock().entry(id).or_insert_with(new))
     }
 
-    /// Admits a job if that needs no call, as with most members. Returns false if `admit` has to decide.
+    /// Admits a job if that needs no call, as with most members. Returns false if `admit` has to
+    /// decide.
     fn admit_at_once(&self, running: &RunningJob, of: &Membership) -> bool {
         let ledger = self.ledger(of.id);
         let head = ledger
@@ -124,7 +125,8 @@ impl Batches {
             .is_some()
     }
 
-    /// Decides whether a job runs. `recorder.rs` only records the end of a job that has a `Member` attached, so a surplus copy gets none.
+    /// Decides whether a job runs. `recorder.rs` only records the end of a job that has a `Member`
+    /// attached, so a surplus copy gets none.
     async fn admit(&self, context: &JobContext, of: &Membership) -> Result<Admission> {
         let ledger = self.ledger(of.id);
         let running = context.running();

@@ -2,7 +2,8 @@
 
 // The files:
 //
-// - `member.rs` checks whether a job may start and continue, with the shared calls of `admission.rs`.
+// - `member.rs` checks whether a job may start and continue, with the shared calls of
+//   `admission.rs`.
 // - `recorder.rs` collects the ends of jobs, and `advance.rs` stores them and releases dependents.
 // - `push.rs` pushes jobs, and handles conflicts of unique keys.
 // - `decision.rs` has the decisions, which make no calls.

@@ -151,7 +151,8 @@ impl Ledger {
         Ok(results)
     }
 
-    /// Replaces `holders.heads` with the current heads to which the ids of the holders lead, for `judge`.
+    /// Replaces `holders.heads` with the current heads to which the ids of the holders lead, for
+    /// `judge`.
     async fn read_heads(&self, duplicates: &[Duplicate], holders: &mut Holders) -> Result<()> {
         let ids = duplicates
             .iter()

@@ -131,7 +131,8 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
         (ledger, count)
     };
 
-    // A batch has an entry, even an empty one, for as long as it has a future in `writes`. That keeps a second write from starting.
+    // A batch has an entry, even an empty one, for as long as it has a future in `writes`. That
+    // keeps a second write from starting.
     let mut waiting = BTreeMap::<BatchId, Waiting>::new();
     let mut writes = FuturesUnordered::new();
     let mut received = Vec::new();
@@ -211,7 +212,8 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
     }
 }
 
-/// Stores the outputs of these runs, and then their ends. So a job that the ends release finds the outputs, and a crash in between leaves outputs without an end.
+/// Stores the outputs of these runs, and then their ends. So a job that the ends release finds the
+/// outputs, and a crash in between leaves outputs without an end.
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     let mut ends = Vec::with_capacity(runs.len());
     let mut outputs = BTreeMap::new();
