@@ -231,7 +231,7 @@ impl Inner {
         ends: Vec<(Arc<Message>, End)>,
         operation: Operation,
     ) -> Vec<Result<(), Fault>> {
-        // Note the receives that do not count as attempts first, since the next receive may follow
+        // First record which receives do not count as attempts, since the next receive may follow
         // at once.
         let unused = ends
             .iter()

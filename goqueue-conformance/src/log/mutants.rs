@@ -124,7 +124,7 @@ pub fn check_log_mutant(harness: &dyn LogHarness, name: &str) {
         panic!("no such mutant: `{name}`")
     };
     let Some(case) = LogCase::named(mutant.clause, mutant.case) else {
-        panic!("no case `{}` in {}", mutant.clause, mutant.case)
+        panic!("no case `{}` in {}", mutant.case, mutant.clause)
     };
 
     if let Err(broken) = log_verdict(harness, case) {

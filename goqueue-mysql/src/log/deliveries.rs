@@ -129,6 +129,7 @@ impl Inner {
         answers[0].rows.iter().map(open).collect()
     }
 
+    /// Makes the attempts of deliveries count. Reads which of them were valid only if not all were.
     pub(super) async fn confirm(
         &self,
         topic: &TopicName,
@@ -180,7 +181,8 @@ impl Inner {
         let mut text = Text::new();
         text.add(BEGIN);
         // Locks the group's rows, so that a fetch that saw a message as visible does not return it
-        // after the extension. The new timeout may also be earlier than the old one.
+        // after the extension. The new timeout may also be earlier than the old one. All partitions
+        // get the value 0, so that they share one statement.
         let partitions: BTreeSet<_> = open.iter().map(|open| (&open.partition, 0)).collect();
         self.put_updates(&mut text, name, &group, partitions, |_| {
             format!("since = LEAST(since, {})", clock::NOW)

@@ -31,8 +31,7 @@ pub(super) struct Run<'a> {
 /// Compares the order in which branches end with that of the reference.
 #[derive(Default)]
 pub(super) struct Order {
-    /// For each node, the highest event number at which the reference ended any of the branches
-    /// that have ended in this run.
+    /// For each node, the latest event that its ended branches needed in the reference.
     latest: BTreeMap<String, usize>,
     /// A branch that has ended after another branch that needed a later event.
     pub(super) overtaken: Option<String>,

@@ -13,7 +13,7 @@ struct Charge;
 impl OutputHandler for Charge {
     async fn run(self, cx: JobContext) -> Result<Receipt, JobError> {
         if cx.attempt() > 1 {
-            return Ok(());
+            return JobResult::Ok(());
         }
         Ok(Receipt { cents: 1 })
     }

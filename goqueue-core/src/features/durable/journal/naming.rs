@@ -90,8 +90,8 @@ impl State {
             .map_or(Likeness::default(), |(start, _)| {
                 let until = goal.time().map(|time| later(start.since, time));
                 let has_timeout = start.until() == until;
-                // A deploy can move one call to the former line of another, which must not swap their
-                // messages.
+                // A deploy can move one call to the former line of another, which must not swap
+                // their messages.
                 let has_site =
                     start.site == Some(origin.site) || (has_timeout && goal.is_message());
                 Likeness {

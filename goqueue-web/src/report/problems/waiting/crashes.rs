@@ -71,9 +71,8 @@ async fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Option<Probl
         Vec::from_iter(scheduled.filter(|job| evidence.fleet.is_waiting_suspect(job.id)));
     let has_suspects = !jobs.is_empty();
 
-    // A worker takes no other job for a part of the run of a job that has lost workers, and in
-    // version 0.1.6 for the whole run. So other jobs may wait beside free slots while a few
-    // succeed.
+    // A job that has lost workers runs alone for part of its run (in 0.1.6, for all of it). So
+    // other jobs may wait beside free slots while a few succeed.
     let can_start = evidence.backlog(line).is_some_and(|own| own.startable > 0);
     if can_start && has_waited(line) && workers.iter().any(|worker| has_free_slot(worker)) {
         let running = &evidence.running(line).await?.jobs;
