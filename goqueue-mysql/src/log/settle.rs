@@ -83,8 +83,11 @@ impl Inner {
             group = group,
             partitions = partitions
         ));
+
+        // Locks all deliveries in the order of their key, as `confirm` does. The statements that
+        // change them go by verdict, and would deadlock with it.
         text.add(sql!(
-            "log/across/deliveries",
+            "log/deliveries/under_receipt",
             self.prefix(),
             topic = topic,
             group = group,
