@@ -42,7 +42,11 @@ pub(crate) struct Receive {
 
 impl Inner {
     pub(crate) async fn claim(&self, request: &ClaimRequest) -> Result<Vec<Claim>> {
-        let queues = self.served(&request.queues).await?;
+        // A claim may name only some of its worker's queues. A worker that has no other queue than
+        // `default` gets the error from its long poll, or from the last claim of its drain.
+        let may_have_others = !request.is_exhaustive || self.has_found_queue();
+        let queues = self.served(&request.queues, may_have_others).await?;
+
         let claims = request
             .queues
             .iter()
@@ -60,8 +64,19 @@ impl Inner {
     }
 
     /// Looks up the queue of each share. A queue that is missing or was recently refused is `None`,
-    /// so that the other queues are served. Fails if all queues are missing.
-    pub(crate) async fn served(&self, shares: &[QueueShare]) -> Result<Vec<Option<Arc<SqsQueue>>>> {
+    /// so that the other queues are served. Fails if all queues are missing, unless that is only
+    /// `default` and the worker may have others.
+    pub(crate) async fn served(
+        &self,
+        shares: &[QueueShare],
+        may_have_others: bool,
+    ) -> Result<Vec<Option<Arc<SqsQueue>>>> {
+        // Workers serve `default` without being configured to, so it may be missing, and an IAM
+        // role may lack access to it. SQS does not tell such a role whether the queue exists.
+        let is_optional = |share: &QueueShare| {
+            share.queue.as_str() == DEFAULT_QUEUE && (may_have_others || shares.len() > 1)
+        };
+
         let create = self.settings.table.create_queues;
         let mut queues = Vec::with_capacity(shares.len());
 
@@ -74,7 +89,7 @@ impl Inner {
         let has_others = !shares.iter().all(is_refused);
 
         for share in shares {
-            if has_others && is_refused(share) {
+            if (has_others || is_optional(share)) && is_refused(share) {
                 queues.push(None);
                 continue;
             }
@@ -90,14 +105,12 @@ impl Inner {
                     .insert(share.queue.clone(), Instant::now());
             }
 
-            // Workers serve `default` without being configured to, so an IAM role may lack access
-            // to it. SQS does not tell such a role whether the queue exists.
             match found {
                 Err(
                     error @ Error::Backend {
                         transient: false, ..
                     },
-                ) if share.queue.as_str() == DEFAULT_QUEUE && shares.len() > 1 => {
+                ) if is_optional(share) => {
                     if is_first_refusal {
                         tracing::warn!(%error, "failed to find the queue `default`; skipping it");
                     }
@@ -107,17 +120,15 @@ impl Inner {
             }
         }
 
-        match shares
+        let mut tried = shares
             .iter()
-            .find(|share| !has_others || !is_refused(share))
-        {
-            Some(first) if queues.iter().all(Option::is_none) => {
-                // Unlike `find`, this returns an error for a missing queue.
-                self.queue(&first.queue, Kind::Jobs, CLAIM).await?;
-                Ok(queues)
-            }
-            _ => Ok(queues),
+            .filter(|share| !has_others || !is_refused(share));
+        let needed = tried.find(|share| !(may_have_others && is_optional(share)));
+        if let Some(first) = needed.filter(|_| queues.iter().all(Option::is_none)) {
+            // Unlike `find`, this returns an error for a missing queue.
+            self.queue(&first.queue, Kind::Jobs, CLAIM).await?;
         }
+        Ok(queues)
     }
 
     /// Whether asking the queue now would be a wasted call, since a long poll has just found it

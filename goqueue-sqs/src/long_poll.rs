@@ -118,8 +118,9 @@ impl Inner {
     ) -> Result<Vec<Reserved>> {
         let mut ends = Instant::now() + request.wait.min(LONGEST);
         loop {
+            let may_have_others = false;
             let queues: Vec<_> = self
-                .served(&request.queues)
+                .served(&request.queues, may_have_others)
                 .await?
                 .into_iter()
                 .flatten()

@@ -107,6 +107,14 @@ pub(crate) enum Known {
 }
 
 impl Inner {
+    /// Returns whether any queue is known to exist.
+    pub(crate) fn has_found_queue(&self) -> bool {
+        let queues = self.queues.lock();
+        queues
+            .values()
+            .any(|known| matches!(known, Known::Queue(_)))
+    }
+
     /// Returns a queue. Creates it if it is missing and the configuration allows that.
     pub(crate) async fn queue(
         &self,

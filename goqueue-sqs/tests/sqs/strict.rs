@@ -274,21 +274,30 @@ async fn the_proxy_shows_each_habit() {
 }
 
 #[tokio::test]
-async fn a_drain_does_without_a_default_queue_that_its_role_may_not_see() {
-    let url = MINISTACK.url(Kind::Standard);
-    client(&url)
-        .await
-        .enqueue_all((1..10).map(Numbered))
-        .await
-        .unwrap();
+async fn a_drain_does_without_a_default_queue_that_is_missing_or_denied() {
+    for denied in ["default", "other"] {
+        let url = MINISTACK.url(Kind::Standard);
+        client(&url)
+            .await
+            .enqueue_all((1..10).map(Numbered))
+            .await
+            .unwrap();
 
-    let proxy = Proxy::strict(&url, 1).await;
-    proxy.enforce(Policy::of_readme(&url).without_on("sqs:GetQueueUrl", "default"));
-    let url = proxy
-        .through(&url)
-        .replace("create_queues=true", "create_queues=false");
+        let proxy = Proxy::strict(&url, 1).await;
+        proxy.enforce(Policy::of_readme(&url).without_on("sqs:GetQueueUrl", denied));
+        let url = proxy
+            .through(&url)
+            .replace("create_queues=true", "create_queues=false");
 
-    let runs = Runs::default();
-    runs.worker(&client(&url).await).drain().await.unwrap();
-    assert_eq!(runs.distinct(), 9);
+        let runs = Runs::default();
+        runs.worker(&client(&url).await).drain().await.unwrap();
+        assert_eq!(runs.distinct(), 9);
+
+        let queue = client(&url).await;
+        let only_default = Worker::builder(&queue)
+            .register::<Numbered>()
+            .queue("default", 1);
+        let error = only_default.build().unwrap().drain().await.unwrap_err();
+        assert!(error.to_string().contains("default"), "{error}");
+    }
 }
