@@ -85,9 +85,9 @@ fn only_one_module_removes_jobs() {
     let allowed = [
         "ending/",
         "worker/",
-        "outcome/recorder.rs",
+        "features/status/outcome/recorder.rs",
         "driver/",
-        "mover/",
+        "features/admin/mover/",
     ];
     found.retain(|file| !allowed.iter().any(|start| file.starts_with(start)));
     assert_eq!(found, [""; 0]);
