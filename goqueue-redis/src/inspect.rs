@@ -14,11 +14,11 @@ use goqueue_core::{
     },
 };
 use redis::cmd;
-use uuid::Uuid;
 
 use crate::{
     RedisDriver,
     driver::Inner,
+    id::StoredId,
     layout::old_key,
     record::Record,
     scripts::{DEAD_DELETE, DEAD_READ, DEAD_REQUEUE, FIND, INDEX, PEEK, PURGE, STATS, Script, key},
@@ -244,7 +244,7 @@ impl Inner {
 
         while part > 0 {
             let mut command = FIND.command(&self.prefix, queue);
-            command.arg(id.as_uuid()).arg(action as u8);
+            command.arg(id.as_uuid().as_bytes()).arg(action as u8);
             // The values are described in `find.lua`.
             let so_far = if has_built {
                 u8::from(job.is_some())
@@ -314,7 +314,9 @@ impl Inner {
         let mut command = FIND.command(&self.prefix, queue);
         // Action 3 of `find.lua` takes its ids after the other arguments.
         command.arg("").arg(3).arg(1).arg(0).arg(false);
-        command.arg(Vec::from_iter(ids.iter().map(JobId::as_uuid)));
+        for id in ids {
+            command.arg(id.as_uuid().as_bytes());
+        }
         self.connection.run("find a job", &FIND, &command).await
     }
 
@@ -366,7 +368,7 @@ impl Inner {
             None => first.into(),
         };
 
-        let mut ids: Vec<Uuid> = Vec::new();
+        let mut ids: Vec<StoredId> = Vec::new();
         // Layout 1 first, since dead letters move from there meanwhile.
         for key in [
             old_key(&self.prefix, queue, "dead_ids"),
@@ -391,7 +393,7 @@ impl Inner {
         while records.len() < ids.len() {
             let mut command = DEAD_READ.command(&self.prefix, queue);
             for id in &ids[records.len()..] {
-                command.arg(id.as_uuid());
+                command.arg(id.as_uuid().as_bytes());
             }
 
             let read = self
@@ -414,7 +416,7 @@ impl Inner {
         let run = async |ids: &[JobId]| -> Result<u64> {
             let mut command = script.command(&self.prefix, queue);
             for id in ids {
-                command.arg(id.as_uuid());
+                command.arg(id.as_uuid().as_bytes());
             }
             self.connection
                 .run("change dead letters", script, &command)

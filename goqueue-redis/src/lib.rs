@@ -34,6 +34,7 @@ mod error;
 mod eviction;
 mod finished;
 mod full;
+mod id;
 mod info;
 mod inspect;
 mod key_search;

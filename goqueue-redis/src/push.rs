@@ -25,11 +25,11 @@ use goqueue_core::{
 };
 use redis::{Cmd, FromRedisValue, cmd};
 use tokio::time::{Instant, timeout};
-use uuid::Uuid;
 
 use crate::{
     claim::new_token,
     driver::Inner,
+    id::StoredId,
     inspect::Action,
     record::{Record, millis, truncated},
     scripts::{PUSH, PUSH_ANY, PUSH_LEASED, Script, call_per_group},
@@ -156,7 +156,7 @@ impl Inner {
             _ => "back",
         }));
 
-        let (holders, urgent): (Vec<Option<Uuid>>, Vec<usize>) =
+        let (holders, urgent): (Vec<Option<StoredId>>, Vec<usize>) =
             self.run_push(queue, &PUSH_ANY, &command).await?;
 
         let raises = urgent

@@ -10,11 +10,11 @@ use goqueue_core::{
     JobId, QueueName, Result,
     driver::{Feature, KeySearch, Lease, ReadyPriorities, Routing},
 };
-use uuid::Uuid;
 
 use crate::{
     RedisDriver,
     driver::Inner,
+    id::StoredId,
     scripts::{JOIN, READY_PRIORITIES, UNIQUE_KEY},
     settle::stored,
 };
@@ -56,7 +56,7 @@ impl Routing for RedisDriver {
         let mut command = UNIQUE_KEY.command(&self.0.prefix, queue);
         command.arg(key);
 
-        let holder: Option<Uuid> = self
+        let holder: Option<StoredId> = self
             .0
             .connection
             .run("read a unique key", &UNIQUE_KEY, &command)

@@ -75,7 +75,9 @@ impl Transfer for RedisDriver {
         let mut command = MOVE.on_both(&self.0.prefix, [from, to]);
         command.arg(format!("\"{from}\"")).arg(format!("\"{to}\""));
         for job in jobs {
-            command.arg(job.id.as_uuid()).arg(job.name_from_end);
+            command
+                .arg(job.id.as_uuid().as_bytes())
+                .arg(job.name_from_end);
         }
 
         // A negative reply means that the source queue has no index of ids.
