@@ -147,6 +147,10 @@ impl Mixed {
 
     /// Has the other worker stop this run, and then succeeds.
     async fn hang(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
+        // A worker cannot tell a run that began just before the request from its retry, and lets it
+        // go on. The margin is the time that the worker takes to read the store's clock.
+        sleep(Duration::from_secs(3)).await;
+
         let stopper = cx.queue_handle().enqueue(job(STOPPER, self.number));
         stopper.queue(side(!ledger.is_old_worker)).await?;
 

@@ -106,6 +106,8 @@ async fn write_jobs(side: &Side) -> Result {
     let worker = side.worker(&name).state(effects.clone());
     work(worker, async {
         until("the run that hangs", || ready(Ok(effects.has("hang")))).await?;
+        // A worker may take a run that began just before the request for its retry.
+        sleep(POLLED).await;
         assert!(side.queue.job(&name, hanging).stop_run().await?);
 
         let have_died = || async { Ok(side.results(&name).await?.len() == 2) };
