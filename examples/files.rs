@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Without a directory it reads the included sample. Some jobs fail at first and are retried. A
-//! file that is no UTF-8 text becomes a dead letter.
+//! file that is not UTF-8 text becomes a dead letter.
 
 use std::{
     env, fs,

@@ -588,7 +588,7 @@ impl State {
 
         let place = self.leaves.place_of(leaf);
         let Some(known) = known.filter(|_| stored_failure.is_none()) else {
-            // The result is no stored ending, so the handler may try the leaf again.
+            // The result is not a stored ending, so the handler may try the leaf again.
             if let Some(error) = error {
                 let first_at = stored_failure.map(|failed| failed.at);
                 let is_repeated = first_at.is_some();

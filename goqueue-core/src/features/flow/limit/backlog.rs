@@ -83,7 +83,7 @@ impl Backlog {
         self.probes > 0
     }
 
-    /// Assumes a backlog: the next claim is due at once, and is no probe.
+    /// Assumes a backlog: the next claim is due at once, and is not a probe.
     pub(super) fn forget(&mut self) {
         (self.empty, self.probes) = (None, 0);
     }
