@@ -82,6 +82,21 @@ impl StateStore for PostgresDriver {
         Ok(writes.iter().map(|write| outcome(&write.key)).collect())
     }
 
+    async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {
+        let (kinds, ids) = split(&keys);
+        let forget = || {
+            let forget = sqlx::query(sql!("forget_records"));
+            forget.bind(kinds.clone()).bind(ids.clone())
+        };
+
+        loop {
+            let rows = self.connections().rows("write records", forget).await?;
+            if column::<i64>(&rows[0], "changed")? == 0 {
+                return Ok(());
+            }
+        }
+    }
+
     async fn patch(&self, patch: RecordPatch) -> Result<Option<Record>> {
         self.patch_record(&patch).await
     }

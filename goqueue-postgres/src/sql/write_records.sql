@@ -6,14 +6,28 @@
 INSERT INTO goqueue_records AS old (kind, id, version, value, expires_at, wakes_at, replaces)
 SELECT kind, id, version, value, statement_timestamp() + make_interval(secs => expires_in),
     statement_timestamp() + make_interval(secs => wakes_in), replaces
-FROM unnest($1::text[], $2::text[], $3::bigint[], $4::bytea[], $5::float8[], $6::float8[],
-    $7::bigint[]) AS new (kind, id, version, value, expires_in, wakes_in, replaces)
-WHERE replaces IS NULL OR replaces = -1 OR coalesce((
-    SELECT record.version FROM goqueue_records AS record
-    WHERE record.kind = new.kind AND record.id = new.id
-        AND (expires_at > statement_timestamp()) IS NOT FALSE
-), -1) IN (version, replaces)
-ORDER BY kind COLLATE "C", id COLLATE "C"
+FROM (
+    -- Subqueries, for the reason given in next_due.sql. The offset keeps the checks from running before the sort.
+    SELECT * FROM unnest(
+        (SELECT $1::text[]), (SELECT $2::text[]), (SELECT $3::bigint[]), (SELECT $4::bytea[]),
+        (SELECT $5::float8[]), (SELECT $6::float8[]), (SELECT $7::bigint[])
+    ) AS new (kind, id, version, value, expires_in, wakes_in, replaces)
+    ORDER BY kind COLLATE "C", id COLLATE "C" OFFSET 0
+) AS new
+WHERE CASE
+    WHEN replaces IS NULL OR replaces = -1 THEN true
+    WHEN version = -1 THEN coalesce((
+        SELECT record.version FROM goqueue_records AS record
+        WHERE record.kind = new.kind AND record.id = new.id AND (expires_at > statement_timestamp()) IS NOT FALSE
+    ), -1) IN (-1, replaces)
+    ELSE EXISTS (
+        SELECT FROM goqueue_records AS record
+        WHERE record.kind = new.kind AND record.id = new.id AND (expires_at > statement_timestamp()) IS NOT FALSE
+            AND record.version IN (new.version, new.replaces)
+        -- If forget_records.sql deleted the row after this check, the write would store it again.
+        FOR NO KEY UPDATE
+    )
+END
 ON CONFLICT (kind, id) DO UPDATE
 SET version = excluded.version,
     value = excluded.value,

@@ -21,6 +21,7 @@ mod notifications;
 mod open_transactions;
 mod plans;
 mod privileges;
+mod records;
 mod schemas;
 mod set_ups;
 mod shared;
