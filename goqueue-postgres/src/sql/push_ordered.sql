@@ -21,6 +21,9 @@ SELECT queue, id::uuid,
     due, ordering_key, body
 FROM (
     SELECT *, statement_timestamp() + make_interval(secs => delay + place / 1e6) AS due
-    FROM unnest($1::text[], $2::text[], $3::float8[], $4::text[], $5::bytea[], $6::boolean[])
-        WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, follows, place)
+    -- Subqueries, for the reason given in next_due.sql.
+    FROM unnest(
+        (SELECT $1::text[]), (SELECT $2::text[]), (SELECT $3::float8[]), (SELECT $4::text[]), (SELECT $5::bytea[]),
+        (SELECT $6::boolean[])
+    ) WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, follows, place)
 ) AS new

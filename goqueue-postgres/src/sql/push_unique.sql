@@ -6,9 +6,11 @@
 -- If $11 has an element, it is the `lock_timeout` of this statement.
 WITH new AS MATERIALIZED (
     SELECT {number} queue, id::uuid, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place
-    FROM unnest($1::text[], $2::text[], $3::float8[], $4::text[], $5::bytea[],
-        $6::text[], $7::float8[], $8::bigint[], $9::bigint[], $10::text[])
-        WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place)
+    -- Subqueries, for the reason given in next_due.sql.
+    FROM unnest(
+        (SELECT $1::text[]), (SELECT $2::text[]), (SELECT $3::float8[]), (SELECT $4::text[]), (SELECT $5::bytea[]),
+        (SELECT $6::text[]), (SELECT $7::float8[]), (SELECT $8::bigint[]), (SELECT $9::bigint[]), (SELECT $10::text[])
+    ) WITH ORDINALITY AS new (queue, id, delay, ordering_key, body, unique_key, hold, attempt, lost, last_error, place)
     WHERE CASE WHEN cardinality($11::text[]) = 0 THEN true ELSE set_config('lock_timeout', ($11::text[])[1], true) <> '' END
 ), stored AS (
     INSERT INTO goqueue_jobs ({seq} queue, id, visible_after, ordering_key, unique_key, body, attempt, lost, last_error)
