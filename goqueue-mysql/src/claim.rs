@@ -10,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use goqueue_core::{
     JobId, Priority, QueueName,
-    driver::{Claim, ClaimRequest, Lease, LeaseToken, NewJob, Reserved},
-    job::{GroupRoute, Route},
+    driver::{Claim, ClaimRequest, Lease, LeaseToken, NewJob, QueueShare},
+    job::GroupRoute,
 };
 use sqlx::mysql::MySqlRow;
 
@@ -19,6 +19,7 @@ use crate::{
     clock, crowds,
     driver::Shared,
     error::Fault,
+    found::{Found, FoundJob},
     ordering, routing, row,
     session::{Answer, Session},
     sql::{BEGIN, COMMIT, Message, Name, list, sql},
@@ -86,41 +87,11 @@ pub(crate) struct Scan<'a> {
     pub(crate) queue: &'a QueueName,
     pub(crate) limit: usize,
     pub(crate) priority: Option<Priority>,
-    pub(crate) reads_sizes: bool,
     progress: goqueue_sql::Scan<Position>,
     /// The SQL conditions that set where the scan begins.
     from: String,
     /// The index of the scan's result among the answers to its message.
     answer: usize,
-}
-
-/// Jobs of a queue that the transaction has locked.
-pub(crate) struct Found {
-    pub(crate) jobs: Vec<FoundJob>,
-    /// Whether there may be more.
-    pub(crate) has_more: bool,
-}
-
-pub(crate) struct FoundJob {
-    pub(crate) seq: u64,
-    pub(crate) ordering_key: Option<Vec<u8>>,
-    /// The length of its body, or 0 if the scan has not asked for that.
-    size: usize,
-}
-
-impl Found {
-    /// Leaves out the jobs that come after the bodies have reached this size. Returns whether the
-    /// size was reached.
-    fn cut_at(&mut self, mut bytes: usize) -> bool {
-        self.jobs.retain(|job| {
-            let fits = bytes > 0;
-            bytes = bytes.saturating_sub(job.size);
-            fits
-        });
-
-        self.has_more |= bytes == 0;
-        bytes == 0
-    }
 }
 
 impl Shared {
@@ -204,18 +175,17 @@ impl Shared {
             return self.nothing(&mut session, message, request, &found).await;
         }
 
-        let mut jobs = self.take(&mut session, message, request, &found).await?;
-        let claim = |found: Found| Claim {
-            // Jobs run in the order in which they were found.
-            jobs: found
-                .jobs
-                .iter()
-                .filter_map(|job| jobs.remove(&job.seq))
-                .collect(),
-            has_more: found.has_more,
-            next: None,
+        let mut bodies = self.take(&mut session, message, request, &found).await?;
+        let claim = |(from, found): (&QueueShare, Found)| {
+            let jobs = found.jobs.into_iter();
+            let jobs = jobs.filter_map(|job| job.reserved(&from.queue, &mut bodies));
+            Claim {
+                jobs: jobs.collect(),
+                has_more: found.has_more,
+                next: None,
+            }
         };
-        Ok(found.into_iter().map(claim).collect())
+        Ok(request.queues.iter().zip(found).map(claim).collect())
     }
 
     /// Opens the transaction, and scans all queues. If many workers claim from one of the queues,
@@ -231,7 +201,6 @@ impl Shared {
 
         for (n, from) in request.queues.iter().enumerate() {
             let mut scan = self.scan(&from.queue, request.priority, from.share);
-            scan.reads_sizes = request.max_bytes.is_some();
             if self.crowds.is_crowded(&from.queue) {
                 if end_turn.is_none() {
                     let lock = crowds::lock_name(&self.settings.prefix, &from.queue);
@@ -280,7 +249,6 @@ impl Shared {
             queue,
             limit,
             priority,
-            reads_sizes: false,
             progress,
             from: from + &priority.map(routing::range).unwrap_or_default(),
             answer: 0,
@@ -312,11 +280,6 @@ impl Shared {
             queue = Name(scan.queue),
             from = scan.from,
             except = except,
-            size = if scan.reads_sizes {
-                "LENGTH(claimed.body)"
-            } else {
-                "0"
-            },
             limit = scan.limit
         ));
     }
@@ -336,33 +299,26 @@ impl Shared {
             None => self.scan_starts_of(scan.priority).forget(scan.queue),
         }
 
-        let job = |row: &MySqlRow| {
-            Ok(FoundJob {
-                seq: row::get(row, "seq")?,
-                ordering_key: row::get(row, "ordering_key")?,
-                size: usize::try_from(row::get::<i64>(row, "size")?).unwrap_or(usize::MAX),
-            })
-        };
         Ok(Found {
-            jobs: rows.iter().map(job).collect::<Result<_, Fault>>()?,
+            jobs: rows
+                .iter()
+                .map(FoundJob::of)
+                .collect::<Result<_, Fault>>()?,
             has_more: rows.len() == scan.limit || scan.progress.start().is_some(),
         })
     }
 
-    /// Leases the jobs found, and commits. Returns them by row number.
+    /// Leases the jobs found, and commits. Returns the bodies that the scans have left out, by row
+    /// number.
     async fn take(
         &self,
         session: &mut Session<'_>,
         mut message: Message,
         request: &ClaimRequest,
         found: &[Found],
-    ) -> Result<HashMap<u64, Reserved>, Fault> {
-        let seqs = list(
-            found
-                .iter()
-                .flat_map(|found| &found.jobs)
-                .map(|job| job.seq),
-        );
+    ) -> Result<HashMap<u64, Bytes>, Fault> {
+        let jobs = || found.iter().flat_map(|found| &found.jobs);
+        let seqs = list(jobs().map(|job| job.seq));
         let lease = clock::millis(request.lease);
         message.add(sql!(
             "take",
@@ -389,12 +345,19 @@ impl Shared {
             ));
         }
 
-        let fetched = message.add(sql!("fetch", self.settings.prefix, seqs = seqs));
+        let seqs = list(jobs().filter(|job| job.body.is_none()).map(|job| job.seq));
+        let fetch = || message.add(sql!("fetch", self.settings.prefix, seqs = seqs));
+        let fetched = (!seqs.is_empty()).then(fetch);
         message.add(COMMIT);
         let answers = session.finish(message).await?;
 
         self.known_queues.lock().extend(new);
-        answers[fetched].rows.iter().map(reserved).collect()
+        let body = |row: &MySqlRow| {
+            let body = Bytes::copy_from_slice(row::get(row, "body")?);
+            Ok((row::get(row, "seq")?, body))
+        };
+        let rows = fetched.into_iter().flat_map(|at| &answers[at].rows);
+        rows.map(body).collect()
     }
 
     /// Commits without a job. Finds out when to ask again.
@@ -405,72 +368,41 @@ impl Shared {
         request: &ClaimRequest,
         found: &[Found],
     ) -> Result<Vec<Claim>, Fault> {
-        let mut due = Vec::with_capacity(found.len());
-        for from in &request.queues {
-            due.push(message.add(sql!(
-                "next_due",
-                self.settings.prefix,
-                queue = Name(&from.queue)
-            )));
-        }
+        // A caller that asks again after the shortest pause gains little from an earlier time.
+        let pause = self.pause(request.idle);
+        let queues = request.queues.iter().filter(|_| pause > SHORTEST_PAUSE);
+
+        let prefix = &self.settings.prefix;
+        let ask =
+            |from: &QueueShare| message.add(sql!("next_due", prefix, queue = Name(&from.queue)));
+        let asked = Vec::from_iter(queues.map(ask));
         message.add(COMMIT);
         let answers = session.finish(message).await?;
 
-        let pause = self.pause(request.idle);
-        let claim = |(due, found): (usize, &Found)| {
-            let due_in = match answers[due].rows.first() {
-                Some(row) => clock::duration(row::get(row, "due_in")?),
-                None => Duration::MAX,
+        let claim = |(at, found): (usize, &Found)| {
+            let due_in = match asked.get(at) {
+                Some(answer) => row::get::<Option<i64>>(&answers[*answer].rows[0], "due_in")?,
+                None => None,
+            };
+            let next = match due_in.map(clock::duration) {
+                // If a job is visible but was not found, another claim has locked it.
+                Some(Duration::ZERO) => SHORTEST_PAUSE,
+                Some(due_in) => due_in,
+                None => pause,
             };
 
             Ok(Claim {
                 jobs: Vec::new(),
                 has_more: found.has_more,
-                // If a job is visible but was not found, another claim has locked it. Ask again
-                // soon.
-                next: Some(
-                    if due_in.is_zero() {
-                        SHORTEST_PAUSE
-                    } else {
-                        due_in
-                    }
-                    .min(pause),
-                ),
+                next: Some(next.min(pause)),
             })
         };
 
-        due.into_iter().zip(found).map(claim).collect()
+        found.iter().enumerate().map(claim).collect()
     }
 }
 
 /// Returns the condition for the entries of `ready` behind a position.
-fn after(time: impl Display, seq: impl Display) -> String {
+pub(crate) fn after(time: impl Display, seq: impl Display) -> String {
     format!("AND ((visible_after = {time} AND seq > {seq}) OR visible_after > {time})")
-}
-
-fn reserved(row: &MySqlRow) -> Result<(u64, Reserved), Fault> {
-    let queue = row::queue(row)?;
-    let id = row::id(row)?;
-    let body: &[u8] = row::get(row, "body")?;
-    let group = Route::of(body).group;
-
-    let delivery = Delivery {
-        seq: row::get(row, "seq")?,
-        number: row::get(row, "token")?,
-        is_keyed: row::get::<i64>(row, "keyed")? != 0 || group.is_some(),
-        group,
-        id,
-    };
-
-    let reserved = Reserved {
-        body: Bytes::copy_from_slice(body),
-        attempt: row::get(row, "attempt")?,
-        lost: row::get(row, "lost")?,
-        lease: Lease {
-            queue,
-            id,
-            token: delivery.into(),
-        },
-    };
-    Ok((delivery.seq, reserved))
 }

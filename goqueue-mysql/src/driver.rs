@@ -289,6 +289,12 @@ impl Polling for MysqlDriver {
     fn poll_interval(&self) -> Duration {
         self.0.settings.poll_interval
     }
+
+    /// Without notifications, each reservation begins with a poll of the empty queues. That is one
+    /// statement, where an empty claim is four.
+    fn last_claim_finds_empty(&self) -> bool {
+        true
+    }
 }
 
 impl fmt::Debug for MysqlDriver {

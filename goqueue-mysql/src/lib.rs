@@ -41,6 +41,7 @@ mod dial;
 mod driver;
 mod error;
 mod finished;
+mod found;
 mod given;
 mod groups;
 mod holders;

@@ -25,10 +25,11 @@ use goqueue_core::{QueueName, driver::NewJob};
 use sqlx::mysql::MySqlRow;
 
 use crate::{
-    claim::{Found, Scan},
+    claim::Scan,
     clock::{HELD, HELD_FROM},
     driver::Shared,
     error::Fault,
+    found::Found,
     row,
     session::Session,
     sql::{Hex, Message, Name, by_key, joined, list, sql},
@@ -128,7 +129,6 @@ pub(crate) async fn choose(
         };
 
         let mut next = shared.scan(queue, scan.priority, limit);
-        next.reads_sizes = scan.reads_sizes;
         shared.put_scan(message, &mut next, &except);
         let answers = session.open(mem::take(message)).await?;
         found = shared.read_scan(&next, &answers)?;

@@ -212,7 +212,6 @@ async fn every_statement_uses_its_index(variable: &str) {
                 queue = queue,
                 from = none,
                 except = none,
-                size = "LENGTH(claimed.body)",
                 limit = 100
             ))
             .await,
@@ -228,7 +227,6 @@ async fn every_statement_uses_its_index(variable: &str) {
                 queue = queue,
                 from = from,
                 except = none,
-                size = "LENGTH(claimed.body)",
                 limit = 100
             ))
             .await,
@@ -238,8 +236,7 @@ async fn every_statement_uses_its_index(variable: &str) {
     let plan = tables
         .explain(sql!("next_due", PREFIX, queue = queue))
         .await;
-    assert_eq!(plan[0][2], "ready", "{plan:?}");
-    assert!(!plan[0][3].contains("filesort"), "{plan:?}");
+    assert_eq!(plan[0][3], "Select tables optimized away", "{plan:?}");
 
     uses(
         &tables
@@ -448,7 +445,6 @@ async fn every_statement_uses_its_index(variable: &str) {
         queue = queue,
         from = none,
         except = none,
-        size = "LENGTH(claimed.body)",
         limit = 10
     ));
     let answers = send(&mut tables.connection, open).await.unwrap();

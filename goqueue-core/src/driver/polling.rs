@@ -32,7 +32,8 @@ pub trait Polling: Send + Sync {
 
     /// Returns whether a claim that takes the last ready jobs does all that an empty claim does: it
     /// reports [`Claim::next`](super::Claim::next), and the next job is notified. If `next` is
-    /// zero, the caller claims again. Otherwise it saves the empty claim.
+    /// zero, the caller claims again. Otherwise it saves the empty claim. A driver that is never
+    /// notified may always return true, since each of its reservations begins with a poll.
     fn last_claim_finds_empty(&self) -> bool {
         false
     }

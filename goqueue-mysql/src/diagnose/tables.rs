@@ -284,7 +284,6 @@ async fn plan_of_jobs(
         queue = "'goqueue-doctor'",
         from = "",
         except = "",
-        size = "LENGTH(claimed.body)",
         limit = 100
     );
 

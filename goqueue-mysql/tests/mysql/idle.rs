@@ -42,3 +42,33 @@ async fn waiting_for_20_queues_costs_8_statements_a_second() {
     driver.maintain(&queues).await.unwrap();
     assert_eq!(statements().await - before, 3, "with the measurement");
 }
+
+#[tokio::test]
+async fn a_single_job_takes_one_transaction_and_no_empty_claim() {
+    const COUNT: &str = "SHOW GLOBAL STATUS LIKE 'Com_begin'";
+    let server = Server::start().await;
+    let database = Database::on(&server.url()).await;
+    let driver = database.driver().await;
+    let mut own = database.connect().await;
+    let mut transactions = async || -> u64 {
+        let row = sqlx::raw_sql(COUNT).fetch_one(&mut own).await.unwrap();
+        let value: String = sqlx::Row::try_get_unchecked(&row, "Value").unwrap();
+        value.parse().unwrap()
+    };
+    let request = |wait| ReserveRequest {
+        wait,
+        ..ReserveRequest::new(vec![QueueShare::new(queue("q"), 10)], 10, LEASE)
+    };
+
+    // A small body comes with the scan, and a large one is fetched.
+    for body in ["small".to_owned(), "x".repeat(5_000)] {
+        push(&driver, vec![job("q", body.clone())]).await;
+        let before = transactions().await;
+
+        let jobs = reserve(&driver, request(HANG)).await.unwrap();
+        assert_eq!(bodies_of(&jobs), [body]);
+        let none = reserve(&driver, request(Duration::from_millis(1))).await;
+        assert!(none.unwrap().is_empty());
+        assert_eq!(transactions().await - before, 1);
+    }
+}
