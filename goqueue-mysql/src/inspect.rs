@@ -5,6 +5,7 @@ mod estimate;
 mod jobs;
 mod letters;
 mod moving;
+mod peek;
 mod remove_in;
 mod run_now;
 mod transfer;
@@ -14,8 +15,8 @@ use bytes::Bytes;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{
-        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
-        QueueStats, QuickStats, Removal, Selection,
+        Blocking, ConnectionLimits, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page,
+        PageRequest, QueueStats, QuickStats, Removal, Selection,
     },
 };
 use sqlx::mysql::MySqlRow;
@@ -32,8 +33,8 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Jobs in both states
-/// share a range of the index.
+/// How many jobs a quick listing skips per page: those without a text, or the scheduled ones among
+/// the running ones. These two states share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -96,6 +97,19 @@ impl Inspect for MysqlDriver {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         let peek = self.shared().peek(queue, state, &page, Some(WINDOW));
+        self.shared().call("list jobs", peek).await
+    }
+
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
+        let peek = self
+            .shared()
+            .peek_containing(queue, state, text, &page, WINDOW);
         self.shared().call("list jobs", peek).await
     }
 

@@ -8,8 +8,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
-        QueueStats, QuickStats, Removal, Selection,
+        Blocking, ConnectionLimits, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page,
+        PageRequest, QueueStats, QuickStats, Removal, Selection,
     },
 };
 use sqlx::postgres::PgRow;
@@ -23,8 +23,8 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a
-/// range of the index.
+/// How many jobs a quick listing skips per page: those without a text, or the scheduled ones among
+/// the running ones. These two states share a range of the index.
 const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";
@@ -94,6 +94,16 @@ impl Inspect for PostgresDriver {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         self.jobs_page(queue, state, &page, Some(WINDOW)).await
+    }
+
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
+        self.filtered_page(queue, state, text, &page, WINDOW).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
@@ -267,59 +277,6 @@ impl PostgresDriver {
         Ok(true)
     }
 
-    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
-    /// scheduled jobs.
-    async fn jobs_page(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: &PageRequest,
-        window: Option<i64>,
-    ) -> Result<Page<JobInfo>> {
-        // A cursor is the `seq` and the `visible_after` of a job.
-        let (seq, visible_after) = match &page.after {
-            None => (0, "-infinity"),
-            Some(after) => {
-                let parts = after.split_once('/');
-                let parts = parts.and_then(|(seq, at)| Some((seq.parse::<i64>().ok()?, at)));
-                parts.ok_or_else(|| not_a_page(after))?
-            }
-        };
-
-        let mut end: Option<String> = None;
-        if state == JobState::Running && window.is_some() {
-            let find = || {
-                rare(sql!("peek_window"))
-                    .bind(queue.as_str())
-                    .bind(visible_after)
-                    .bind(window)
-            };
-            let rows = self.connections().rows("list jobs", find).await?;
-            end = rows.first().map(|row| column(row, "until")).transpose()?;
-        }
-
-        let list = || {
-            let list = rare(sql!("peek"))
-                .bind(queue.as_str())
-                .bind(state.to_string());
-            list.bind(visible_after.to_owned())
-                .bind(seq)
-                .bind(limit(page))
-                .bind(end.as_deref().unwrap_or("infinity"))
-        };
-        let rows = self.connections().rows("list jobs", list).await?;
-
-        let mut page = paged(page, &rows, |row| {
-            let seq: i64 = column(row, "seq")?;
-            let at: String = column(row, "visible_after")?;
-            Ok((job(row, state)?, format!("{seq}/{at}")))
-        })?;
-
-        // If the window has ended the page, the next page starts after the window.
-        page.next = page.next.or(end.map(|end| format!("{}/{end}", i64::MAX)));
-        Ok(page)
-    }
-
     /// Returns the page that `list` selects. `start` is before the first id in its order.
     async fn dead_page(
         &self,
@@ -390,7 +347,7 @@ pub(crate) fn stats_of(rows: &[PgRow]) -> Result<QueueStats> {
     })
 }
 
-fn job(row: &PgRow, state: JobState) -> Result<JobInfo> {
+pub(crate) fn job(row: &PgRow, state: JobState) -> Result<JobInfo> {
     Ok(JobInfo {
         id: job_id(row)?,
         state,
@@ -439,7 +396,7 @@ pub(crate) fn paged<T>(
     Ok(Page { items, next })
 }
 
-fn not_a_page(given: &str) -> Error {
+pub(crate) fn not_a_page(given: &str) -> Error {
     Error::Invalid {
         what: "page cursor",
         given: given.into(),

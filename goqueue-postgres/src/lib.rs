@@ -51,6 +51,7 @@ mod migrate;
 mod notifications;
 mod ordering;
 mod patch;
+mod peek;
 mod position;
 mod push;
 mod requirements;

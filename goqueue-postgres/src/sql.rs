@@ -54,6 +54,31 @@ pub(crate) const CLAIM_PRIORITY: &str = sql!(
 pub(crate) const STANDING: &str = sql!("standing", first_of_key = sql!("parts/first_of_key"));
 pub(crate) const TAKE_KEYS: &str = sql!("take_keys", first_of_key = sql!("parts/first_of_key"));
 
+const LISTED_JOB: &str = sql!("parts/listed_job");
+pub(crate) const PEEK: &str = sql!(
+    "peek",
+    page = sql!(
+        "parts/page",
+        unblocked = sql!("parts/unblocked", is_skipped = "false"),
+        is_skipped = "false",
+        is_blocked_skipped = "false"
+    ),
+    listed_job = LISTED_JOB
+);
+const LACKS_TEXT: &str = sql!("parts/lacks_text");
+const COMPARED: &str = sql!("parts/unblocked", is_skipped = LACKS_TEXT);
+pub(crate) const SKIP_WINDOW: &str = sql!("skip_window", unblocked = COMPARED);
+pub(crate) const PEEK_CONTAINING: &str = sql!(
+    "peek_containing",
+    page = sql!(
+        "parts/page",
+        unblocked = COMPARED,
+        is_skipped = LACKS_TEXT,
+        is_blocked_skipped = sql!("parts/blocked_lacks_text", lacks_text = LACKS_TEXT)
+    ),
+    listed_job = LISTED_JOB
+);
+
 const HOLDER: &str = sql!("parts/holder");
 pub(crate) const KEY_HOLDERS: &str = sql!("key_holders", holder = HOLDER, pin = "");
 pub(crate) const PIN_HOLDERS: &str = sql!(

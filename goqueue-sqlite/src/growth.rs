@@ -7,7 +7,11 @@ use goqueue_core::{
 };
 use rusqlite::{Connection, StatementStatus, params_from_iter, types::Value};
 
-use crate::{estimate::estimate, migrate::migrate, peek::peek};
+use crate::{
+    estimate::estimate,
+    migrate::migrate,
+    peek::{Scan, peek, peek_containing},
+};
 
 /// Creates tables with rows `n` from 1. `values` are `seq`, `queue`, `visible_after` and
 /// `ordering_key`.
@@ -136,4 +140,30 @@ fn quick_pages_have_each_running_job_once() {
     }
 
     assert_eq!(found, [7, 14, 21, 28, 35, 42, 49]);
+}
+
+#[test]
+fn a_search_returns_the_matches_of_one_window_per_call() {
+    let connection = tables(25, "n, 'q', n / 4, NULL");
+    connection
+        .execute_batch(
+            "UPDATE goqueue_jobs SET body = CAST('wanted' AS BLOB) WHERE seq IN (10, 11, 12, 13)",
+        )
+        .unwrap();
+
+    let mut after = (i64::MIN, 0);
+    // The second page is full before its window ends.
+    for expected in [(1, 9, true), (2, 0, true), (1, 9, true), (0, 3, false)] {
+        let scan = Scan::of("q", JobState::Ready, after);
+        let found = peek_containing(&connection, &scan, "wanted", 2, 10).unwrap();
+        let next = found.page.next;
+        assert_eq!(
+            (found.page.items.len(), found.skipped, next.is_some()),
+            expected
+        );
+
+        if let Some((at, seq)) = next.as_ref().and_then(|next| next.split_once('.')) {
+            after = (at.parse().unwrap(), seq.parse().unwrap());
+        }
+    }
 }

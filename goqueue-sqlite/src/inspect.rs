@@ -6,8 +6,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        Blocking, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
-        QuickStats, Removal, Selection,
+        Blocking, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest,
+        QueueStats, QuickStats, Removal, Selection,
     },
 };
 use rusqlite::{Connection, OptionalExtension, Row, params, types::Type};
@@ -23,8 +23,8 @@ use crate::{
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
-/// How many scheduled jobs a quick listing of running jobs skips per page. Both states share a
-/// range of the index.
+/// How many jobs a quick listing skips per page: those without a text, or the scheduled ones among
+/// the running ones. These two states share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -68,6 +68,16 @@ impl Inspect for SqliteDriver {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         self.jobs_page(queue, state, &page, Some(WINDOW)).await
+    }
+
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
+        self.filtered_page(queue, state, text, &page, WINDOW).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {

@@ -38,6 +38,7 @@ macro_rules! for_each_case {
             }
             C1 c01_listings {
                 pages_list_each_job_once_in_its_state,
+                a_search_for_a_text_leaves_out_no_job_that_has_it,
             }
             C1 c01_quick_counts {
                 quick_counts_of_a_short_queue_are_exact,
@@ -396,6 +397,7 @@ macro_rules! for_each_case {
             }
             State c28_selections {
                 a_selection_has_exactly_its_jobs,
+                a_tag_is_found_however_its_job_is_encoded,
                 pages_skip_no_job_that_becomes_due,
                 only_a_job_whose_last_run_has_failed_is_retrying,
                 a_cancellation_starts_and_fails_no_job,

@@ -54,6 +54,21 @@ pub trait Inspect: Send + Sync {
         self.peek(queue, state, page).await
     }
 
+    /// Like [`peek`](Inspect::peek), but may leave out a bounded number of jobs whose stored bytes
+    /// do not contain `text`. So a page may be short or empty although there is a next one. This
+    /// method and `quick_peek` accept each other's cursors. The default calls `quick_peek`.
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
+        let _ = text;
+        let page = self.quick_peek(queue, state, page).await?;
+        Ok(FilteredPage::new(page, 0))
+    }
+
     /// Returns one live job. If a repeated push has stored it twice and one copy is running,
     /// returns that copy. Supported with
     /// [`InspectCapability::Full`](super::InspectCapability::Full). The default returns
@@ -294,4 +309,26 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// The cursor of the next page; `None` on the last page.
     pub next: Option<String>,
+}
+
+/// The result of [`Inspect::peek_containing`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FilteredPage {
+    /// The jobs that may contain the text.
+    pub page: Page<JobInfo>,
+    /// How many jobs were left out before the next page.
+    pub skipped: u64,
+}
+
+impl FilteredPage {
+    /// The size of the largest job that a backend should compare, in bytes. If it returns larger
+    /// jobs unread, the limit of the page bounds the work of a call.
+    pub const MAX_COMPARED: u32 = 16 * 1024;
+
+    /// Creates the result.
+    #[must_use]
+    pub fn new(page: Page<JobInfo>, skipped: u64) -> Self {
+        Self { page, skipped }
+    }
 }

@@ -59,8 +59,8 @@ pub use capabilities::{
 pub use finished::{FinishedStore, RunField, RunHead, RunPosition, StoredRun};
 pub use gate::Gate;
 pub use inspect::{
-    ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
-    Removal, Selection,
+    ConnectionLimits, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest,
+    QueueStats, Removal, Selection,
 };
 pub use lease::{Lease, LeaseToken, Reserved};
 pub use patch::RecordPatch;

@@ -1,17 +1,17 @@
-//! Counts, lists and purges jobs.
+//! Counts, finds and removes jobs.
 
 use std::{collections::BTreeSet, fmt::Write, time::Duration};
 
 use goqueue_core::{
-    Error, JobId, QueueName,
-    driver::{JobInfo, JobState, Page, PageRequest, QueueStats, Removal},
+    JobId, QueueName,
+    driver::{JobInfo, JobState, QueueStats, Removal},
 };
 use sqlx::mysql::MySqlRow;
 use tokio::time::{Instant, sleep};
 
-use super::{CHUNK, MAX_PAGE, body};
+use super::{CHUNK, body};
 use crate::{
-    clock::{self, HELD, HELD_FROM, NOW},
+    clock::{self, HELD, HELD_FROM},
     driver::Shared,
     error::Fault,
     ordering::{self, OrderedJob, OrderingKey},
@@ -41,94 +41,6 @@ impl Shared {
             .await?;
 
         stats_of(&answers)
-    }
-
-    /// Returns a page of jobs. A page of running jobs ends early once the query has skipped about
-    /// `window` scheduled jobs.
-    pub(super) async fn peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: &PageRequest,
-        window: Option<i64>,
-    ) -> Result<Page<JobInfo>, Fault> {
-        let limit = page.limit.clamp(1, MAX_PAGE);
-        let mut which = match state {
-            JobState::Ready => format!(
-                "(visible_after <= {NOW} OR visible_after BETWEEN {HELD_FROM} AND {HELD} + {NOW})"
-            ),
-            JobState::Scheduled => format!(
-                "visible_after > {NOW} AND leased = 0 \
-                 AND (visible_after < {HELD_FROM} OR visible_after > {HELD} + {NOW})"
-            ),
-            JobState::Running => {
-                format!("visible_after > {NOW} AND visible_after < {HELD_FROM} AND leased = 1")
-            }
-        };
-
-        let after = match &page.after {
-            None => String::new(),
-            Some(after) => {
-                let (visible_after, seq) = cursor(after)?;
-                format!(
-                    "AND visible_after >= {visible_after} \
-                     AND (visible_after > {visible_after} OR seq > {seq})"
-                )
-            }
-        };
-
-        let mut end = None;
-        if let (JobState::Running, Some(window)) = (state, window) {
-            let find = sql!(
-                "peek_window",
-                self.settings.prefix,
-                queue = Name(queue),
-                after = after,
-                window = window,
-                held_from = HELD_FROM
-            );
-            if let Some(row) = self.ask(|| Message::of(&find)).await?[0].rows.first() {
-                let until: i64 = row::get(row, "visible_after")?;
-                which += &format!(" AND visible_after <= {until}");
-                end = Some(format!("{until}.{}", i64::MAX));
-            }
-        }
-
-        let answers = self
-            .ask(|| {
-                let mut message = Message::new();
-                message.add(sql!(
-                    "peek",
-                    self.settings.prefix,
-                    queue = Name(queue),
-                    state = which,
-                    after = after,
-                    limit = limit,
-                    held = HELD,
-                    held_from = HELD_FROM
-                ));
-                message
-            })
-            .await?;
-
-        let rows = answers
-            .first()
-            .map(|answer| &answer.rows[..])
-            .unwrap_or_default();
-        let mut items = Vec::with_capacity(rows.len());
-        for row in rows {
-            items.push(job_info(row, state)?);
-        }
-
-        let next = match rows.last() {
-            Some(row) if rows.len() == limit => {
-                let visible_after: i64 = row::get(row, "visible_after")?;
-                let seq: u64 = row::get(row, "seq")?;
-                Some(format!("{visible_after}.{seq}"))
-            }
-            _ => end,
-        };
-        Ok(Page { items, next })
     }
 
     pub(super) async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>, Fault> {
@@ -466,7 +378,7 @@ fn count(row: &MySqlRow, column: &str) -> Result<u64, Fault> {
     Ok(u64::try_from(row::get::<i64>(row, column)?).unwrap_or_default())
 }
 
-fn job_info(row: &MySqlRow, state: JobState) -> Result<JobInfo, Fault> {
+pub(super) fn job_info(row: &MySqlRow, state: JobState) -> Result<JobInfo, Fault> {
     Ok(JobInfo {
         id: row::id(row)?,
         state,
@@ -486,29 +398,4 @@ pub(super) fn state_of(row: &MySqlRow) -> Result<JobState, Fault> {
     } else {
         JobState::Ready
     })
-}
-
-/// Parses the start of a page of jobs.
-fn cursor(text: &str) -> Result<(i64, u64), Error> {
-    let parts = text
-        .split_once('.')
-        .and_then(|(visible_after, seq)| Some((visible_after.parse().ok()?, seq.parse().ok()?)));
-    parts.ok_or_else(|| Error::Invalid {
-        what: "page",
-        given: text.into(),
-        allowed: "the `next` of the previous page",
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cursor_is_read_back_and_nothing_else_is() {
-        assert_eq!(cursor("-5.7").unwrap(), (-5, 7));
-        for other in ["", "5", "5.x", "a.1", "1.2; DROP"] {
-            assert!(cursor(other).is_err(), "{other}");
-        }
-    }
 }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use goqueue_core::{
     JobId, QueueName,
-    driver::{Driver, Inspect, JobState, NewJob, PageRequest, Removal, Settlement, Verdict},
+    driver::{
+        Driver, FilteredPage, Inspect, JobState, NewJob, PageRequest, Removal, Settlement, Verdict,
+    },
 };
 use sqlx::Row;
 
@@ -195,6 +197,33 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
             .await
             .unwrap();
         assert_eq!((page.items.len(), page.next.is_some()), expected);
+        request.after = page.next;
+    }
+
+    tables.drop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn a_search_returns_the_matches_of_one_window_per_call() {
+    let mut tables = Tables::on(SERVER).await;
+    // All are due at the same time, so a window ends between two row numbers.
+    tables.fill(10_000, "1").await;
+    tables.fill(500, "1").await;
+    let mark = "UPDATE goqueue_jobs SET body = 'wanted' ORDER BY seq DESC LIMIT 501";
+    run(&mut tables.connection, mark).await;
+
+    let driver = &tables.driver;
+    let queue = queue();
+    let mut request = PageRequest::first(300);
+    for expected in [(1, 9_999, true), (300, 0, true), (200, 0, false)] {
+        let search = driver.peek_containing(&queue, JobState::Ready, "wanted", request.clone());
+        let (found, read) = reading(driver, search).await;
+        let FilteredPage { page, skipped, .. } = found.unwrap();
+
+        assert_eq!((page.items.len(), skipped, page.next.is_some()), expected);
+        // One pass finds the end of the window, and one compares its jobs.
+        assert!(read < 20_100, "{read}");
         request.after = page.next;
     }
 

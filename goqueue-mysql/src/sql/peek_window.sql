@@ -1,4 +1,5 @@
--- Returns the time of the job that follows `window` others which are not due. Scans a range of `ready` in order.
-SELECT visible_after FROM {prefix}_jobs FORCE INDEX (ready)
-WHERE queue = {queue} AND visible_after > {now} AND visible_after < {held_from} {after}
-ORDER BY queue, visible_after LIMIT 1 OFFSET {window};
+-- Returns the position of the job that follows `others` jobs in a state. Scans a range of `ready` in order, and reads no row.
+-- `state` and `after`: as in peek.sql.
+SELECT visible_after, seq FROM {prefix}_jobs FORCE INDEX (ready)
+WHERE queue = {queue} AND {state} {after}
+ORDER BY queue, visible_after, seq LIMIT 1 OFFSET {others};

@@ -4,7 +4,7 @@
 
 use goqueue_core::{
     JobId,
-    driver::{Driver, Inspect, JobState, PageRequest, Verdict},
+    driver::{Driver, FilteredPage, Inspect, JobState, PageRequest, Verdict},
 };
 use goqueue_postgres::{
     PostgresDriver,
@@ -256,7 +256,7 @@ async fn a_later_page_of_blocked_jobs_reads_few_of_them() {
         let mut tx = database.connection().await;
         tx.execute(setup).await.unwrap();
         tx.execute("BEGIN").await.unwrap();
-        let page = |after: i64| query!("peek", "q", "ready", "infinity", after, 20_i64, "infinity");
+        let page = |after: i64| query!(PEEK, "q", "ready", "infinity", after, 20_i64, "infinity");
         let (rows, read) = reading(&mut tx, page(100)).await;
         assert!(
             rows == 20 && read < 100,
@@ -286,12 +286,12 @@ async fn a_listing_reads_few_rows_with_any_statistics() {
         let steps = [
             (
                 20,
-                query!("peek", "q", "ready", "-infinity", 0_i64, 20_i64, "infinity"),
+                query!(PEEK, "q", "ready", "-infinity", 0_i64, 20_i64, "infinity"),
             ),
             (
                 20,
                 query!(
-                    "peek",
+                    PEEK,
                     "q",
                     "scheduled",
                     "-infinity",
@@ -302,15 +302,7 @@ async fn a_listing_reads_few_rows_with_any_statistics() {
             ),
             (
                 0,
-                query!(
-                    "peek",
-                    "q",
-                    "running",
-                    "-infinity",
-                    0_i64,
-                    20_i64,
-                    "tomorrow"
-                ),
+                query!(PEEK, "q", "running", "-infinity", 0_i64, 20_i64, "tomorrow"),
             ),
             (1, query!("peek_window", "q", "-infinity", 20_i64)),
         ];
@@ -331,6 +323,48 @@ async fn a_listing_reads_few_rows_with_any_statistics() {
         assert_eq!((page.items.len(), page.next.is_some()), expected);
         request.after = page.next;
     }
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_search_returns_the_matches_of_one_window_per_call() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    // 15,000 free jobs, and then blocked ones. Every 4,000th has the text.
+    let fill = "SET goqueue.notify = off;
+        INSERT INTO goqueue_jobs (queue, body, visible_after)
+        SELECT 'q', CASE WHEN n % 4000 = 0 THEN 'wanted' ELSE 'x' END::bytea,
+            CASE WHEN n <= 15000 THEN to_timestamp(n / 7) ELSE 'infinity' END
+        FROM generate_series(1, 30500) n";
+    database.run(fill).await;
+
+    let mut request = PageRequest::first(100);
+    // The last job of a window is returned too, unless it has the text anyway.
+    for expected in [
+        (3, 9_997, true),
+        (3, 9_997, true),
+        (3, 9_997, true),
+        (1, 499, false),
+    ] {
+        let FilteredPage { page, skipped, .. } = driver
+            .peek_containing(&queue("q"), JobState::Ready, "wanted", request.clone())
+            .await
+            .unwrap();
+        assert_eq!((page.items.len(), skipped, page.next.is_some()), expected);
+        request.after = page.next;
+    }
+
+    // A window without a match ends with the last job of its time, which is number 10,002.
+    let mut request = PageRequest::first(100);
+    for expected in [(0, 10_002), (1, 9_999), (1, 9_999), (1, 497)] {
+        let FilteredPage { page, skipped, .. } = driver
+            .peek_containing(&queue("q"), JobState::Ready, "other", request.clone())
+            .await
+            .unwrap();
+        assert_eq!((page.items.len(), skipped), expected);
+        request.after = page.next;
+    }
+    assert_eq!(request.after, None);
     database.drop().await;
 }
 

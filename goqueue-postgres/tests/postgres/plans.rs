@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 33] = [
+const FILLED: [(&str, &str); 36] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -28,6 +28,8 @@ const FILLED: [(&str, &str); 33] = [
     ("key_holders", sql::KEY_HOLDERS),
     ("key_holders pinned", sql::PIN_HOLDERS),
     ("may_number", sql::MAY_NUMBER),
+    ("peek", sql::PEEK),
+    ("peek_containing", sql::PEEK_CONTAINING),
     ("purge", sql::PURGE),
     ("push_if_free", sql::PUSH_IF_FREE),
     ("push_unique", sql::PUSH_UNIQUE),
@@ -44,6 +46,7 @@ const FILLED: [(&str, &str); 33] = [
     ("runs_with_tag", sql::RUNS_WITH_TAG),
     ("settle", sql::SETTLE),
     ("settle_groups", sql::SETTLE_GROUPS),
+    ("skip_window", sql::SKIP_WINDOW),
     ("sort", sql::SORT),
     ("standing", sql::STANDING),
     ("take_keys", sql::TAKE_KEYS),
@@ -51,7 +54,7 @@ const FILLED: [(&str, &str); 33] = [
 ];
 
 /// These are planned for each call, so a plan for small tables never runs on large ones.
-const NOT_PREPARED: [&str; 9] = [
+const NOT_PREPARED: [&str; 11] = [
     "dead_letter",
     "delete_dead",
     "delete_runs",
@@ -59,8 +62,10 @@ const NOT_PREPARED: [&str; 9] = [
     "maintain",
     "old_runs",
     "peek",
+    "peek_containing",
     "requeue",
     "runs_with_tag",
+    "skip_window",
 ];
 
 const PLAIN_JOBS: &str = "INSERT INTO goqueue_jobs (queue, body) SELECT 'q', repeat('x', 100)::bytea FROM generate_series(1, 3000);";
@@ -226,4 +231,48 @@ async fn a_list_does_not_pass_deleted_records() {
         drop(tx);
         database.drop().await;
     }
+}
+
+/// Planning one of these takes longer than running it for one job.
+#[tokio::test]
+async fn the_statements_of_single_jobs_are_not_planned_for_each_call() {
+    let database = Database::new().await;
+    database.driver().await;
+    let mut connection = database.connection().await;
+    connection.execute(BEGIN).await.unwrap();
+
+    let job = "'{q}', ARRAY[gen_random_uuid()::text], '{0}', '{k}', '{body}'";
+    let record = "'{kind}', '{id}', '{1}', '{value}', '{60}', '{NULL}', '{-1}'";
+    for (name, statement, values) in [
+        ("push", sql!("push"), job.to_owned()),
+        (
+            "push_ordered",
+            sql!("push_ordered"),
+            format!("{job}, '{{f}}'"),
+        ),
+        (
+            "push_unique",
+            sql::PUSH_UNIQUE,
+            format!("{job}, '{{key}}', '{{0}}', '{{0}}', '{{0}}', '{{NULL}}', '{{}}'"),
+        ),
+        ("write_records", sql!("write_records"), record.to_owned()),
+        (
+            "forget_records",
+            sql!("forget_records"),
+            "'{kind}', '{id}'".to_owned(),
+        ),
+    ] {
+        // The server makes five plans for the values before it considers one for any values.
+        let calls = format!("EXECUTE {name} ({values});").repeat(8);
+        let script = format!("PREPARE {name} AS {statement}; {calls}");
+        connection.execute(AssertSqlSafe(script)).await.unwrap();
+
+        let plans =
+            sqlx::query_scalar("SELECT custom_plans FROM pg_prepared_statements WHERE name = $1");
+        let plans: i64 = plans.bind(name).fetch_one(&mut connection).await.unwrap();
+        assert_eq!(plans, 5, "{name}");
+    }
+
+    drop(connection);
+    database.drop().await;
 }

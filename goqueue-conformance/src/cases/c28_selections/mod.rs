@@ -132,6 +132,36 @@ pub(crate) async fn a_selection_has_exactly_its_jobs(h: &dyn Harness) {
     s.end().await;
 }
 
+pub(crate) async fn a_tag_is_found_however_its_job_is_encoded(h: &dyn Harness) {
+    let Some(s) = Scene::new(h).await else { return };
+    let client = s.b.client().on(IDLE);
+
+    // As the encoders of Rust, PHP, Python and Go write it, and then in a payload.
+    let tag = "shop/müller<7";
+    let mut expected = Vec::new();
+    for (tags, payload) in [
+        (r#"["shop/müller<7"]"#, "1"),
+        (r#"["shop\/m\u00fcller<7"]"#, "1"),
+        (r#"[ "other", "shop/m\u00fcller<7" ]"#, "1"),
+        (r#"["shop/müller\u003c7"]"#, "1"),
+        ("[]", r#""shop/müller<7""#),
+    ] {
+        let mut job = client.job("");
+        let id = job.id;
+        job.body = format!(
+            r#"{{"v":1,"id":"{id}","name":"n","queue":"{IDLE}","payload":{payload},"enqueued_at":1,"with_tags":{tags}}}"#
+        )
+        .into();
+
+        client.store(job).await;
+        expected.extend((tags != "[]").then_some(id));
+    }
+
+    expected.sort_unstable();
+    let found = ids(s.queue.jobs().tag(tag)).await;
+    promise!(found == expected, "the jobs with the tag are {expected:?}"; "{found:?}");
+}
+
 pub(crate) async fn pages_skip_no_job_that_becomes_due(h: &dyn Harness) {
     let Some(s) = Scene::new(h).await else { return };
     let job = |_| s.queue.enqueue(Probe::succeeding("later")).queue(IDLE);

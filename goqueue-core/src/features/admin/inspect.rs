@@ -9,8 +9,8 @@ use crate::{
     batch::end::removal,
     control::{DeadLetters, lift_cancellations, only_runnable},
     driver::{
-        Blocking, ConnectionLimits, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest,
-        QueueStats, QuickStats, Removal, Selection,
+        Blocking, ConnectionLimits, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page,
+        PageRequest, QueueStats, QuickStats, Removal, Selection,
     },
     ending::{self, Cause},
     error::{Error, Result},
@@ -148,6 +148,17 @@ impl Inspect for Inner {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         self.of_driver()?.quick_peek(queue, state, page).await
+    }
+
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
+        let inspect = self.of_driver()?;
+        inspect.peek_containing(queue, state, text, page).await
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {

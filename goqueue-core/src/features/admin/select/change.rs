@@ -182,7 +182,7 @@ impl Change {
         self.details.changed
     }
 
-    /// Returns the number of jobs that it has read so far. Most changes read each job twice.
+    /// Returns the number of jobs that it has checked so far. Most changes check each job twice.
     #[must_use]
     pub fn checked(&self) -> u64 {
         self.details.checked

@@ -27,6 +27,11 @@
 //! twice, because a job may change its state during the first pass. A selection keeps one page of
 //! jobs and up to 250,000 ids in memory.
 //!
+//! With a [`tag`](JobSelection::tag), a [`group`](JobSelection::group), an
+//! [`ordering_key`](JobSelection::ordering_key) or a [`name`](JobSelection::name), the SQL backends
+//! search the waiting jobs themselves, and return only those that contain the text or have more
+//! than 16 KiB.
+//!
 //! A job that has started with `unique_until_started`, or was replaced while it ran, no longer
 //! holds its unique key. `unique_keys` finds it by its ordering key. Redis and the memory driver
 //! have no index for that, so they read the queue until they meet the job.
@@ -43,7 +48,8 @@
 // - Selecting: `condition.rs` and `state.rs` say which jobs are meant, `words.rs` matches texts,
 //   and `job.rs` is one result.
 // - Reading: `reader.rs` goes through the *lists*, one for each queue and state, and `cursor.rs` is
-//   its position. `page.rs` reads one page, and `by_key.rs` looks up unique keys.
+//   its position. `page.rs` reads one page, `filter.rs` lets the backend shorten it, and
+//   `by_key.rs` looks up unique keys.
 // - Listing and counting: `list.rs`, `summary.rs` and `retries.rs`.
 // - Changing: `change.rs` runs the steps, `action.rs` orders the jobs, `chosen.rs` holds them, and
 //   `position.rs` is the progress.
@@ -56,6 +62,7 @@ mod change;
 mod chosen;
 mod condition;
 mod cursor;
+mod filter;
 mod followed;
 mod job;
 mod list;

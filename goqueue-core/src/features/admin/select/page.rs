@@ -66,19 +66,30 @@ impl JobSelection {
         })
     }
 
-    /// Reads a page of live jobs with their runs, whether they are selected or not.
+    /// Reads a page of live jobs with their runs, whether they are selected or not. Also returns
+    /// how many jobs the backend has left out because they do not contain `text`.
     pub(super) async fn live_page(
         &self,
         inspect: &dyn Inspect,
         name: &QueueName,
         state: JobState,
+        text: Option<&str>,
         request: PageRequest,
-    ) -> Result<Page<SelectedJob>> {
+    ) -> Result<(Page<SelectedJob>, u64)> {
         let backend = &self.backend;
-        let Page { mut items, next } = match self.access() {
-            Access::Ids(ids) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
-            Access::UniqueKeys(keys) => by_key::page(backend, name, keys, &request).await?,
-            Access::Scan => inspect.quick_peek(name, state, request).await?,
+        // Running jobs are few, and only `quick_peek` bounds the search for them.
+        let text = text.filter(|_| state != JobState::Running);
+
+        let mut skipped = 0;
+        let Page { mut items, next } = match (self.access(), text) {
+            (Access::Ids(ids), _) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
+            (Access::UniqueKeys(keys), _) => by_key::page(backend, name, keys, &request).await?,
+            (Access::Scan, None) => inspect.quick_peek(name, state, request).await?,
+            (Access::Scan, Some(text)) => {
+                let found = inspect.peek_containing(name, state, text, request).await?;
+                skipped = found.skipped;
+                found.page
+            }
         };
 
         // Only its error tells a retrying job from a scheduled one. With uncorrected errors, a
@@ -93,10 +104,8 @@ impl JobSelection {
             let run = runs.run_of(&job);
             SelectedJob::of_live(backend, name, job, run)
         });
-        Ok(Page {
-            items: jobs.collect(),
-            next,
-        })
+        let items = jobs.collect();
+        Ok((Page { items, next }, skipped))
     }
 
     /// Reads the reports of the workers if a job is running. Only a condition on the runs fails

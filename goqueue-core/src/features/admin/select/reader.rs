@@ -4,6 +4,7 @@
 use super::{
     JobSelection, SelectedJob, State,
     cursor::{Cursor, List},
+    filter::Filter,
 };
 use crate::{
     driver::{Page, PageRequest},
@@ -30,11 +31,12 @@ pub struct Reader {
     cursor: Cursor,
     /// Follows the size of the jobs in the last page.
     page_size: usize,
+    filter: Option<Filter>,
     /// The time at which ages count.
     pub now: u64,
     /// Whether dead letters are read from the newest one.
     pub is_newest_first: bool,
-    /// The number of jobs that it has read.
+    /// The number of jobs that it has read, or that the backend has left out for it.
     pub checked: u64,
     /// How many of them are left out because their payload cannot be decoded.
     pub unreadable: u64,
@@ -87,6 +89,7 @@ impl JobSelection {
             selection: self.clone(),
             cursor,
             page_size: FIRST_PAGE,
+            filter: Filter::of(&self.conditions),
             now: self.backend.now_millis(),
             is_newest_first: false,
             checked: 0,
@@ -135,7 +138,7 @@ impl Reader {
     /// Reads one page of up to `most` jobs, and returns all of them, whether they are selected or
     /// not.
     pub async fn next_page(&mut self, most: usize) -> Result<Vec<SelectedJob>> {
-        let Page { items, next } = self.read(self.page_size(most)).await?;
+        let (Page { items, next }, _) = self.read(self.page_size(most), None).await?;
         self.adapt_page_size(&items);
         self.advance(items.len(), next);
         Ok(items)
@@ -143,14 +146,23 @@ impl Reader {
 
     /// Reads one page, and returns up to `most` jobs of it that are selected and meet `also`.
     pub(super) async fn next(&mut self, most: usize, also: Also<'_>) -> Result<Vec<SelectedJob>> {
-        let Page { items, mut next } = self.read(self.page_size_to_find(most)).await?;
+        let limit = self.page_size_to_find(most);
+        let text = self.filter.as_ref().and_then(Filter::text);
+        let text = text.map(String::from);
+        let (Page { items, mut next }, mut skipped) = self.read(limit, text.as_deref()).await?;
+
         self.adapt_page_size(&items);
+        if let Some(filter) = &mut self.filter {
+            filter.note(&items, limit);
+        }
 
         let mut found = Vec::new();
         let mut passed = 0;
         for job in items {
             if found.len() >= most {
-                next = self.cursor_within_page(passed).await?;
+                // A driver only gives a cursor for the end of a page, so this reads a shorter page
+                // that ends here.
+                (Page { next, .. }, skipped) = self.read(passed, text.as_deref()).await?;
                 break;
             }
 
@@ -162,6 +174,7 @@ impl Reader {
             }
         }
 
+        self.checked += skipped;
         self.advance(passed, next);
         Ok(found)
     }
@@ -179,12 +192,6 @@ impl Reader {
         self.page_size(if ends_at_most { most } else { UNPAGED })
     }
 
-    /// Returns the cursor after the first `jobs` jobs of the current page. A driver only gives one
-    /// for the end of a page, so this reads a shorter page that ends there.
-    async fn cursor_within_page(&self, jobs: usize) -> Result<Option<String>> {
-        Ok(self.read(jobs).await?.next)
-    }
-
     fn adapt_page_size(&mut self, page: &[SelectedJob]) {
         let bytes = page.iter().map(SelectedJob::size).sum();
         self.page_size = next_page_size(self.page_size, page.len(), bytes);
@@ -195,15 +202,14 @@ impl Reader {
         self.cursor.advance(next);
     }
 
-    /// Reads the page at the cursor, without moving the cursor.
-    async fn read(&self, limit: usize) -> Result<Page<SelectedJob>> {
+    /// Reads the page at the cursor, without moving the cursor. Also returns how many jobs the
+    /// backend has left out because they do not contain `text`.
+    async fn read(&self, limit: usize, text: Option<&str>) -> Result<(Page<SelectedJob>, u64)> {
         let selection = &self.selection;
         let inspect = selection.backend.inspect()?;
         let Some(List { queue, state }) = self.cursor.list() else {
-            return Ok(Page {
-                items: Vec::new(),
-                next: None,
-            });
+            let items = Vec::new();
+            return Ok((Page { items, next: None }, 0));
         };
 
         let request = PageRequest {
@@ -211,11 +217,13 @@ impl Reader {
             after: self.cursor.after(),
         };
         match state.stored() {
-            Some(state) => selection.live_page(inspect, queue, state, request).await,
+            Some(state) => {
+                let page = selection.live_page(inspect, queue, state, text, request);
+                page.await
+            }
             None => {
-                selection
-                    .dead_page(inspect, queue, request, self.is_newest_first)
-                    .await
+                let page = selection.dead_page(inspect, queue, request, self.is_newest_first);
+                Ok((page.await?, 0))
             }
         }
     }

@@ -1,0 +1,127 @@
+//! Lists the jobs of one state.
+
+use goqueue_core::{
+    QueueName, Result,
+    driver::{FilteredPage, JobInfo, JobState, Page, PageRequest},
+};
+use sqlx::postgres::PgRow;
+
+use crate::{
+    PostgresDriver,
+    connections::{column, rare},
+    inspect::{job, limit, not_a_page, paged},
+    sql,
+};
+
+impl PostgresDriver {
+    /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
+    /// scheduled jobs.
+    pub(crate) async fn jobs_page(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        page: &PageRequest,
+        window: Option<i64>,
+    ) -> Result<Page<JobInfo>> {
+        let (seq, visible_after) = start_of(page)?;
+
+        let mut end: Option<String> = None;
+        if state == JobState::Running && window.is_some() {
+            let find = || {
+                rare(sql!("peek_window"))
+                    .bind(queue.as_str())
+                    .bind(visible_after)
+                    .bind(window)
+            };
+            let rows = self.connections().rows("list jobs", find).await?;
+            end = rows.first().map(|row| column(row, "until")).transpose()?;
+        }
+
+        let list = || {
+            rare(sql::PEEK)
+                .bind(queue.as_str())
+                .bind(state.to_string())
+                .bind(visible_after)
+                .bind(seq)
+                .bind(limit(page))
+                .bind(end.as_deref().unwrap_or("infinity"))
+        };
+        let rows = self.connections().rows("list jobs", list).await?;
+        let mut page = paged(page, &rows, |row| Ok((job(row, state)?, cursor(row)?)))?;
+
+        // If the window has ended the page, the next page starts after the window.
+        page.next = page.next.or(end.as_deref().map(cursor_after_time));
+        Ok(page)
+    }
+
+    /// Returns those of the next `window` jobs that may contain a text.
+    pub(crate) async fn filtered_page(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: &PageRequest,
+        window: i64,
+    ) -> Result<FilteredPage> {
+        let (seq, visible_after) = start_of(page)?;
+        let compare = |statement| {
+            rare(statement)
+                .bind(queue.as_str())
+                .bind(state.to_string())
+                .bind(visible_after)
+                .bind(seq)
+                .bind(window)
+                .bind("infinity")
+                .bind(text.as_bytes())
+                .bind(i64::from(FilteredPage::MAX_COMPARED))
+        };
+
+        let skip = || compare(sql::SKIP_WINDOW);
+        if let Some(row) = self.connections().rows("list jobs", skip).await?.first() {
+            let page = Page {
+                items: Vec::new(),
+                next: Some(cursor_after_time(column(row, "until")?)),
+            };
+            let skipped: i64 = column(row, "jobs")?;
+            return Ok(FilteredPage::new(page, skipped.unsigned_abs()));
+        }
+
+        let list = || compare(sql::PEEK_CONTAINING).bind(limit(page));
+        let rows = self.connections().rows("list jobs", list).await?;
+        let mut page = paged(page, &rows, |row| Ok((job(row, state)?, cursor(row)?)))?;
+
+        let Some(last) = rows[..page.items.len()].last() else {
+            return Ok(FilteredPage::new(page, 0));
+        };
+        let compared: i64 = column(last, "place")?;
+        if compared == window {
+            page.next = Some(cursor(last)?);
+        }
+
+        let skipped = compared.unsigned_abs() - page.items.len() as u64;
+        Ok(FilteredPage::new(page, skipped))
+    }
+}
+
+/// Returns the cursor after a job: its `seq` and its `visible_after`.
+fn cursor(row: &PgRow) -> Result<String> {
+    let seq: i64 = column(row, "seq")?;
+    let visible_after: &str = column(row, "visible_after")?;
+    Ok(format!("{seq}/{visible_after}"))
+}
+
+/// Returns the cursor after all jobs with this `visible_after`.
+fn cursor_after_time(visible_after: &str) -> String {
+    format!("{}/{visible_after}", i64::MAX)
+}
+
+/// Returns the parts of the [`cursor`] after which a page begins.
+fn start_of(page: &PageRequest) -> Result<(i64, &str)> {
+    let Some(after) = &page.after else {
+        return Ok((0, "-infinity"));
+    };
+
+    let parts = after.split_once('/');
+    let parts = parts.and_then(|(seq, at)| Some((seq.parse().ok()?, at)));
+    parts.ok_or_else(|| not_a_page(after))
+}

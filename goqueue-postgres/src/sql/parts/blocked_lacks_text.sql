@@ -1,0 +1,1 @@
+(SELECT {lacks_text} FROM goqueue_jobs WHERE seq = blocked.seq)
