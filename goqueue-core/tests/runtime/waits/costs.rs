@@ -158,3 +158,56 @@ async fn calls_grow_in_proportion_to_rounds_and_children() {
         assert!(shape != "rounds" || reads <= 5.0);
     }
 }
+
+/// Serves jobs with three steps, on a store whose calls take a millisecond. Returns after two of
+/// them have run, from which the worker knows the steps.
+async fn knowing_three_steps() -> Stage {
+    let mut stage = Stage::new(|run: Run| async move {
+        let began = Instant::now();
+        let is_old_code = run.role == "changed" && run.cx.attempt() == 1;
+        if !is_old_code {
+            run.step("a").await?;
+        }
+        run.step("b").await?;
+        run.step("c").await?;
+
+        if is_old_code {
+            return Err(JobError::retry_in(Duration::ZERO, "once"));
+        }
+        run.note(began.elapsed().as_millis());
+        Ok(())
+    });
+    let driver = Arc::clone(stage.queue.driver());
+    let faults = count_calls(&mut stage, driver);
+    for op in [Op::State, Op::StateWrite] {
+        faults.slow(op, Duration::from_millis(1));
+    }
+
+    stage.serve(|worker| worker);
+    for _ in 0..2 {
+        stage.queue.enqueue(role("first")).await.unwrap();
+        pass(1).await;
+        // A read and a write for each step.
+        assert_eq!(stage.notes(), ["a", "b", "c", "6"]);
+    }
+    stage
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_usual_steps_of_a_job_are_read_with_one_call() {
+    let stage = knowing_three_steps().await;
+    stage.queue.enqueue(role("next")).await.unwrap();
+    pass(1).await;
+    assert_eq!(stage.notes(), ["a", "b", "c", "4"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_steps_are_skipped_although_the_first_one_is_missing() {
+    let stage = knowing_three_steps().await;
+    stage.queue.enqueue(role("changed")).await.unwrap();
+    pass(1).await;
+
+    let mut notes = stage.notes();
+    notes.pop();
+    assert_eq!(notes, ["b", "c", "a"]);
+}

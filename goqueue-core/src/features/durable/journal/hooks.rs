@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::{
     Journal,
+    ahead::EarlySteps,
     idle::Loss,
     restart,
     state::{Known, State},
@@ -46,6 +47,7 @@ pub(crate) struct Journals {
     /// it.
     worker: OnceLock<Weak<Shared>>,
     pub(crate) clock: Clock,
+    pub(super) early_steps: EarlySteps,
     /// The number of jobs that linger without a slot. Each `Slotless` adds one until it is dropped.
     slotless: Arc<AtomicUsize>,
     /// The warnings about the shape of a handler that were given, by the name of its job.
@@ -75,7 +77,7 @@ impl Drop for Slotless {
 }
 
 impl Journals {
-    fn of(cx: &JobContext) -> Option<&Self> {
+    pub(super) fn of(cx: &JobContext) -> Option<&Self> {
         cx.state::<Arc<Self>>().ok().map(|journals| &**journals)
     }
 

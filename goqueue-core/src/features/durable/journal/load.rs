@@ -2,7 +2,8 @@
 //! history. `mod.rs` defines the terms.
 //!
 //! The index names the records of the runs that have ended normally. A name that it lacks may still
-//! have a record, from a run whose worker was lost. So each new leaf is read as well.
+//! have a record, from a run whose worker was lost. So each new leaf is read as well, some of
+//! them in advance (`ahead.rs`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,18 +11,21 @@ use std::{
     time::Duration,
 };
 
+use tokio::time::Instant;
+
 use super::{
     Journals,
+    ahead::ReadAhead,
     catch_up::may_continue,
     phase::{Goal, Leaf, Phase},
     state::{Halt, Known, State},
     work::Work,
 };
 use crate::{
-    context::after,
+    context::{JobContext, after},
     driver::Record,
     error::Result,
-    sorted::map_of,
+    sorted::{map_of, set_of},
     step::{
         KEEP,
         history::{self, History, Id},
@@ -54,9 +58,18 @@ pub(super) struct Records {
     indexed: usize,
     /// How many names were added to the index after the run.
     pub(super) kept: Option<usize>,
+    /// Set by the first read.
+    ahead: Option<ReadAhead>,
 }
 
 impl Records {
+    /// Records that the run has come to a step. Returns whether the first read has shown that the
+    /// step has no record.
+    fn come_to_step(&mut self, name: &str, cx: &JobContext) -> bool {
+        let ahead = self.ahead.as_mut().zip(Journals::of(cx));
+        ahead.is_some_and(|(ahead, all)| ahead.come_to(name, cx.name(), &all.early_steps))
+    }
+
     pub(super) fn is_indexed(&self, name: &str) -> bool {
         self.index
             .as_ref()
@@ -100,7 +113,7 @@ impl State {
     }
 
     /// Returns the names of the records that leaves need.
-    fn unread(&mut self) -> BTreeSet<String> {
+    fn unread(&mut self, cx: &JobContext) -> BTreeSet<String> {
         let mut names = BTreeSet::new();
         let mut assumed = Vec::new();
         let is_new = self.records.is_loaded && self.log.next().is_none();
@@ -115,6 +128,9 @@ impl State {
             let failure = self.log.expected_failure(name, leaf.id);
             match &leaf.goal {
                 _ if self.known.contains_key(name) => {}
+                Goal::Step if failure.is_none() && self.records.come_to_step(name, cx) => {
+                    assumed.push(name.clone());
+                }
                 Goal::Step => drop(names.insert(name.clone())),
                 // No read is needed, since writing the start reveals an earlier record. Rivals
                 // (waits for one key that are open together) must be read, since their names depend
@@ -148,7 +164,7 @@ impl Work<'_> {
     pub(super) async fn load(&self) -> Result<()> {
         let (names, is_loaded) = {
             let mut state = self.journal.lock();
-            (state.unread(), state.records.is_loaded)
+            (state.unread(self.cx), state.records.is_loaded)
         };
 
         match (names.is_empty(), is_loaded) {
@@ -185,12 +201,12 @@ impl Work<'_> {
         let job = self.cx.id();
         let store = self.store;
         names.insert(history::NAME.into());
-        let keys = Vec::from_iter(
-            names
-                .iter()
-                .map(|name| self.key(name))
-                .chain([index_key(job)]),
-        );
+        let expected = Journals::of(self.cx).map(|all| all.early_steps.expected(self.cx.name()));
+        let expected = expected.unwrap_or_default();
+
+        let keys = names.iter().chain(&expected).map(|name| self.key(name));
+        let keys = Vec::from_iter(keys.chain([index_key(job)]));
+        let asked = Instant::now();
         let mut records = store.read_all_shared(keys).await?;
 
         let index = records
@@ -198,6 +214,14 @@ impl Work<'_> {
             .flatten()
             .map(|record| Versioned::<Index>::decode(&index_key(job), &record));
         let mut index = index.transpose()?;
+
+        let later = iter::zip(expected, records.drain(names.len()..));
+        let missing = later.filter_map(|(name, record)| record.is_none().then_some(name));
+        let ahead = ReadAhead {
+            asked,
+            missing: set_of(missing),
+            steps: 0,
+        };
         let mut records = map_of(iter::zip(names, records));
 
         let restarts = self.cx.envelope().restarts;
@@ -253,6 +277,7 @@ impl Work<'_> {
 
         let mut state = self.journal.lock();
         state.records.index = index;
+        state.records.ahead = Some(ahead);
         state.records.is_outdated = false;
         self.learn(&mut state, &records)?;
 

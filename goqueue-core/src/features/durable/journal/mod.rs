@@ -83,10 +83,11 @@
 //! | the state | `state.rs`, `leaves.rs`, `phase.rs`, `activity.rs`, `log/` |
 //! | the names of waits | `naming.rs`, `twins.rs` |
 //! | the conductor | `conduct.rs`, `turns.rs`, `catch_up.rs`, `others.rs`, `idle.rs`, `stop.rs`, `rules.rs` |
-//! | the task | `work.rs`, `load.rs`, `waits.rs`, `checks.rs`, `calls.rs` |
+//! | the task | `work.rs`, `load.rs`, `ahead.rs`, `waits.rs`, `checks.rs`, `calls.rs` |
 //! | the end of a run | `hooks.rs`, `tidy.rs`, `death.rs`, `summary.rs` |
 
 mod activity;
+mod ahead;
 mod api;
 mod attempts;
 mod calls;
