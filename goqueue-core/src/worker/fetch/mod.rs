@@ -232,6 +232,7 @@ impl<'a> Fetcher<'a> {
             is_idle_drain: self.mode == Mode::Drain
                 && full_queues.is_empty()
                 && self.shared.running.is_idle(),
+            time: Instant::now(),
         })
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Pace {
     current: Option<Period>,
     /// How long the last two claims took.
     claims: [Duration; 2],
+    /// When the last claim has ended, if it had a job for each slot.
+    pub(super) filled_at: Option<Instant>,
     /// The mean and the largest size of a job in the last claim, in bytes.
     pub(super) mean_job: usize,
     pub(super) largest_job: usize,
@@ -50,6 +52,7 @@ impl Pace {
         self.claims = [self.claims[1], claim.answered - claim.asked];
         self.mean_job = claim.bytes / claim.jobs.max(1);
         self.largest_job = claim.largest_job;
+        self.filled_at = (claim.jobs >= claim.slots).then_some(claim.answered);
 
         if let Some(previous) = &mut self.previous {
             previous.jobs += claim.jobs;

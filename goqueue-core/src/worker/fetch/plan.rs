@@ -108,6 +108,9 @@ pub(super) struct Ahead {
     /// The next claim allows this many bytes for each free slot: the size of the last claim's
     /// largest job. `None` turns the bound off.
     largest_job: Option<usize>,
+    /// Until when free slots show that the jobs of the last claim were short. That is known several
+    /// claims before their rate.
+    short_until: Option<Instant>,
 }
 
 /// The worker once it has taken the slots for a claim.
@@ -120,6 +123,7 @@ pub(super) struct Situation {
     pub(super) waiting_bytes: usize,
     /// Whether this is a drain in which no job runs.
     pub(super) is_idle_drain: bool,
+    pub(super) time: Instant,
 }
 
 /// What one claim asks for.
@@ -186,18 +190,24 @@ impl Planner {
     fn ahead(&self, worker: Occupancy, now: Instant) -> Option<Ahead> {
         // One slot runs its jobs in order. Later jobs would overtake those that it had reserved and
         // could not start.
-        if worker.slots == 1 {
+        if worker.slots == 1 || worker.is_rationed || matches!(self.policy, Policy::Never) {
             return None;
         }
 
-        let rate = self.pace.rate(worker.slots + worker.waiting_jobs, now)?;
+        let time = (self.pace.claim_time() * CLAIMS).min(LONGEST);
+        let Some(rate) = self.pace.rate(worker.slots + worker.waiting_jobs, now) else {
+            return Some(Ahead {
+                short_until: Some(self.pace.filled_at? + time),
+                ..Ahead::default()
+            });
+        };
+
         let has_long_jobs = rate * LONG.as_secs_f64() <= worker.slots as f64;
-        if has_long_jobs || worker.is_rationed {
+        if has_long_jobs {
             return None;
         }
 
         let jobs_within = |time: Duration| (rate * time.as_secs_f64()) as usize;
-        let time = (self.pace.claim_time() * CLAIMS).min(LONGEST);
         match self.policy {
             Policy::Never => None,
             Policy::Automatic => {
@@ -212,12 +222,14 @@ impl Planner {
                     jobs,
                     patience: (time * 2 + job_time).clamp(PATIENCE.0, PATIENCE.1),
                     largest_job: (jobs > 0).then_some(self.pace.largest_job),
+                    short_until: None,
                 })
             }
             Policy::Prefetch(most) => Some(Ahead {
                 jobs: jobs_within(time.max(PREFETCHED)).min(most),
                 patience: PATIENCE.1,
                 largest_job: None,
+                short_until: None,
             }),
         }
     }
@@ -244,11 +256,12 @@ impl Planner {
             _ => longest_wait(self.lease),
         };
 
+        let has_short_jobs = now.ahead.short_until.is_some_and(|end| now.time < end);
         Plan {
             jobs,
             bytes,
             wait,
-            is_rapid: now.ahead.jobs > 0,
+            is_rapid: now.ahead.jobs > 0 || has_short_jobs,
             may_end_drain: now.is_idle_drain,
         }
     }

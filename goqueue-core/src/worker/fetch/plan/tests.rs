@@ -188,3 +188,49 @@ fn jobs_are_reserved_ahead_only_in_a_backlog_of_short_jobs() {
         assert_eq!(decide(row), row.expected, "{}", row.name);
     }
 }
+
+#[test]
+fn claims_are_rapid_once_the_first_jobs_have_ended_within_a_few_claims() {
+    for (policy, got, delay, expected) in [
+        (Policy::Automatic, SLOTS, CLAIM_TIME, true),
+        (Policy::Automatic, SLOTS, CLAIM_TIME * CLAIMS, false),
+        // The free slots may be those of long jobs from earlier claims.
+        (Policy::Automatic, SLOTS - 1, CLAIM_TIME, false),
+        (Policy::Never, SLOTS, CLAIM_TIME, false),
+    ] {
+        let mut planner = Planner::new(policy, Mode::Serve, Duration::from_secs(30));
+        let asked = Instant::now();
+        let plan = |planner: &Planner, free_slots, time| {
+            let worker = Occupancy {
+                slots: SLOTS,
+                free_slots,
+                waiting_jobs: 0,
+                is_rationed: false,
+            };
+            planner.plan(Situation {
+                free_slots,
+                ahead: planner.next_step(worker, time).1,
+                waiting_jobs: 0,
+                waiting_bytes: 0,
+                is_idle_drain: false,
+                time,
+            })
+        };
+
+        let first = plan(&planner, got, asked);
+        assert!(!first.is_rapid);
+        let sample = Sample {
+            asked,
+            answered: asked + CLAIM_TIME,
+            jobs: got,
+            bytes: got,
+            largest_job: 1,
+            slots: SLOTS,
+            waiting_jobs: 0,
+        };
+        planner.note_claim(first, sample);
+
+        let second = plan(&planner, SLOTS, sample.answered + delay);
+        assert_eq!(second.is_rapid, expected, "{policy:?}, {got}, {delay:?}");
+    }
+}
