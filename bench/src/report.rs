@@ -105,6 +105,9 @@ pub(crate) struct Figure {
     /// The medians of other queues.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) peers: Vec<(String, f64)>,
+    /// The other queues whose rounds overlap with those of goqueue.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) level: Vec<String>,
     /// The load average of the machine during the measurement.
     pub(crate) load: f64,
 }
@@ -119,7 +122,16 @@ impl Figure {
             low: value,
             high: value,
             peers: Vec::new(),
+            level: Vec::new(),
             load: process::load(),
+        }
+    }
+
+    /// Adds the rounds of another queue.
+    pub(crate) fn add_peer(&mut self, name: &str, rounds: &[f64]) {
+        self.peers.push((name.into(), percentile(rounds, 0.5)));
+        if percentile(rounds, 0.0) <= self.high && self.low <= percentile(rounds, 1.0) {
+            self.level.push(name.into());
         }
     }
 
@@ -156,6 +168,7 @@ pub(crate) fn print(figure: &Figure) {
     if figure.value.is_finite() {
         let mut recorded = figure.clone();
         recorded.peers.retain(|(peer, _)| peer != OTHER_BUILD);
+        recorded.level.retain(|peer| peer != OTHER_BUILD);
         record(&Record::Figure(recorded));
     }
     let mut line = format!(
@@ -169,6 +182,9 @@ pub(crate) fn print(figure: &Figure) {
     }
     for (peer, value) in &figure.peers {
         line += &format!("   {:.2} x {peer}", figure.times(*value));
+        if figure.level.contains(peer) {
+            line += " (level)";
+        }
     }
     println!("{line}   (load {:.1})", figure.load);
     printed().figures.push(figure.clone());

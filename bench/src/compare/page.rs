@@ -86,8 +86,18 @@ fn headline(figure: &Figure, idle: Option<&Figure>) -> String {
     if let Some((peer, value)) = figure.strongest_peer() {
         let idle = idle.and_then(|idle| idle.peers.iter().find(|(name, _)| name == peer));
         cell += &format!("<br>{}", line(peer, *value, idle.map(|(_, rate)| *rate)));
+        cell += level_line(figure, peer);
     }
     cell
+}
+
+/// Returns the last line of a cell that quotes a peer.
+fn level_line(figure: &Figure, peer: &String) -> &'static str {
+    if figure.level.contains(peer) {
+        "<br>level"
+    } else {
+        ""
+    }
 }
 
 /// Returns the results of the benchmark page.
@@ -153,9 +163,13 @@ fn as_figure(record: &Record) -> Option<&Figure> {
 
 /// Returns the line of a cell that quotes the strongest peer, if there is one.
 fn peer_line(figure: &Figure) -> String {
-    let line = figure
-        .strongest_peer()
-        .map(|(peer, value)| format!("<br>{peer}: {}", rounded(*value)));
+    let line = figure.strongest_peer().map(|(peer, value)| {
+        format!(
+            "<br>{peer}: {}{}",
+            rounded(*value),
+            level_line(figure, peer)
+        )
+    });
     line.unwrap_or_default()
 }
 
@@ -214,9 +228,13 @@ impl Table {
     fn set_contest(&mut self, figure: &Figure) {
         let [median, low, high] = [figure.value, figure.low, figure.high].map(rounded);
         self.set(figure, "goqueue", format!("{median} ({low} to {high})"));
-        let times = figure
-            .strongest_peer()
-            .map(|(peer, value)| format!("{} × as fast as {peer}", rounded(figure.times(*value))));
+        let times = figure.strongest_peer().map(|(peer, value)| {
+            if figure.level.contains(peer) {
+                format!("level with {peer}")
+            } else {
+                format!("{} × as fast as {peer}", rounded(figure.times(*value)))
+            }
+        });
         self.set(figure, "beside the strongest", times.unwrap_or_default());
         for (peer, value) in &figure.peers {
             self.set(figure, peer, rounded(*value));

@@ -53,6 +53,26 @@ fn the_readme_quotes_the_strongest_peer_also_where_it_wins() {
 }
 
 #[test]
+fn a_peer_whose_rounds_overlap_is_level() {
+    for (rounds, is_level) in [
+        ([150.0, 170.0, 195.0], true),
+        ([205.0, 230.0, 250.0], true),
+        ([150.0, 170.0, 185.0], false),
+        ([215.0, 230.0, 250.0], false),
+    ] {
+        let mut figure = Figure::plain("enqueue, one caller", "jobs/s", 200.0);
+        figure.low = 190.0;
+        figure.high = 210.0;
+        figure.add_peer("peer", &rounds);
+
+        let results = results(vec![Record::Figure(figure)]);
+        for text in [page::summary(&results), page::sections(&results)] {
+            assert_eq!(text.contains("level"), is_level, "{text}");
+        }
+    }
+}
+
+#[test]
 fn a_peer_that_failed_is_named_on_both_pages() {
     let results = results(vec![Record::Failure("BullMQ failed.".into())]);
     for text in [page::summary(&results), page::sections(&results)] {

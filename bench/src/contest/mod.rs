@@ -121,8 +121,9 @@ fn figure(row: Row, entries: &[Entry], contenders: &BTreeMap<Entry, Contender>) 
     let mut figure = Figure::plain(row.title, row.unit(), percentile(own, 0.5));
     (figure.low, figure.high) = (percentile(own, 0.0), percentile(own, 1.0));
     for entry in others {
-        let median = rounds(entry).map(|all| (entry.0.to_owned(), percentile(all, 0.5)));
-        figure.peers.extend(median);
+        if let Some(rounds) = rounds(entry) {
+            figure.add_peer(entry.0, rounds);
+        }
     }
     Some(figure)
 }

@@ -216,9 +216,12 @@ impl Contender {
         Ok(vec![peak])
     }
 
+    fn results(&self, result: usize) -> Vec<f64> {
+        Vec::from_iter(self.rounds.iter().map(|round| round[result]))
+    }
+
     fn percentile(&self, result: usize, share: f64) -> f64 {
-        let rounds = self.rounds.iter().map(|round| round[result]);
-        percentile(&Vec::from_iter(rounds), share)
+        percentile(&self.results(result), share)
     }
 }
 
@@ -292,11 +295,11 @@ fn figure(name: &str, unit: &'static str, all: &[Contender], result: usize) -> F
     figure.high = all[0].percentile(result, 1.0);
     let peers = all.chunk_by(|a, b| a.column == b.column);
     for peer in peers.filter(|peer| !peer[0].column.starts_with(ours::PLAIN)) {
-        let medians = peer.iter().map(|one| one.percentile(result, 0.5));
-        let best = (medians.filter(|median| median.is_finite()))
-            .min_by(|a, b| figure.times(*a).total_cmp(&figure.times(*b)));
-        let column = peer[0].column;
-        figure.peers.extend(best.map(|best| (column.into(), best)));
+        let lead = |one: &Contender| figure.times(one.percentile(result, 0.5));
+        let measured = peer.iter().filter(|one| !one.rounds.is_empty());
+        if let Some(best) = measured.min_by(|a, b| lead(a).total_cmp(&lead(b))) {
+            figure.add_peer(best.column, &best.results(result));
+        }
     }
     figure
 }

@@ -1,7 +1,9 @@
 //! How the cost of a call or a job grows with the backlog.
 
 mod backlog;
+mod old_snapshot;
 mod ordered;
+mod priorities;
 mod removals;
 mod selections;
 
@@ -34,8 +36,13 @@ pub(crate) enum Workload {
     /// worker
     Removals(Setup),
     /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and
-    /// a change of all jobs (PostgreSQL, MySQL)
+    /// a change of all jobs (PostgreSQL, MySQL, SQLite)
     Selections(Setup),
+    /// Count the requests for a backlog with three priorities and with one (PostgreSQL)
+    Priorities(Setup),
+    /// Count the blocks that a light load of mixed jobs reads, before and after many jobs have run
+    /// under an open transaction (PostgreSQL)
+    OldSnapshot(Setup),
 }
 
 #[derive(Debug, Args)]
@@ -65,7 +72,9 @@ impl Workload {
         let (Self::Ordered { setup, .. }
         | Self::Lookups(setup)
         | Self::Removals(setup)
-        | Self::Selections(setup)) = self;
+        | Self::Selections(setup)
+        | Self::Priorities(setup)
+        | Self::OldSnapshot(setup)) = self;
         setup
     }
 
@@ -98,6 +107,8 @@ impl Workload {
             Self::Ordered { setup, backlog } => ordered::run(setup, *backlog).await,
             Self::Removals(setup) => removals::run(setup).await,
             Self::Selections(setup) => selections::run(setup).await,
+            Self::Priorities(setup) => priorities::run(setup).await,
+            Self::OldSnapshot(setup) => old_snapshot::run(setup).await,
         }
     }
 }
@@ -110,18 +121,22 @@ impl Setup {
             Kind::Postgres => servers::postgres().await,
             Kind::Mariadb => servers::mysql(ServerKind::Mariadb).await,
             Kind::Mysql => servers::mysql(ServerKind::Mysql).await,
-            Kind::Sqlite => {
-                let folder = servers::target()?.join("bench-workloads");
-                if folder.exists() {
-                    fs::remove_dir_all(&folder)?;
-                }
-                fs::create_dir_all(&folder)?;
-                Ok(format!("sqlite://{}", folder.join("jobs.db").display()))
-            }
+            Kind::Sqlite => empty_sqlite("bench"),
         }
     }
 
     async fn empty_queue(&self) -> Result<Queue, Failure> {
         Ok(Queue::connect_url(&self.empty_url().await?).await?)
     }
+}
+
+/// Returns the URL of an SQLite database with this name, which does not exist yet.
+fn empty_sqlite(name: &str) -> Result<String, Failure> {
+    let folder = servers::target()?.join("bench-workloads").join(name);
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+
+    fs::create_dir_all(&folder)?;
+    Ok(format!("sqlite://{}", folder.join("jobs.db").display()))
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use goqueue::{Priority, prelude::*, select::JobSelection};
 use tokio::time::Instant;
 
-use super::{Kind, PAYLOAD, Setup};
+use super::{Kind, PAYLOAD, Setup, empty_sqlite};
 use crate::{
     measures, process, report,
     sample::{Failure, percentile},
@@ -30,7 +30,8 @@ impl Selections {
             Kind::Postgres => servers::postgres_named(database).await?,
             Kind::Mariadb => servers::mysql_named(ServerKind::Mariadb, database).await?,
             Kind::Mysql => servers::mysql_named(ServerKind::Mysql, database).await?,
-            _ => return Err("expected `--backend postgres`, `mariadb` or `mysql`".into()),
+            Kind::Sqlite => empty_sqlite(database)?,
+            Kind::Redis => return Err("expected an SQL backend, got `redis`".into()),
         };
         let queue = Queue::connect_url(&url).await?;
         let keys = Vec::from_iter((0..SELECTED).map(|n| format!("order {n}")));
@@ -83,8 +84,13 @@ pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
         report::figure(name, "ms", percentile(&times, 0.5));
         report::figure(name, "x that at a tenth", percentile(&ratios, 0.5));
     }
-    let by_tag = millis(&large.queue.jobs().tag("order")).await?;
-    report::figure("10 jobs by tag", "ms", by_tag);
+
+    let mut times = Vec::new();
+    for _ in 0..setup.rounds {
+        times.push(millis(&large.queue.jobs().tag("order")).await?);
+    }
+    report::figure("10 jobs by tag", "ms", percentile(&times, 0.5));
+
     let began = Instant::now();
     let changed = large
         .queue
