@@ -16,6 +16,7 @@ FROM (
 ) AS new
 WHERE CASE
     WHEN replaces IS NULL OR replaces = -1 THEN true
+    -- A deletion needs no lock, since it restores nothing.
     WHEN version = -1 THEN coalesce((
         SELECT record.version FROM goqueue_records AS record
         WHERE record.kind = new.kind AND record.id = new.id AND (expires_at > statement_timestamp()) IS NOT FALSE

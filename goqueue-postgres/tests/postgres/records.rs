@@ -23,12 +23,13 @@ async fn write(
 ) -> (WriteOutcome, u64) {
     let record = Record::new("value");
     let version = record.version;
-    let write = RecordWrite::new(key(id), condition, Some(record));
+    let mut write = RecordWrite::new(key(id), condition, Some(record));
+    write.expires_in = Some(LEASE);
     (driver.write(vec![write]).await.unwrap()[0], version)
 }
 
 #[tokio::test]
-async fn a_forgotten_record_leaves_no_row() {
+async fn a_forgotten_record_leaves_no_row_if_it_was_only_inserted() {
     let database = Database::new().await;
     let driver = database.driver().await;
     for id in ["a", "b"] {
@@ -38,6 +39,23 @@ async fn a_forgotten_record_leaves_no_row() {
     driver.forget(vec![key("missing"), key("a")]).await.unwrap();
     assert_eq!(database.number(ROWS).await, 1);
     assert!(driver.read(vec![key("b")]).await.unwrap()[0].is_some());
+    database.drop().await;
+}
+
+/// A write of an older release checks the version without a lock, and then has to find the row.
+#[tokio::test]
+async fn a_forgotten_record_keeps_its_row_if_it_has_been_replaced() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+    let (_, version) = write(&driver, "a", WriteCondition::Absent).await;
+    write(&driver, "a", WriteCondition::Version(version)).await;
+
+    driver.forget(vec![key("a")]).await.unwrap();
+    assert_eq!(database.number(ROWS).await, 1);
+    assert!(driver.read(vec![key("a")]).await.unwrap()[0].is_none());
+
+    let (outcome, _) = write(&driver, "a", WriteCondition::Absent).await;
+    assert_eq!(outcome, WriteOutcome::Done);
     database.drop().await;
 }
 
