@@ -368,7 +368,7 @@ impl Shared {
         request: &ClaimRequest,
         found: &[Found],
     ) -> Result<Vec<Claim>, Fault> {
-        // A caller that asks again after the shortest pause gains little from an earlier time.
+        // The time of the next job is not worth a statement if the caller polls again so soon.
         let pause = self.pause(request.idle);
         let queues = request.queues.iter().filter(|_| pause > SHORTEST_PAUSE);
 

@@ -33,8 +33,8 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
-/// How many jobs a quick listing skips per page: those without a text, or the scheduled ones among
-/// the running ones. These two states share a range of the index.
+/// How many jobs a listing skips per page at most. A search skips those without its text. A quick
+/// listing of running jobs skips scheduled ones, since both states share a range of the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]

@@ -23,8 +23,8 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
-/// How many jobs a quick listing skips per page: those without a text, or the scheduled ones among
-/// the running ones. These two states share a range of the index.
+/// How many jobs a listing skips per page at most. A search skips those without its text. A quick
+/// listing of running jobs skips scheduled ones, since both states share a range of the index.
 const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";

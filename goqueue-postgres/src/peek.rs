@@ -13,6 +13,9 @@ use crate::{
     sql,
 };
 
+/// The most jobs that a call compares for each job that fits into its page.
+const COMPARED_PER_JOB: i64 = 16;
+
 impl PostgresDriver {
     /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
     /// scheduled jobs.
@@ -54,7 +57,7 @@ impl PostgresDriver {
         Ok(page)
     }
 
-    /// Returns those of the next `window` jobs that may contain a text.
+    /// Compares up to `window` jobs, and returns those that may contain a text.
     pub(crate) async fn filtered_page(
         &self,
         queue: &QueueName,
@@ -63,6 +66,9 @@ impl PostgresDriver {
         page: &PageRequest,
         window: i64,
     ) -> Result<FilteredPage> {
+        // The statements compare the whole window, even if its first jobs fill a small page.
+        let window = window.min(limit(page).saturating_mul(COMPARED_PER_JOB));
+
         let (seq, visible_after) = start_of(page)?;
         let compare = |statement| {
             rare(statement)

@@ -1,7 +1,8 @@
 -- Returns and locks visible jobs of a queue in the order they run. Scans one or two ranges of
 -- `ready` in order: nothing is sorted, and only the returned rows are locked.
 -- `from`: nothing, or AND ((visible_after = n AND seq > n) OR visible_after > n); `except`: nothing,
--- or AND seq NOT IN (…). A body is left to fetch.sql if it is large or has an ordering key, since such a job may not be taken.
+-- or AND seq NOT IN (…). The claim may find more jobs than it takes, because of their size or their ordering keys. So only
+-- small bodies of jobs without such a key are returned here, and fetch.sql reads the others.
 --
 -- The subquery, which the server merges into the join, reads `ready` without locks. Each job is then locked by its primary key.
 -- A locking read would also meet uncommitted jobs, and make their transactions hold locks in `ready`. At REPEATABLE READ,

@@ -338,7 +338,7 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
         FROM generate_series(1, 30500) n";
     database.run(fill).await;
 
-    let mut request = PageRequest::first(100);
+    let mut request = PageRequest::first(1_000);
     // The last job of a window is returned too, unless it has the text anyway.
     for expected in [
         (3, 9_997, true),
@@ -355,7 +355,7 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
     }
 
     // A window without a match ends with the last job of its time, which is number 10,002.
-    let mut request = PageRequest::first(100);
+    let mut request = PageRequest::first(1_000);
     for expected in [(0, 10_002), (1, 9_999), (1, 9_999), (1, 497)] {
         let FilteredPage { page, skipped, .. } = driver
             .peek_containing(&queue("q"), JobState::Ready, "other", request.clone())
@@ -365,6 +365,11 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
         request.after = page.next;
     }
     assert_eq!(request.after, None);
+
+    // A small page has a small window: 16 jobs for each of its 9 rows, and two more of their time.
+    let queue = queue("q");
+    let small = driver.peek_containing(&queue, JobState::Ready, "other", PageRequest::first(8));
+    assert_eq!(small.await.unwrap().skipped, 146);
     database.drop().await;
 }
 

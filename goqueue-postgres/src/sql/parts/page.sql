@@ -1,4 +1,5 @@
--- `page` begins with the next $5 jobs in state $2, in order: after the job with `visible_after` $3 and `seq` $4, up to the time $6.
+-- `page` has the jobs in state $2, in order: after the job with `visible_after` $3 and `seq` $4, up to the time $6. It may have
+-- more than $5 rows, of which only the first $5 count.
 unblocked AS MATERIALIZED (
     {unblocked}
 ), nearby AS MATERIALIZED (
