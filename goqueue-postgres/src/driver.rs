@@ -207,10 +207,6 @@ impl PostgresDriver {
         self.0.announcers.as_ref()
     }
 
-    pub(crate) fn changes(&self) -> &Changes {
-        &self.0.changes
-    }
-
     pub(crate) fn backlogs(&self) -> &Backlogs {
         &self.0.backlogs
     }
@@ -242,8 +238,7 @@ impl PostgresDriver {
         let queues = BTreeSet::from_iter(queues);
         self.0.dispatcher.wake(queues.iter().copied());
 
-        let must_send_now = |queue: &&QueueName| self.changes().must_send_now(queue);
-        let (now, soon): (Vec<_>, Vec<_>) = queues.into_iter().partition(must_send_now);
+        let (now, soon) = self.0.changes.split(queues);
         self.notify_soon(soon);
 
         async move {
@@ -331,15 +326,6 @@ impl Driver for PostgresDriver {
     async fn push(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let queues = || jobs.iter().map(|job| &job.queue);
         self.remember(queues()).await?;
-
-        if let [job] = &jobs[..]
-            && push::is_plain(job)
-            && self.changes().must_send_now(&job.queue)
-        {
-            // Boxed, since this future would otherwise enlarge the future of every push.
-            Box::pin(self.store_notifying(job)).await?;
-            return Ok(vec![PushOutcome::Stored]);
-        }
 
         let outcomes = if ordering::applies_to(&jobs) {
             ordering::push(self.connections(), &jobs).await?

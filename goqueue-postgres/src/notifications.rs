@@ -7,8 +7,7 @@
 //!
 //! A process may exit before it has sent that notification. So the first two calls for a queue
 //! within a second notify before they return. The second call also asks workers with a long
-//! `idle_poll` to poll once more, which covers the calls that follow. If such a call stores a single
-//! plain job, its statement notifies too, unless another one is doing that. This saves a round trip.
+//! `idle_poll` to poll once more, which covers the calls that follow.
 //!
 //! The trigger is needed because the driver does not see the program's transactions commit. The
 //! trigger notifies in at most two of them at a time, so that the others do not wait for the lock.
@@ -89,38 +88,33 @@ impl Changes {
         }
     }
 
-    /// Returns whether a caller has to notify by itself for a queue.
-    pub(crate) fn must_send_now(&self, queue: &QueueName) -> bool {
+    /// Returns the queues for which a caller has to notify by itself, and the others.
+    pub(crate) fn split<'a>(
+        &self,
+        queues: BTreeSet<&'a QueueName>,
+    ) -> (Vec<&'a QueueName>, Vec<&'a QueueName>) {
         let sent = self.sent.lock();
-        sent.get(queue)
-            .is_none_or(|(at, once_more)| !once_more || at.elapsed() >= COVERED)
+        let is_covered = |queue: &QueueName| {
+            sent.get(queue)
+                .is_some_and(|(at, once_more)| *once_more && at.elapsed() < COVERED)
+        };
+        queues.into_iter().partition(|queue| !is_covered(queue))
     }
 
-    /// Returns the notification that a caller has to send for these queues.
-    pub(crate) fn prepare<'a>(&self, queues: Vec<&'a QueueName>) -> Notification<'a> {
+    pub(crate) async fn send_now(&self, connections: &Connections, queues: Vec<&QueueName>) {
+        let began = Instant::now();
         let once_more = {
             let mut sent = self.sent.lock();
             sent.retain(|_, (at, _)| at.elapsed() < ONCE_MORE_AFTER);
             queues.iter().any(|queue| sent.contains_key(*queue))
         };
 
-        Notification {
-            text: self.text(once_more, &queues),
-            queues,
-            began: Instant::now(),
-            once_more,
-        }
-    }
+        self.notify(connections, once_more, &queues).await;
 
-    pub(crate) fn note_sent(&self, sent: &Notification<'_>) {
-        let entry = |queue: &&QueueName| ((*queue).clone(), (sent.began, sent.once_more));
-        self.sent.lock().extend(sent.queues.iter().map(entry));
-    }
-
-    pub(crate) async fn send_now(&self, connections: &Connections, queues: Vec<&QueueName>) {
-        let notification = self.prepare(queues);
-        notify(connections, &notification.text).await;
-        self.note_sent(&notification);
+        let sent = queues
+            .into_iter()
+            .map(|queue| (queue.clone(), (began, once_more)));
+        self.sent.lock().extend(sent);
     }
 
     /// Leaves queues to the next notification. Returns whether there are any.
@@ -154,37 +148,23 @@ impl Changes {
     pub(crate) async fn send(&self, connections: &Connections) {
         let queues = mem::take(&mut *self.queues.lock());
         if !queues.is_empty() {
-            notify(connections, &self.text(false, &Vec::from_iter(&queues))).await;
+            self.notify(connections, false, &Vec::from_iter(&queues))
+                .await;
         }
     }
 
-    fn text(&self, once_more: bool, queues: &[&QueueName]) -> String {
+    async fn notify(&self, connections: &Connections, once_more: bool, queues: &[&QueueName]) {
         let start = if once_more { ONCE_MORE } else { "" };
         let names = queues.iter().map(|queue| queue.as_str());
         let text = Vec::from_iter(once_more.then_some(start).into_iter().chain(names)).join(" ")
             + &self.suffix;
-
         // A text without a queue stands for all of them.
-        if text.len() <= MAX_TEXT {
-            text
-        } else {
-            start.into()
+        let text = if text.len() <= MAX_TEXT { &text } else { start };
+
+        let notify = || sqlx::query(sql!("notify")).bind(text);
+        if let Err(error) = connections.rows("notify", notify).await {
+            tracing::debug!(%error, "failed to notify other processes; they poll");
         }
-    }
-}
-
-/// What a call sends before it returns.
-pub(crate) struct Notification<'a> {
-    pub(crate) text: String,
-    queues: Vec<&'a QueueName>,
-    began: Instant,
-    once_more: bool,
-}
-
-async fn notify(connections: &Connections, text: &str) {
-    let notify = || sqlx::query(sql!("notify")).bind(text);
-    if let Err(error) = connections.rows("notify", notify).await {
-        tracing::debug!(%error, "failed to notify other processes; they poll");
     }
 }
 

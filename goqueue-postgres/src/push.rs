@@ -12,8 +12,7 @@ use std::{
 
 use goqueue_core::{
     Error, JobId, Result,
-    driver::{AttemptsById, Driver, Lease, NewJob, PushOutcome, Reserved, random_token},
-    job::Route,
+    driver::{AttemptsById, Lease, NewJob, PushOutcome, Reserved, random_token},
 };
 use goqueue_sql::RowKey;
 use sqlx::postgres::PgRow;
@@ -40,11 +39,6 @@ pub(crate) fn secs(duration: Duration) -> f64 {
 /// Returns the column `id`.
 pub(crate) fn job_id(row: &PgRow) -> Result<JobId> {
     column::<String>(row, "id")?.parse()
-}
-
-/// Returns whether a job has neither a key nor a group.
-pub(crate) fn is_plain(job: &NewJob) -> bool {
-    job.unique.is_none() && job.ordering_key.is_none() && Route::of(&job.body).group.is_none()
 }
 
 /// Stores jobs in order.
@@ -197,28 +191,6 @@ pub(crate) fn arrays<'a>(jobs: &[&'a NewJob]) -> Vec<Array<'a>> {
 }
 
 impl PostgresDriver {
-    /// Stores a [plain](is_plain) job, and wakes the workers of all processes.
-    pub(crate) async fn store_notifying(&self, job: &NewJob) -> Result<()> {
-        let notification = self.changes().prepare(vec![&job.queue]);
-        let insert = || {
-            sqlx::query(sql!("push_notifying"))
-                .bind(job.queue.as_str())
-                .bind(job.id.to_string())
-                .bind(visible_in(job))
-                .bind(&job.body[..])
-                .bind(&notification.text)
-        };
-
-        let has_notified = !self.connections().rows("push", insert).await?.is_empty();
-        if has_notified {
-            self.changes().note_sent(&notification);
-            self.dispatcher().wake([&job.queue]);
-        } else {
-            self.wake([&job.queue]).await;
-        }
-        Ok(())
-    }
-
     /// Stores a job that is due now and has no keys. Also leases the job, unless other jobs of its
     /// queue are ready.
     pub(crate) async fn store_leased(

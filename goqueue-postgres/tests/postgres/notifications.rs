@@ -15,10 +15,7 @@ use goqueue_core::{
     Result,
     driver::{Claim, ClaimRequest, Driver, Polling, QueueShare, ReserveRequest},
 };
-use goqueue_postgres::{
-    PostgresDriver,
-    sqlx::{Executor, postgres::PgListener},
-};
+use goqueue_postgres::{PostgresDriver, sqlx::Executor};
 use tokio::{
     runtime::Runtime,
     sync::Notify,
@@ -226,34 +223,6 @@ async fn a_producer_that_exits_at_once_wakes_a_worker_that_rarely_polls() {
         }
         producer.await.unwrap();
     }
-    database.drop().await;
-}
-
-#[tokio::test]
-async fn a_single_job_is_announced_once_whether_or_not_its_statement_may_notify() {
-    // Notifications and advisory locks belong to a whole database.
-    let database = own_database().await;
-    let mut listener = PgListener::connect(&database.url()).await.unwrap();
-    listener.listen("goqueue").await.unwrap();
-    let mut other = database.connection().await;
-
-    // In the second turn, another statement seems to be notifying.
-    for setup in ["SELECT", "SELECT pg_advisory_lock(716338463, 0)"] {
-        other.execute(setup).await.unwrap();
-        push(&database.driver().await, vec![job("work")]).await;
-        other.execute("NOTIFY goqueue, 'end'").await.unwrap();
-
-        for expected in ["q", "end"] {
-            let received = timeout(HANG, listener.recv()).await.unwrap().unwrap();
-            assert_eq!(received.payload(), expected, "{setup}");
-        }
-    }
-
-    assert_eq!(
-        database.number("SELECT count(*) FROM goqueue_jobs").await,
-        2
-    );
-    drop((listener, other));
     database.drop().await;
 }
 
