@@ -99,32 +99,29 @@ pub(crate) fn features(workspace: &Metadata) -> Vec<Step> {
     selections.iter().map(|one| self::facade(one)).collect()
 }
 
-/// Returns the lints of the benchmark's programs for other queues, if those have changed since the
-/// last release. They use nothing of the workspace, and have hundreds of dependencies.
+/// Returns the lints of the benchmark's programs for other queues. They use nothing of the
+/// workspace, and have hundreds of dependencies. So clippy only checks them if more than their
+/// comments has changed since the last release.
 pub(crate) fn peers(workspace: &Metadata) -> Vec<Step> {
     let diff = std::process::Command::new("git")
-        .args([
-            "diff",
-            "--quiet",
-            crate::compat::LAST_RELEASE,
-            "--",
-            "bench/peers",
-        ])
+        .args(["diff", "--ignore-matching-lines=^ *//"])
+        .args([crate::compat::LAST_RELEASE, "--", "bench/peers"])
         .current_dir(&workspace.workspace_root)
-        .status();
-    if diff.is_ok_and(|status| status.success()) {
-        return Vec::new();
-    }
-    let lints = |name: &str| {
+        .output();
+    let is_unchanged = diff.is_ok_and(|diff| diff.status.success() && diff.stdout.is_empty());
+
+    let mut steps = Vec::new();
+    for name in ["common", "dbos", "effectum", "mysql"] {
         let manifest = format!("--manifest-path=bench/peers/{name}/Cargo.toml");
-        let mut clippy = step(&format!("clippy {manifest} -- --deny warnings"));
-        clippy.insert(1, format!("--target-dir={}", workspace.target_directory));
-        [step(&format!("fmt {manifest} --check")), clippy]
-    };
-    ["common", "dbos", "effectum", "mysql"]
-        .into_iter()
-        .flat_map(lints)
-        .collect()
+        steps.push(step(&format!("fmt {manifest} --check")));
+
+        if !is_unchanged {
+            let mut clippy = step(&format!("clippy {manifest} -- --deny warnings"));
+            clippy.insert(1, format!("--target-dir={}", workspace.target_directory));
+            steps.push(clippy);
+        }
+    }
+    steps
 }
 
 /// Returns the check that builds the first program of the guide as a new user would: in a separate
