@@ -10,8 +10,8 @@ use super::{SelectedJob, condition::Condition};
 #[derive(Debug)]
 pub(super) struct Filter {
     text: String,
-    /// The backend compares more jobs than fit into a page. While most jobs have the text, that
-    /// work would be repeated for each page.
+    /// Whether the next page is read without the filter. The backend compares more jobs than fit
+    /// into a page, so the filter costs more than it saves while a quarter of the jobs have the text.
     is_paused: bool,
 }
 

@@ -77,7 +77,8 @@ impl JobSelection {
         request: PageRequest,
     ) -> Result<(Page<SelectedJob>, u64)> {
         let backend = &self.backend;
-        // Running jobs are few, and only `quick_peek` bounds the search for them.
+        // Running jobs are few, and only `quick_peek` passes a bounded number of scheduled jobs to
+        // find them.
         let text = text.filter(|_| state != JobState::Running);
 
         let mut skipped = 0;

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 /// The most steps that are read ahead.
 const MOST: usize = 8;
-/// For how long a step counts as missing after the read. Another delivery of the job may store it
-/// meanwhile, and a step that comes later gains little from one call less.
+/// For how long the read is trusted if it has found no record of a step. Another delivery of the
+/// job may store one meanwhile, so a step that begins later is read again.
 const TRUSTED_FOR: Duration = Duration::from_millis(100);
 
 /// The early steps of the last runs of a worker, in order, by the name of their job.
@@ -25,7 +25,7 @@ pub(super) struct EarlySteps(Mutex<BTreeMap<String, Vec<EarlyStep>>>);
 #[derive(Debug)]
 struct EarlyStep {
     name: String,
-    /// Whether two runs in a row have had it at this place. A name with an id in it is not.
+    /// Whether two runs in a row have had it at this position. That leaves out names with an id.
     is_repeated: bool,
 }
 
@@ -38,7 +38,7 @@ impl EarlySteps {
         repeated.map(|step| step.name.clone()).collect()
     }
 
-    /// Records the step that a run has come to after `place` others.
+    /// Records the step that a run has begun after `place` other early steps.
     fn note(&self, job: &str, place: usize, name: &str) {
         let mut all = self.0.lock();
         let steps = match all.get_mut(job) {
