@@ -13,7 +13,7 @@ use crate::{
     sql,
 };
 
-/// The most jobs that a call compares for each job that fits into its page.
+/// How many jobs a call compares at first, for each job that fits into its page.
 const COMPARED_PER_JOB: i64 = 16;
 
 impl PostgresDriver {
@@ -66,11 +66,8 @@ impl PostgresDriver {
         page: &PageRequest,
         window: i64,
     ) -> Result<FilteredPage> {
-        // The statements compare the whole window, even if its first jobs fill a small page.
-        let window = window.min(limit(page).saturating_mul(COMPARED_PER_JOB));
-
         let (seq, visible_after) = start_of(page)?;
-        let compare = |statement| {
+        let compare = |statement, window: i64| {
             rare(statement)
                 .bind(queue.as_str())
                 .bind(state.to_string())
@@ -82,7 +79,20 @@ impl PostgresDriver {
                 .bind(i64::from(FilteredPage::MAX_COMPARED))
         };
 
-        let skip = || compare(sql::SKIP_WINDOW);
+        let list = |window| compare(sql::PEEK_CONTAINING, window).bind(limit(page));
+
+        // A statement compares its whole window, even if the first jobs fill a small page. Only a
+        // full page is taken from the small window, so that the limit never changes which jobs come
+        // first.
+        let small = limit(page).saturating_mul(COMPARED_PER_JOB);
+        if small < window {
+            let rows = self.connections().rows("list jobs", || list(small)).await?;
+            if rows.len() > page.limit {
+                return filtered(page, state, &rows, small);
+            }
+        }
+
+        let skip = || compare(sql::SKIP_WINDOW, window);
         if let Some(row) = self.connections().rows("list jobs", skip).await?.first() {
             let page = Page {
                 items: Vec::new(),
@@ -92,21 +102,33 @@ impl PostgresDriver {
             return Ok(FilteredPage::new(page, skipped.unsigned_abs()));
         }
 
-        let list = || compare(sql::PEEK_CONTAINING).bind(limit(page));
-        let rows = self.connections().rows("list jobs", list).await?;
-        let mut page = paged(page, &rows, |row| Ok((job(row, state)?, cursor(row)?)))?;
-
-        let Some(last) = rows[..page.items.len()].last() else {
-            return Ok(FilteredPage::new(page, 0));
-        };
-        let compared: i64 = column(last, "place")?;
-        if compared == window {
-            page.next = Some(cursor(last)?);
-        }
-
-        let skipped = compared.unsigned_abs() - page.items.len() as u64;
-        Ok(FilteredPage::new(page, skipped))
+        let rows = self
+            .connections()
+            .rows("list jobs", || list(window))
+            .await?;
+        filtered(page, state, &rows, window)
     }
+}
+
+/// Makes a page of the rows of `peek_containing.sql`.
+fn filtered(
+    page: &PageRequest,
+    state: JobState,
+    rows: &[PgRow],
+    window: i64,
+) -> Result<FilteredPage> {
+    let mut page = paged(page, rows, |row| Ok((job(row, state)?, cursor(row)?)))?;
+    let Some(last) = rows[..page.items.len()].last() else {
+        return Ok(FilteredPage::new(page, 0));
+    };
+
+    let compared: i64 = column(last, "place")?;
+    if compared == window {
+        page.next = Some(cursor(last)?);
+    }
+
+    let skipped = compared.unsigned_abs() - page.items.len() as u64;
+    Ok(FilteredPage::new(page, skipped))
 }
 
 /// Returns the cursor after a job: its `seq` and its `visible_after`.

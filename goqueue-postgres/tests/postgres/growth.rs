@@ -365,11 +365,6 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
         request.after = page.next;
     }
     assert_eq!(request.after, None);
-
-    // A small page has a small window: 16 jobs for each of its 9 rows, and two more of their time.
-    let queue = queue("q");
-    let small = driver.peek_containing(&queue, JobState::Ready, "other", PageRequest::first(8));
-    assert_eq!(small.await.unwrap().skipped, 146);
     database.drop().await;
 }
 
@@ -417,5 +412,41 @@ async fn a_waiting_worker_does_not_read_the_leases_that_an_old_snapshot_keeps() 
         assert_eq!(reading(&mut tx, next).await, (1, entries));
     }
     drop((old, tx));
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn small_pages_have_each_job_of_a_rare_tag_once() {
+    let database = Database::new().await;
+    let queue = goqueue_core::Queue::new(database.driver().await);
+    // The first 5 jobs have the tag, and then every 400th.
+    let fill = r#"SET goqueue.notify = off;
+        INSERT INTO goqueue_jobs (queue, id, visible_after, body)
+        SELECT 'q', id, to_timestamp(n), convert_to(format(
+            '{"v":1,"id":"%s","name":"n","queue":"q","payload":1,"enqueued_at":%s,"with_tags":["%s"]}',
+            id, n, CASE WHEN n <= 5 OR n % 400 = 0 THEN 'rare' ELSE 'other' END
+        ), 'UTF8')
+        FROM (SELECT n, gen_random_uuid() AS id FROM generate_series(1, 4000) n) AS jobs"#;
+    database.run(fill).await;
+
+    let expected = Vec::from_iter((1..=5).chain((1..=10).map(|n| n * 400)));
+    let rare = queue.jobs().queue("q").tag("rare");
+    for limit in [1, 2, 7] {
+        let mut request = PageRequest::first(limit);
+        let mut found = Vec::new();
+        while found.len() <= expected.len() {
+            let page = rare.page(request.clone()).await.unwrap();
+            found.extend(
+                page.items
+                    .iter()
+                    .map(|job| job.envelope().unwrap().enqueued_at),
+            );
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(found, expected, "{limit}");
+    }
     database.drop().await;
 }

@@ -11,7 +11,7 @@ use super::{SelectedJob, condition::Condition};
 pub(super) struct Filter {
     text: String,
     /// Whether the next page is read without the filter. The backend compares more jobs than fit
-    /// into a page, so the filter costs more than it saves while a quarter of the jobs have the text.
+    /// into a page, so the filter saves little while a quarter of the jobs have the text.
     is_paused: bool,
 }
 
