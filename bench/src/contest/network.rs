@@ -29,8 +29,12 @@ const ROUND_TRIP: Duration = Duration::from_millis(1);
 const PAYLOAD: usize = 100;
 /// How long a job of [`Load::Short`] sleeps.
 const SHORT_MILLIS: u64 = 10;
-/// The single jobs of one round.
+/// The single jobs of one round, and how many arrive per second.
 const SINGLES: usize = 600;
+const SINGLES_RATE: u32 = 200;
+/// For how long the server's time is counted. This ends before the round does: the processes of
+/// PostgreSQL then exit, and a count in that moment misses the time of some.
+const COUNTED: Duration = Duration::from_millis(2_700);
 /// The empty and the large jobs of [`Load::Large`], and the size of a large payload.
 const EMPTY_FIRST: usize = 30_000;
 const LARGE: usize = 600;
@@ -173,17 +177,22 @@ impl Contender {
         let pid = place.process(server).await?;
         let (_relay, url) = place.relay(&url, ROUND_TRIP)?;
         let measure = Measure::Singles {
-            rate: 200,
+            rate: SINGLES_RATE,
             jobs: SINGLES,
             workers: 4,
         };
         let mut running = self.start(&url, measure)?;
         running.answer().await?;
+
+        let began = Instant::now();
         let before = process::cpu_time_of_families(&[pid]);
-        let wait = running.answer().await?;
+        sleep(COUNTED).await;
         let time = process::cpu_time_of_families(&[pid]).saturating_sub(before);
+        let jobs = began.elapsed().as_secs_f64() * f64::from(SINGLES_RATE);
+
+        let wait = running.answer().await?;
         running.child.kill().await?;
-        Ok(vec![time.as_secs_f64() * 1e3 / SINGLES as f64, wait])
+        Ok(vec![time.as_secs_f64() * 1e3 / jobs, wait])
     }
 
     async fn large(&self, place: Place, server: &str) -> Result<Vec<f64>, Failure> {
