@@ -125,6 +125,14 @@ impl Setup {
         }
     }
 
+    /// Like `empty_url`, for a workload that only runs on PostgreSQL.
+    async fn empty_postgres_url(&self) -> Result<String, Failure> {
+        if self.backend != Kind::Postgres {
+            return Err("expected `--backend postgres`".into());
+        }
+        self.empty_url().await
+    }
+
     async fn empty_queue(&self) -> Result<Queue, Failure> {
         Ok(Queue::connect_url(&self.empty_url().await?).await?)
     }

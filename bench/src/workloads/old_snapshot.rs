@@ -25,11 +25,7 @@ const KINDS: usize = 8;
 const KEYS: usize = 20;
 
 pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
-    let url = setup.empty_url().await?;
-    if !url.starts_with("postgres") {
-        return Err("expected `--backend postgres`".into());
-    }
-
+    let url = setup.empty_postgres_url().await?;
     let producer = Queue::connect_url(&url).await?;
     let worker = Worker::builder(&Queue::connect_url(&url).await?).build()?;
     let mut observer = PgConnection::connect(&url).await?;

@@ -18,10 +18,7 @@ const ONE: [Priority; 3] = [Priority::Normal; 3];
 const THREE: [Priority; 3] = [Priority::High, Priority::Normal, Priority::Low];
 
 pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
-    let url = setup.empty_url().await?;
-    if !url.starts_with("postgres") {
-        return Err("expected `--backend postgres`".into());
-    }
+    let url = setup.empty_postgres_url().await?;
 
     // A relay cannot count encrypted requests.
     let (relay, relayed) = Relay::before(&url, Protocol::postgres(), Duration::ZERO)?;
