@@ -139,8 +139,8 @@ impl Changes {
     pub(crate) async fn send_all(&self, connections: &Connections) {
         loop {
             self.added.notified().await;
-            self.send(connections).await;
-            sleep(INTERVAL).await;
+            // The interval includes the round trip, so that a distant server does not lengthen it.
+            tokio::join!(self.send(connections), sleep(INTERVAL));
         }
     }
 

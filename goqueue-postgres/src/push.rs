@@ -53,8 +53,13 @@ pub(crate) async fn push_with(
     attempts: &AttemptsById,
 ) -> Result<Vec<PushOutcome>> {
     if attempts.is_empty() && jobs.iter().all(|job| job.unique.is_none()) {
+        let statement = match jobs {
+            [_] => sql!("push_one"),
+            _ => sql!("push"),
+        };
+
         let jobs: Vec<_> = jobs.iter().collect();
-        runner.values(sql!("push"), &arrays(&jobs)).await?;
+        runner.values(statement, &arrays(&jobs)).await?;
         return Ok(jobs.iter().map(|_| PushOutcome::Stored).collect());
     }
 

@@ -245,6 +245,7 @@ async fn the_statements_of_single_jobs_are_not_planned_for_each_call() {
     let record = "'{kind}', '{id}', '{1}', '{value}', '{60}', '{NULL}', '{-1}'";
     for (name, statement, values) in [
         ("push", sql!("push"), job.to_owned()),
+        ("push_one", sql!("push_one"), job.to_owned()),
         (
             "push_ordered",
             sql!("push_ordered"),
