@@ -15,6 +15,8 @@ use crate::{
 
 /// How many jobs a call compares at first, for each job that fits into its page.
 const COMPARED_PER_JOB: i64 = 16;
+/// How many times as many jobs it compares next, if those do not fill the page.
+const GROWTH: i64 = 8;
 
 impl PostgresDriver {
     /// Returns a page of jobs. A page of running jobs ends once the scan has skipped about `window`
@@ -82,14 +84,15 @@ impl PostgresDriver {
         let list = |window| compare(sql::PEEK_CONTAINING, window).bind(limit(page));
 
         // A statement compares its whole window, even if the first jobs fill a small page. Only a
-        // full page is taken from the small window, so that the limit never changes which jobs come
+        // full page is taken from a smaller window, so that the limit never changes which jobs come
         // first.
-        let small = limit(page).saturating_mul(COMPARED_PER_JOB);
-        if small < window {
+        let mut small = limit(page).saturating_mul(COMPARED_PER_JOB);
+        while small < window {
             let rows = self.connections().rows("list jobs", || list(small)).await?;
             if rows.len() > page.limit {
                 return filtered(page, state, &rows, small);
             }
+            small *= GROWTH;
         }
 
         let skip = || compare(sql::SKIP_WINDOW, window);
