@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fmt::Display,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -20,7 +19,9 @@ use crate::{
     driver::Shared,
     error::Fault,
     found::{Found, FoundJob},
-    ordering, routing, row,
+    ordering,
+    position::{self, Position},
+    routing, row,
     session::{Answer, Session},
     sql::{BEGIN, COMMIT, Message, Name, list, sql},
 };
@@ -73,13 +74,6 @@ impl From<Delivery> for LeaseToken {
     fn from(delivery: Delivery) -> Self {
         Self::shared(Arc::new(delivery))
     }
-}
-
-/// A position in the order of a queue.
-#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
-pub(crate) struct Position {
-    visible_after: i64,
-    seq: u64,
 }
 
 /// A scan of a queue for visible jobs.
@@ -240,10 +234,7 @@ impl Shared {
         limit: usize,
     ) -> Scan<'a> {
         let progress = self.scan_starts_of(priority).begin(queue);
-        let start = progress.start();
-        let from = start.map_or_else(String::new, |Position { visible_after, seq }| {
-            after(visible_after, seq)
-        });
+        let from = position::after(progress.start());
 
         Scan {
             queue,
@@ -265,7 +256,7 @@ impl Shared {
             n = n
         ));
 
-        let from = after(
+        let from = position::after_values(
             format!("@goqueue_time_{n}"),
             format!("@goqueue_seq_{n} - 1"),
         );
@@ -289,10 +280,7 @@ impl Shared {
         let rows = &answers[scan.answer].rows;
         match rows.last().filter(|_| rows.len() == scan.limit) {
             Some(last) => {
-                let last = Position {
-                    visible_after: row::get(last, "visible_after")?,
-                    seq: row::get(last, "seq")?,
-                };
+                let last = Position::of(last)?;
                 self.scan_starts_of(scan.priority)
                     .end(scan.queue, scan.progress, last, rows.len());
             }
@@ -400,9 +388,4 @@ impl Shared {
 
         found.iter().enumerate().map(claim).collect()
     }
-}
-
-/// Returns the condition for the entries of `ready` behind a position.
-pub(crate) fn after(time: impl Display, seq: impl Display) -> String {
-    format!("AND ((visible_after = {time} AND seq > {seq}) OR visible_after > {time})")
 }

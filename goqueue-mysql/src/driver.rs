@@ -30,7 +30,6 @@ use tokio::{
 };
 
 use crate::{
-    claim::Position,
     config::MysqlConfig,
     crowds::Crowds,
     dial::Target,
@@ -38,6 +37,7 @@ use crate::{
     given, id_index,
     migrate::{self, Server},
     pool::Pool,
+    position::Position,
     routing::Priorities,
     row,
     session::Answer,

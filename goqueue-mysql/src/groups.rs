@@ -26,6 +26,7 @@ use crate::{
     clock::{HELD, HELD_FROM, NOW},
     driver::Shared,
     error::Fault,
+    position::Position,
     routing, row,
     session::Session,
     sql::{BEGIN, COMMIT, Hex, Message, Name, by_key, joined, list, sql},
@@ -148,8 +149,9 @@ impl Shared {
             let mut seqs = found?;
 
             // The next jobs of the queue may lack a place too, so they join their groups now.
-            let next = self.routes(queue, (-HELD, 0)).await?.into_iter();
-            seqs.extend(next.filter_map(|((_, seq), route)| route.group.map(|_| seq)));
+            let front = Position::before(-HELD);
+            let next = self.routes(queue, front).await?.into_iter();
+            seqs.extend(next.filter_map(|(at, route)| route.group.map(|_| at.seq)));
             let seqs = self
                 .without_place(format!("job.seq IN ({})", list(seqs)))
                 .await?;

@@ -6,6 +6,7 @@ mod jobs;
 mod letters;
 mod moving;
 mod peek;
+mod remove;
 mod remove_in;
 mod run_now;
 mod transfer;
@@ -128,6 +129,12 @@ impl Inspect for MysqlDriver {
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         self.shared()
             .call("remove a job", self.shared().remove(queue, id, false))
+            .await
+    }
+
+    async fn remove_many(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<JobId>> {
+        self.shared()
+            .call("remove a job", self.shared().remove_many(queue, ids))
             .await
     }
 

@@ -59,6 +59,7 @@ mod pins;
 #[cfg(test)]
 mod plans;
 mod pool;
+mod position;
 mod push;
 mod requirements;
 mod routing;

@@ -23,11 +23,11 @@ use parking_lot::Mutex;
 
 use crate::{
     MysqlDriver,
-    claim::Position,
     clock::{self, NEVER},
     driver::Shared,
     error::Fault,
     given::uncommitted,
+    position::{self, Position},
     row,
     sql::{BEGIN, COMMIT, Hex, Message, Name, list, sql},
 };
@@ -43,15 +43,12 @@ const MOST: usize = 1_000;
 /// A job is still sorted if it is committed up to this many milliseconds after it became due.
 const SLACK: i64 = 200;
 
-/// The columns `visible_after` and `seq`.
-type Cursor = (i64, u64);
-
 #[derive(Default)]
 pub(crate) struct Priorities {
     /// The queues for which `note_priorities.sql` was sent.
     noted: Mutex<HashSet<QueueName>>,
     /// Up to where each queue is sorted.
-    sorted: Mutex<HashMap<QueueName, Cursor>>,
+    sorted: Mutex<HashMap<QueueName, Position>>,
     scan_starts: [ScanStarts<Position>; 3],
 }
 
@@ -120,23 +117,19 @@ impl Shared {
     pub(crate) async fn routes(
         &self,
         queue: &QueueName,
-        (time, seq): Cursor,
-    ) -> Result<Vec<(Cursor, Route)>, Fault> {
+        after: Position,
+    ) -> Result<Vec<(Position, Route)>, Fault> {
         let read = sql!(
             "routes",
             self.settings.prefix,
             route = ROUTE,
             queue = Name(queue),
-            time = time,
-            seq = seq,
+            after = position::after(Some(after)),
             limit = MOST
         );
         let answers = self.ask(|| Message::of(&read)).await?;
 
-        let job = |row| {
-            let cursor = (row::get(row, "visible_after")?, row::get(row, "seq")?);
-            Ok((cursor, Route::of(row::get(row, "route")?)))
-        };
+        let job = |row| Ok((Position::of(row)?, Route::of(row::get(row, "route")?)));
         answers[0].rows.iter().map(job).collect()
     }
 
@@ -165,14 +158,13 @@ impl Shared {
         };
 
         let start = self.priorities.sorted.lock().get(queue).copied();
-        let jobs = self.routes(queue, start.unwrap_or((-STEP / 2, 0))).await?;
+        let start = start.unwrap_or(Position::before(-STEP / 2));
+        let jobs = self.routes(queue, start).await?;
 
         let mut message = Message::new();
         for priority in [Priority::High, Priority::Low] {
             let own = jobs.iter().filter(|(_, route)| route.priority == priority);
-            let seqs = self
-                .not_deleted(list(own.map(|((_, seq), _)| *seq)))
-                .await?;
+            let seqs = self.not_deleted(list(own.map(|(at, _)| at.seq))).await?;
             if !seqs.is_empty() {
                 message.add(sql!(
                     "sort",
@@ -194,11 +186,10 @@ impl Shared {
         });
         let answers = self.ask(|| message.clone()).await?;
 
-        let last = jobs.get(MOST - 1).map(|(cursor, _)| *cursor);
-        self.priorities
-            .sorted
-            .lock()
-            .insert(queue.clone(), last.unwrap_or((now - SLACK, 0)));
+        let last = jobs.get(MOST - 1).map(|(at, _)| *at);
+        let end = last.unwrap_or(Position::before(now - SLACK));
+        self.priorities.sorted.lock().insert(queue.clone(), end);
+
         Ok(ReadyPriorities::new(
             found.map(|at| !answers[at].rows.is_empty()),
             last.is_some(),

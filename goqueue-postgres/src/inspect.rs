@@ -141,6 +141,20 @@ impl Inspect for PostgresDriver {
         self.remove_with(crate::sql::REMOVE_JOB, queue, id).await
     }
 
+    async fn remove_many(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<JobId>> {
+        let remove = || {
+            rare(crate::sql::REMOVE_JOBS)
+                .bind(queue.as_str())
+                .bind(Vec::from_iter(ids.iter().map(JobId::to_string)))
+        };
+        let rows = self.connections().rows("remove a job", remove).await?;
+
+        if !rows.is_empty() {
+            self.wake_after_removal(queue).await;
+        }
+        rows.iter().map(job_id).collect()
+    }
+
     async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         self.remove_with(crate::sql::REMOVE_JOB_KEEPING_HOLD, queue, id)
             .await
@@ -243,10 +257,14 @@ impl PostgresDriver {
             return Ok(Removal::Running);
         };
 
-        // The next job with its ordering key may be ready, at its former place in the queue.
+        self.wake_after_removal(queue).await;
+        Ok(Removal::Removed(body.into()))
+    }
+
+    /// The next job of an ordering key or a group may be ready, at its former place in the queue.
+    async fn wake_after_removal(&self, queue: &QueueName) {
         self.scan_starts().reset([queue]);
         self.wake([queue]).await;
-        Ok(Removal::Removed(body.into()))
     }
 
     /// Returns whether a statement has skipped a locked job, and is to be repeated. Fails once

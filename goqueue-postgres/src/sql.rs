@@ -127,6 +127,7 @@ pub(crate) const SETTLE_GROUPS: &str = sql!(
 
 const FREE_HOLDS: &str = sql!("parts/free_holds");
 pub(crate) const REMOVE_JOB: &str = sql!("remove_job", free_holds = FREE_HOLDS);
+pub(crate) const REMOVE_JOBS: &str = sql!("remove_jobs", free_holds = FREE_HOLDS);
 pub(crate) const REMOVE_JOB_IN: &str = sql!("remove_job_in", free_holds = FREE_HOLDS);
 pub(crate) const REMOVE_JOB_KEEPING_HOLD: &str =
     sql!("remove_job", free_holds = "freed AS (SELECT)");

@@ -64,6 +64,48 @@ pub(crate) async fn each_copy_of_a_job_is_removed(h: &dyn Harness) {
     client.is_over(0).await;
 }
 
+pub(crate) async fn a_removal_of_many_tells_which_jobs_are_gone(h: &dyn Harness) {
+    let b = Bench::new(h).await;
+    if b.can().inspect != InspectCapability::Full {
+        return not_applicable("the backend cannot remove jobs");
+    }
+
+    let client = b.client();
+    let inspect = client.inspect().expect("the driver can be inspected");
+    let running = client.put("running").await;
+    let lease = client.take_one().await.lease;
+
+    let mut waiting = vec![client.store(client.unique("key", FAR)).await];
+    for key in keys(&b) {
+        for delays in [&[NOW][..], &[FAR], &[NOW, FAR], &[NOW]] {
+            waiting.push(push_copies(&client, key, delays).await);
+        }
+    }
+    let last = push_copies(&client, keys(&b).pop().flatten(), &[NOW]).await;
+
+    let elsewhere = inspect
+        .remove_many(&client.on("other").queue, &waiting)
+        .await;
+    promise!(matches!(elsewhere.as_deref(), Ok([])), "another queue has none of the jobs"; "{elsewhere:?}");
+
+    let asked = [&waiting[..], &[running, JobId::new()]].concat();
+    let removed = inspect.remove_many(&client.queue, &asked).await;
+    let removed = removed.expect("the call succeeds");
+    promise!(removed.iter().all(|id| waiting.contains(id)), "only waiting jobs are removed"; "{removed:?}");
+
+    for id in waiting {
+        let single = inspect.remove(&client.queue, id).await;
+        let is_gone = matches!(single, Ok(Removal::Missing));
+        promise!(is_gone == removed.contains(&id), "exactly the returned jobs are gone"; "{single:?}");
+    }
+
+    let next = client.take_one().await.lease;
+    promise!(next.id == last, "the job behind the removed ones is next"; "{}", next.id);
+    let again = client.push(client.unique("key", NOW)).await;
+    promise!(matches!(again, PushOutcome::Stored), "the unique key is free"; "{again:?}");
+    client.ack(&lease).await;
+}
+
 pub(crate) async fn a_removed_job_can_keep_the_hold_of_its_key(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let client = b.client();

@@ -323,6 +323,7 @@ macro_rules! for_each_case {
             }
             C18 c18_copies {
                 each_copy_of_a_job_is_removed,
+                a_removal_of_many_tells_which_jobs_are_gone,
                 a_removed_job_can_keep_the_hold_of_its_key,
                 an_export_tells_which_jobs_it_has_removed,
                 a_job_is_running_while_one_of_its_copies_is,

@@ -85,6 +85,14 @@ pub trait Inspect: Send + Sync {
         Err(unsupported::<Self>("removing a job by its id"))
     }
 
+    /// Like [`remove`](Inspect::remove), for some hundred jobs at once. Returns the ids of those
+    /// that it has deleted. It may leave any job, for example a locked one, and the caller then
+    /// calls `remove` for it. The default leaves all.
+    async fn remove_many(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<JobId>> {
+        let _ = (queue, ids);
+        Ok(Vec::new())
+    }
+
     /// Like [`remove`](Inspect::remove), for a job that has succeeded without a lease: its unique
     /// key stays taken until its hold is over, as after an acknowledgement. The default returns
     /// [`Error::Unsupported`], and such a job then stays until it is claimed.

@@ -3,6 +3,8 @@
 
 use std::{mem, time::Duration};
 
+use bytes::Bytes;
+
 use super::{Cause, Ends, Ties};
 use crate::{
     concurrent,
@@ -108,14 +110,26 @@ impl Intention {
         })
     }
 
-    /// Removes the jobs that are waiting, and forgets the others.
+    /// Removes the jobs that are waiting, and forgets the others. If there are several, the bodies
+    /// in the result may be empty.
     pub(crate) async fn remove(&mut self) -> Result<Vec<Removal>> {
         let Self { queue, ends, .. } = &*self;
-        let removals = ends
-            .jobs
-            .iter()
-            .map(|job| queue.remove_copy(&ends.queue, job.id));
-        let removals = concurrent::try_buffered(AT_ONCE, Vec::from_iter(removals)).await?;
+        let ids = Vec::from_iter(ends.jobs.iter().map(|job| job.id));
+
+        // Single removals of the jobs of one ordering key or group would compete for its lock.
+        let mut removed = queue.remove_many(&ends.queue, &ids).await?;
+        let remove = |id: &JobId| {
+            let is_removed = removed.remove(id);
+            let id = *id;
+            async move {
+                if is_removed {
+                    return Ok(Removal::Removed(Bytes::new()));
+                }
+                queue.remove_copy(&ends.queue, id).await
+            }
+        };
+        let removals = Vec::from_iter(ids.iter().map(remove));
+        let removals = concurrent::try_buffered(AT_ONCE, removals).await?;
 
         let mut each = removals.iter();
         self.ends

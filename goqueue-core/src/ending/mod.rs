@@ -39,7 +39,7 @@ pub(crate) mod repair;
 mod replace;
 mod transaction;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -56,6 +56,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Membership, parent::Parent},
     queue::Queue,
+    sorted::set_of,
     store::millis,
     system::now_millis,
 };
@@ -269,6 +270,17 @@ impl Queue {
     pub(crate) async fn remove_copy(&self, name: &QueueName, id: JobId) -> Result<Removal> {
         let remove = self.driver_inspect()?.remove(name, id);
         self.within_deadline(REMOVE, remove).await
+    }
+
+    /// Like [`remove_copy`](Self::remove_copy), for those of several jobs that the driver removes
+    /// with one call. Returns their ids.
+    async fn remove_many(&self, name: &QueueName, ids: &[JobId]) -> Result<BTreeSet<JobId>> {
+        if ids.len() < 2 || !self.can_look_up() {
+            return Ok(BTreeSet::new());
+        }
+
+        let remove = self.driver_inspect()?.remove_many(name, ids);
+        Ok(set_of(self.within_deadline(REMOVE, remove).await?))
     }
 
     /// Returns whether a job is live or a dead letter, in this queue or in one to which it has

@@ -4,20 +4,16 @@ use goqueue_core::{
     Error, QueueName,
     driver::{FilteredPage, JobInfo, JobState, Page, PageRequest},
 };
-use sqlx::mysql::MySqlRow;
 
 use super::{MAX_PAGE, jobs::job_info};
 use crate::{
-    claim,
     clock::{HELD, HELD_FROM, NOW},
     driver::Shared,
     error::Fault,
+    position::{self, Position, up_to},
     row,
     sql::{Hex, Message, Name, sql},
 };
-
-/// The columns `visible_after` and `seq` of a job.
-type Position = (i64, u64);
 
 impl Shared {
     /// Returns a page of jobs. A page of running jobs ends early once the query has skipped about
@@ -96,7 +92,7 @@ impl Shared {
         );
 
         let answers = self.ask(|| Message::of(&find)).await?;
-        answers[0].rows.first().map(position).transpose()
+        answers[0].rows.first().map(Position::of).transpose()
     }
 
     /// Returns the next jobs that meet a condition, and the position of the last one if they fill
@@ -123,7 +119,7 @@ impl Shared {
 
         let rows = &answers[0].rows;
         let jobs: Result<_, _> = rows.iter().map(|row| job_info(row, state)).collect();
-        Ok((jobs?, rows.get(limit - 1).map(position).transpose()?))
+        Ok((jobs?, rows.get(limit - 1).map(Position::of).transpose()?))
     }
 }
 
@@ -145,36 +141,25 @@ fn in_state(state: JobState) -> String {
 
 /// Returns the further condition for the jobs after the cursor of a page.
 fn after(page: &PageRequest) -> Result<String, Error> {
-    let Some(after) = &page.after else {
-        return Ok(String::new());
-    };
-
-    let (time, seq) = cursor(after)?;
-    Ok(claim::after(time, seq))
-}
-
-/// Returns the further condition for the jobs up to and including one.
-fn up_to(end: Option<Position>) -> String {
-    end.map_or_else(String::new, |(time, seq)| {
-        format!(" AND (visible_after < {time} OR (visible_after = {time} AND seq <= {seq}))")
-    })
-}
-
-fn position(row: &MySqlRow) -> Result<Position, Fault> {
-    Ok((row::get(row, "visible_after")?, row::get(row, "seq")?))
+    let start = page.after.as_deref().map(cursor).transpose()?;
+    Ok(position::after(start))
 }
 
 fn page_of(items: Vec<JobInfo>, end: Option<Position>) -> Page<JobInfo> {
-    let next = end.map(|(time, seq)| format!("{time}.{seq}"));
+    let next = end.map(|Position { visible_after, seq }| format!("{visible_after}.{seq}"));
     Page { items, next }
 }
 
 /// Parses the start of a page of jobs.
 fn cursor(text: &str) -> Result<Position, Error> {
-    let parts = text
-        .split_once('.')
-        .and_then(|(visible_after, seq)| Some((visible_after.parse().ok()?, seq.parse().ok()?)));
-    parts.ok_or_else(|| Error::Invalid {
+    let position = text.split_once('.').and_then(|(visible_after, seq)| {
+        Some(Position {
+            visible_after: visible_after.parse().ok()?,
+            seq: seq.parse().ok()?,
+        })
+    });
+
+    position.ok_or_else(|| Error::Invalid {
         what: "page",
         given: text.into(),
         allowed: "the `next` of the previous page",
@@ -187,7 +172,9 @@ mod tests {
 
     #[test]
     fn a_cursor_is_read_back_and_nothing_else_is() {
-        assert_eq!(cursor("-5.7").unwrap(), (-5, 7));
+        let Position { visible_after, seq } = cursor("-5.7").unwrap();
+        assert_eq!((visible_after, seq), (-5, 7));
+
         for other in ["", "5", "5.x", "a.1", "1.2; DROP"] {
             assert!(cursor(other).is_err(), "{other}");
         }

@@ -24,7 +24,7 @@ use crate::{
     driver::Shared,
     error::Fault,
     row,
-    sql::{BEGIN, Message, Name, list, sql},
+    sql::{Message, Name, list, sql},
 };
 
 const EXPORT: &str = "export jobs";
@@ -187,23 +187,8 @@ impl Pass {
     /// pinned it.
     async fn delete(&self, positions: &[usize]) -> Result<(Vec<u64>, bool), Fault> {
         let seqs = list(positions.iter().map(|at| self.page[*at]));
-        let mut message = Message::new();
-        message.add(BEGIN);
-        let found = message.add(sql!(
-            "export_lock",
-            self.shared.settings.prefix,
-            seqs = seqs
-        ));
-
-        let mut session = self.shared.pool.session().await?;
-        let rows = &session.open(message).await?[found].rows;
-        let free = self.shared.unpinned(&mut session, rows).await?;
-        let has_pinned = free.len() < rows.len();
-
-        let deleted = self
-            .shared
-            .delete_and_commit(session, &self.queue, free, false);
-        Ok((deleted.await?.seqs, has_pinned))
+        let (deleted, kept) = self.shared.delete_waiting(&self.queue, &seqs, "").await?;
+        Ok((deleted.seqs, kept.has_pinned))
     }
 }
 

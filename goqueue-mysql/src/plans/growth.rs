@@ -93,6 +93,31 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
 
 #[tokio::test]
 #[ignore = "needs a server: `cargo xtask test`"]
+async fn one_call_removes_the_jobs_of_an_ordering_key() {
+    let tables = Tables::on(SERVER).await;
+    let driver = &tables.driver;
+
+    let job = |_| NewJob {
+        id: JobId::new(),
+        queue: queue(),
+        body: "x".into(),
+        delay: Duration::ZERO,
+        ordering_key: Some("key".into()),
+        unique: None,
+    };
+    let jobs = Vec::from_iter((0..300).map(job));
+    let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
+    driver.push(jobs).await.unwrap();
+    assert_eq!(claim(driver, 10).await.len(), 1);
+
+    let removed = driver.remove_many(&queue(), &ids).await.unwrap();
+    assert_eq!(removed, ids[1..]);
+
+    tables.drop().await;
+}
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
 async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn() {
     let mut tables = Tables::on(SERVER).await;
     tables.fill(4_000, "n DIV 700").await;

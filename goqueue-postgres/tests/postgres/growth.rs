@@ -4,7 +4,7 @@
 
 use goqueue_core::{
     JobId,
-    driver::{Driver, FilteredPage, Inspect, JobState, PageRequest, Verdict},
+    driver::{Driver, FilteredPage, Inspect, JobState, NewJob, PageRequest, Verdict},
 };
 use goqueue_postgres::{
     PostgresDriver,
@@ -136,7 +136,7 @@ async fn groups_and_priorities_read_few_rows_with_any_statistics() {
     let driver = database.driver().await;
     database.run(NO_AUTOVACUUM).await;
     let body = |group: usize| format!(r#"{{"route":"hc0001{group:032}"}}"#);
-    let grouped = (0..600).map(|n| goqueue_core::driver::NewJob {
+    let grouped = (0..600).map(|n| NewJob {
         body: body(n / 300).into(),
         ..job("")
     });
@@ -365,6 +365,28 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
         request.after = page.next;
     }
     assert_eq!(request.after, None);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn one_call_removes_the_jobs_of_an_ordering_key() {
+    let database = Database::new().await;
+    let driver = database.driver().await;
+
+    let ordered = |_| NewJob {
+        ordering_key: Some("key".into()),
+        ..job("")
+    };
+    let jobs = Vec::from_iter((0..300).map(ordered));
+    let ids = Vec::from_iter(jobs.iter().map(|job| job.id));
+    push(&driver, jobs).await;
+
+    let removed = driver.remove_many(&queue("q"), &ids[1..]).await.unwrap();
+    assert_eq!(removed.len(), 299);
+    assert_eq!(
+        database.number("SELECT count(*) FROM goqueue_jobs").await,
+        1
+    );
     database.drop().await;
 }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 36] = [
+const FILLED: [(&str, &str); 37] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
@@ -40,6 +40,7 @@ const FILLED: [(&str, &str); 36] = [
     ("remove_job", sql::REMOVE_JOB),
     ("remove_job keeping hold", sql::REMOVE_JOB_KEEPING_HOLD),
     ("remove_job_in", sql::REMOVE_JOB_IN),
+    ("remove_jobs", sql::REMOVE_JOBS),
     ("runs", sql::RUNS),
     ("runs_of_jobs", sql::RUNS_OF_JOBS),
     ("runs_with", sql::RUNS_WITH),
@@ -54,7 +55,7 @@ const FILLED: [(&str, &str); 36] = [
 ];
 
 /// These are planned for each call, so a plan for small tables never runs on large ones.
-const NOT_PREPARED: [&str; 11] = [
+const NOT_PREPARED: [&str; 12] = [
     "dead_letter",
     "delete_dead",
     "delete_runs",
@@ -63,6 +64,7 @@ const NOT_PREPARED: [&str; 11] = [
     "old_runs",
     "peek",
     "peek_containing",
+    "remove_jobs",
     "requeue",
     "runs_with_tag",
     "skip_window",

@@ -15,11 +15,11 @@ use goqueue::{
     Envelope, Error, JobId, QueueName, Result,
     driver::{
         Announcements, Blocking, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher,
-        Driver, DueRecords, FinishedStore, GroupCounts, Inspect, JobInfo, JobState, Lease,
-        LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling, PushOutcome,
-        QueueStats, ReadyCounts, Record, RecordKey, RecordPatch, RecordWrite, Removal, Reserved,
-        Routing, RunField, RunHead, RunPosition, Selection, Settlement, Standing, StateStore,
-        StoredRun, Transfer, Verdict, WriteOutcome,
+        Driver, DueRecords, FilteredPage, FinishedStore, GroupCounts, Inspect, JobInfo, JobState,
+        Lease, LeaseOutcome, LongPoll, Maintenance, NewJob, Page, PageRequest, Polling,
+        PushOutcome, QueueStats, ReadyCounts, Record, RecordKey, RecordPatch, RecordWrite, Removal,
+        Reserved, Routing, RunField, RunHead, RunPosition, Selection, Settlement, Standing,
+        StateStore, StoredRun, Transfer, Verdict, WriteOutcome,
     },
     job::GroupId,
     transaction::Connection,
@@ -337,6 +337,16 @@ forward! {
         self.process.list_jobs(Listed::JobsQuickly, peek).await
     }
 
+    // The memory driver leaves out no job, so this does what the SQL drivers do.
+    async fn peek_containing(&self, queue: &QueueName, state: JobState, text: &str, page: PageRequest) -> Result<FilteredPage> {
+        let mut page = self.quick_peek(queue, state, page).await?;
+        let compared = page.items.len();
+
+        page.items.retain(|job| str::from_utf8(&job.body).map_or(true, |body| body.contains(text)));
+        let skipped = compared - page.items.len();
+        Ok(FilteredPage::new(page, skipped as u64))
+    }
+
     async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
         let requeue = self.process.call(false, self.inspects()?.requeue_dead(queue, which.clone()));
         self.process.note_requeued_child(&which, requeue).await
@@ -345,6 +355,23 @@ forward! {
     async fn remove(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
         self.process.handles(Handling::Removes, [id]);
         self.process.change(false, &["remove"], self.looks_up()?.remove(queue, id)).await
+    }
+
+    // The memory driver leaves all jobs to `remove`, so this does what PostgreSQL and MySQL do.
+    async fn remove_many(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<JobId>> {
+        self.process.handles(Handling::Removes, ids.iter().copied());
+        let inspect = self.looks_up()?;
+
+        let remove = async {
+            let mut removed = Vec::new();
+            for id in ids {
+                if let Removal::Removed(_) = inspect.remove(queue, *id).await? {
+                    removed.push(*id);
+                }
+            }
+            Ok(removed)
+        };
+        self.process.change(false, &["remove"], remove).await
     }
 
     async fn remove_keeping_hold(&self, queue: &QueueName, id: JobId) -> Result<Removal> {
