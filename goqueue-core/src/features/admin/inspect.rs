@@ -189,6 +189,11 @@ impl Inspect for Inner {
         handle.end_job(queue, id, Cause::Cancelled).await
     }
 
+    /// Leaves all jobs to `remove`, since the driver's method would tell no listener.
+    async fn remove_many(&self, _: &QueueName, _: &[JobId]) -> Result<Vec<JobId>> {
+        Ok(Vec::new())
+    }
+
     /// Only a worker knows that a job has succeeded, and it calls the driver itself.
     async fn remove_keeping_hold(&self, _: &QueueName, _: JobId) -> Result<Removal> {
         let handle = self.to_queue();
