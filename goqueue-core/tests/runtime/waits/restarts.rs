@@ -220,3 +220,22 @@ async fn a_member_that_starts_afresh_may_add_the_same_job_again() {
     stage.after(Duration::ZERO).await;
     assert_eq!(stage.notes(), ["added"; 3]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_has_started_afresh_moves_with_its_steps() {
+    let [source, target] = [Stage::new(counter), Stage::new(counter)];
+    source.start("1").await;
+    source.after(SECOND * 10).await;
+    assert_eq!(source.notes(), ["1", "2"]);
+
+    let mover = goqueue_core::mover::Mover::new(&source.queue, &target.queue);
+    let report = mover.run().await.unwrap();
+    assert!(report.left.is_empty(), "{:?}", report.left);
+    assert_eq!((report.jobs, source.live()), (1, 0));
+
+    for _ in 0..2 {
+        target.after(SECOND * 20).await;
+    }
+    assert_eq!(target.notes(), ["3"]);
+    assert_eq!((target.live(), target.errors()), (0, vec![]));
+}

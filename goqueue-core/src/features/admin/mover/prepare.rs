@@ -13,7 +13,8 @@ use crate::{
     driver::{ExportedJob, Feature, KeyHolder, NewJob, UniqueCapability, UniqueKey},
     error::capability,
     job::{
-        BATCH, CHILD, CODEC, Envelope, GROUP, Route, TRACKED, UNTIL_STARTED, check_key, reserved,
+        BATCH, CHILD, CODEC, Envelope, GROUP, RESTARTED, Route, TRACKED, UNTIL_STARTED, check_key,
+        reserved,
     },
     system::now_millis,
 };
@@ -51,7 +52,8 @@ impl Needs {
         needs.is_until_started = needs.requires.iter().any(|word| word == UNTIL_STARTED);
 
         // These requirements depend on no record in the state store.
-        (needs.requires).retain(|word| ![GROUP, CODEC, UNTIL_STARTED].contains(&word.as_str()));
+        (needs.requires)
+            .retain(|word| ![GROUP, CODEC, UNTIL_STARTED, RESTARTED].contains(&word.as_str()));
         needs
     }
 
