@@ -1,178 +1,172 @@
-//! Works with the scenario as compiled with a release. `cargo xtask` builds and runs both programs.
+//! Works with the scenario as compiled with the last release. `cargo xtask` builds and runs both
+//! programs.
 
 use std::process::Command;
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream};
 use goqueue::Queue;
 use goqueue_compat::{
     Backend, Store, log_side_by_side,
-    scenario::{self, Result, features, journals, packed, restarts, stops, suspended},
+    scenario::{self, Result, packed},
     side_by_side,
 };
-use tokio::task::spawn_blocking;
+use tokio::{
+    runtime::{Builder, Handle},
+    task::spawn_blocking,
+};
 
-async fn run(program: &str, step: &str, settings: &str) -> Result {
-    let mut command = Command::new(program);
-    command.args([step, settings]);
-    let status = spawn_blocking(move || command.status()).await??;
-    status
-        .success()
-        .then_some(())
-        .ok_or_else(|| format!("`{program} {step}` failed").into())
+/// How many parts run on a backend at once. They mostly wait, but each migrates its own database.
+const AT_ONCE: usize = 4;
+/// The part in which both versions work at the same time.
+const SHARED: &str = "side by side";
+
+#[derive(Clone, Copy)]
+enum Task {
+    Record,
+    RollBack,
 }
 
-async fn record(backend: Backend, release: &str, program: &str) -> Result {
-    // A message can only be saved after its delay.
-    let short = if backend == Backend::Sqs {
-        "max_delay = '1s'"
-    } else {
-        ""
-    };
-    let store = Store::new(backend).await?;
-    run(program, "write", &(store.settings() + short)).await?;
-    store.save(release).await?;
-    if ["2e040dc", "97d18a0"].contains(&release) {
-        return Ok(());
-    }
-    let store = Store::with_state(backend).await?;
-    run(program, "write-features", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/features")).await?;
-    if backend == Backend::Redis {
-        let store = Store::new(backend).await?;
-        run(program, "write-waits", &store.settings()).await?;
-        store.save(&format!("{release}/waits")).await?;
-    }
-    if release == "7ee8061" {
-        return Ok(());
-    }
-    let store = Store::with_state(backend).await?;
-    run(program, "write-suspended", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/suspended")).await?;
-    if !["5a0aad8", "f315806", "41cc11cd", "78cbc5f9"].contains(&release) {
-        let store = Store::with_state(backend).await?;
-        run(program, "write-packed", &(store.settings() + short)).await?;
-        store.save(&format!("{release}/packed")).await?;
-    }
-    // FIFO queues have none of these features.
-    if release == "5a0aad8" || backend == Backend::SqsFifo {
-        return Ok(());
-    }
-    let store = Store::with_state(backend).await?;
-    run(program, "write-journals", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/journals")).await?;
-    if release == "f315806" {
-        return Ok(());
-    }
-    let store = Store::with_state(backend).await?;
-    run(program, "write-restarts", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/restarts")).await?;
-    if release == "41cc11cd" {
-        return Ok(());
-    }
-    let store = Store::with_state(backend).await?;
-    run(program, "write-stops", &(store.settings() + short)).await?;
-    store.save(&format!("{release}/stops")).await
+/// The release, and the scenario as compiled with it.
+#[derive(Clone)]
+struct Release {
+    commit: String,
+    program: String,
 }
 
-/// Lets the release run its own data after this version has migrated it, and data of this version.
-/// Also lets both work on one queue, and on one log.
-async fn roll_back(backend: Backend, release: &str, program: &str) -> Result {
-    let read_migrated = async |dir: &str, step: &str| {
-        let migrated = Store::restore(backend, dir).await?;
-        let config = scenario::config(&migrated.settings())?;
-        Queue::connect(&config).await?.close().await?;
-        run(program, step, &migrated.settings()).await
-    };
-    let migrated = async {
-        for (dir, step) in [
-            (release, "read"),
-            (&format!("{release}/features"), "read-features"),
-            (&format!("{release}/suspended"), "read-suspended"),
-        ] {
-            read_migrated(dir, step).await?;
+/// Returns the parts of the scenario that a backend supports. The name of a part is also its
+/// directory among the fixtures of a release.
+fn parts(backend: Backend) -> Vec<&'static str> {
+    let mut parts = vec!["", "features", "suspended", "packed", "wired"];
+    if backend != Backend::SqsFifo {
+        parts.extend(["journals", "restarts", "stops"]);
+    }
+    parts
+}
+
+/// Only the part without a name also runs without a state store.
+async fn empty_store(backend: Backend, part: &str) -> Result<Store> {
+    match part {
+        "" => Store::new(backend).await,
+        _ => Store::with_state(backend).await,
+    }
+}
+
+/// Runs a part on a thread of its own, and prints its error.
+///
+/// Some calls of the scenario block, such as those that restore a fixture. On a shared thread they
+/// would stall the workers of other parts, whose calls would then time out.
+async fn on_thread(
+    backend: Backend,
+    part: &str,
+    work: impl AsyncFnOnce() -> Result + Send + 'static,
+) -> bool {
+    let thread = spawn_blocking(|| Handle::current().block_on(work()));
+    let result = thread.await.unwrap_or_else(|panic| Err(panic.into()));
+    if let Err(error) = &result {
+        eprintln!("{backend:?}: the part `{part}` has failed: {error}");
+    }
+    result.is_ok()
+}
+
+impl Release {
+    fn dir(&self, part: &str) -> String {
+        format!("{}/{part}", self.commit)
+    }
+
+    async fn run(&self, step: &str, part: &str, settings: &str) -> Result {
+        let mut command = Command::new(&self.program);
+        command.args([step, part, settings]);
+        let status = spawn_blocking(move || command.status()).await??;
+        if !status.success() {
+            return Err(format!("the release has failed to {step} the part `{part}`").into());
         }
         Ok(())
-    };
-    let written = async {
-        let written = Store::new(backend).await?;
-        scenario::write(&written.settings()).await?;
-        run(program, "read", &written.settings()).await?;
-        let written = Store::with_state(backend).await?;
-        features::write(&written.settings()).await?;
-        run(program, "read-features", &written.settings()).await?;
-        let written = Store::with_state(backend).await?;
-        suspended::write(&written.settings()).await?;
-        run(program, "read-suspended", &written.settings()).await
-    };
-    // Beside the others, since a worker only takes over a new intention after 20 seconds.
-    let journals = async {
-        if backend == Backend::SqsFifo {
+    }
+
+    /// Writes a fixture, unless it exists.
+    async fn record(&self, backend: Backend, part: &str) -> Result {
+        if backend.has_fixture(&self.dir(part)) {
             return Ok(());
         }
-        let written = Store::with_state(backend).await?;
-        journals::write(&written.settings()).await?;
-        read_migrated(&format!("{release}/journals"), "read-journals").await?;
-        run(program, "read-journals", &written.settings()).await
-    };
-    let restarts = async {
-        if backend == Backend::SqsFifo {
-            return Ok(());
+        // A message can only be saved after its delay.
+        let short = match backend {
+            Backend::Sqs => "max_delay = '1s'",
+            _ => "",
+        };
+        let store = empty_store(backend, part).await?;
+        self.run("write", part, &(store.settings() + short)).await?;
+        store.save(&self.dir(part)).await
+    }
+
+    /// Lets the release finish the data of this version, and then its own after this version has
+    /// migrated it.
+    async fn roll_back(&self, backend: Backend, part: &str) -> Result {
+        let written = empty_store(backend, part).await?;
+        if part == "packed" {
+            // The release would take over an interrupted cancellation only after ten minutes.
+            packed::write(&written.settings(), false).await?;
+        } else {
+            scenario::write_part(part, &written.settings()).await?;
         }
-        let written = Store::with_state(backend).await?;
-        restarts::write(&written.settings()).await?;
-        read_migrated(&format!("{release}/restarts"), "read-restarts").await?;
-        run(program, "read-restarts", &written.settings()).await
-    };
-    let stops = async {
-        if backend == Backend::SqsFifo {
-            return Ok(());
-        }
-        let written = Store::with_state(backend).await?;
-        stops::write(&written.settings()).await?;
-        read_migrated(&format!("{release}/stops"), "read-stops").await?;
-        run(program, "read-stops", &written.settings()).await
-    };
-    let packed = async {
-        let written = Store::with_state(backend).await?;
-        // The release would take over an interrupted cancellation only after ten minutes.
-        packed::write(&written.settings(), false).await?;
-        read_migrated(&format!("{release}/packed"), "read-packed").await?;
-        run(program, "read-packed", &written.settings()).await
-    };
-    let shared = async {
+        self.run("read", part, &written.settings()).await?;
+
+        let migrated = Store::restore(backend, &self.dir(part)).await?;
+        let config = scenario::config(&migrated.settings())?;
+        Queue::connect(&config).await?.close().await?;
+        self.run("read", part, &migrated.settings()).await
+    }
+
+    /// Lets both versions work on one queue, and on one log.
+    async fn share(&self, backend: Backend) -> Result {
         if backend == Backend::Mysql {
-            log_side_by_side(&Store::new(backend).await?.settings(), program).await?;
+            log_side_by_side(&Store::new(backend).await?.settings(), &self.program).await?;
         }
         let shared = Store::with_state(backend).await?;
-        side_by_side(&shared.settings(), program).await
-    };
-    let (migrated, written, journals, restarts, stops, packed, shared): (Result, _, _, _, _, _, _) =
-        tokio::join!(migrated, written, journals, restarts, stops, packed, shared);
-    migrated
-        .and(written)
-        .and(journals)
-        .and(restarts)
-        .and(stops)
-        .and(packed)
-        .and(shared)
+        side_by_side(&shared.settings(), &self.program).await
+    }
+
+    /// Runs a task on a backend, and returns whether all its parts have succeeded.
+    async fn run_task(&self, task: Task, backend: Backend) -> bool {
+        let mut parts = parts(backend);
+        match task {
+            // Its tests let weeks pass, which they can only do on Redis.
+            Task::Record if backend == Backend::Redis => parts.push("waits"),
+            Task::Record => {}
+            Task::RollBack => parts.insert(0, SHARED),
+        }
+
+        let runs = stream::iter(parts).map(|part| {
+            let release = self.clone();
+            on_thread(backend, part, async move || match (task, part) {
+                (Task::Record, _) => release.record(backend, part).await,
+                (Task::RollBack, SHARED) => release.share(backend).await,
+                (Task::RollBack, _) => release.roll_back(backend, part).await,
+            })
+        });
+        let results: Vec<_> = runs.buffer_unordered(AT_ONCE).collect().await;
+        !results.contains(&false)
+    }
 }
 
-#[tokio::main]
-async fn main() -> Result {
-    let usage = "expected the arguments `record|roll-back RELEASE PROGRAM`";
-    let args: Vec<_> = std::env::args().skip(1).collect();
-    let [task, release, program] = &args[..] else {
+fn main() -> Result {
+    let usage = "expected the arguments `record|roll-back COMMIT PROGRAM`";
+    let args = Vec::from_iter(std::env::args().skip(1));
+    let Ok([task, commit, program]) = <[String; 3]>::try_from(args) else {
         return Err(usage.into());
     };
-    // At the same time, since they mostly wait.
-    let results = Backend::of(release).into_iter().map(async |backend| {
-        let result = match task.as_str() {
-            "record" => record(backend, release, program).await,
-            "roll-back" => roll_back(backend, release, program).await,
-            _ => Err(usage.into()),
-        };
-        eprintln!("{task} {release}: {backend:?}: {result:?}");
-        result
-    });
-    join_all(results).await.into_iter().collect()
+    let task = match task.as_str() {
+        "record" => Task::Record,
+        "roll-back" => Task::RollBack,
+        _ => return Err(usage.into()),
+    };
+    let release = Release { commit, program };
+
+    // The futures of a debug build are large, so each part gets the stack of a main thread.
+    let mut runtime = Builder::new_multi_thread();
+    let runtime = runtime.enable_all().thread_stack_size(8 << 20).build()?;
+    let backends = Backend::ALL.map(|backend| release.run_task(task, backend));
+    if runtime.block_on(join_all(backends)).contains(&false) {
+        return Err("some parts have failed".into());
+    }
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! Publishers and subscribers of a former release and of this version on the same topic, at the
+//! Publishers and subscribers of the last release and of this version on the same topic, at the
 //! same time.
 
 use std::{

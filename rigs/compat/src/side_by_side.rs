@@ -1,4 +1,4 @@
-//! A worker of a former release and one of this version on the same queue, at the same time.
+//! A worker of the last release and one of this version on the same queue, at the same time.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use crate::scenario::{
     PATIENCE, Result, config,
     mixed::{
-        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, STOPS, SUCCESSOR, WAITS,
+        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, STOPS, SUCCESSOR, UNITS, WAITS,
         create, enqueue_hanging, enqueue_parents, job, run_steps, side, worker,
     },
     mixed_packed::{PARTS, Packed, enqueue_packed, unpack_for_other},
@@ -33,7 +33,7 @@ const TICKS: &str = "ticks";
 /// The number of jobs of each kind.
 const JOBS: usize = 12;
 
-/// Lets `program`, the scenario as compiled with a release, work beside a worker of this version
+/// Lets `program`, the scenario as compiled with the release, work beside a worker of this version
 /// while jobs of every kind are enqueued.
 ///
 /// # Errors
@@ -44,8 +44,8 @@ const JOBS: usize = 12;
 pub async fn side_by_side(settings: &str, program: &str) -> Result {
     let queue = Queue::connect(&config(settings)?).await?;
     let limit = Limit::new([QUEUE]).concurrency(LIMIT);
-    let limit = limit.units("1000/1m".parse()?);
-    queue.set_limit("mixed", limit.clone()).await?;
+    let limit = limit.units("1000/5m".parse()?);
+    queue.set_limit(QUEUE, limit.clone()).await?;
     let ledger = Ledger {
         path: env::temp_dir().join(format!("goqueue-ledger-{}", JobId::new())),
         is_old_worker: false,
@@ -95,7 +95,7 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
         ledger.until(|all| have_ended(&jobs, all)).await?;
 
         repeat_packed(&queue).await?;
-        // A packed job may stay in its queue until its batch has ended, so it still needs a worker.
+        // A packed job stays in its queue until its batch has ended, so it still needs a worker.
         let names = [QUEUE, side(true), side(false)];
         until("empty queues", || are_empty(&queue, &names)).await?;
 
@@ -159,6 +159,12 @@ async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
             .await?;
         }
         ledger.until(|all| have_ended(&new, all)).await?;
+        if jobs.is_empty() {
+            // Both workers have added to one record.
+            let limits = queue.limits().await?;
+            let used: u64 = limits.iter().map(|info| info.units_used).sum();
+            assert_eq!(used, UNITS * new.len() as u64, "spent units");
+        }
         jobs.extend(new);
     }
     Ok(jobs)

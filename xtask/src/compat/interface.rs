@@ -1,51 +1,46 @@
-//! Lists the flags and the JSON fields of a release, for the tests of the command.
+//! Lists the flags of a release, for the tests of the command.
 
-use std::fs;
-use std::path::Path;
-use std::process::Command;
+/// Returns a line such as `goqueue dead list: --json --limit` for each command on the page
+/// `commands.md`.
+pub(super) fn flags(page: &str) -> String {
+    let mut lines = String::new();
+    for section in page.split("\n#") {
+        let heading = section.lines().next().unwrap_or_default();
+        let Some(command) = heading.split('`').nth(1) else {
+            continue;
+        };
 
-use super::{Result, run};
-
-/// Returns a line such as `goqueue dead list: --json -v` for a command and each of its subcommands.
-pub(super) fn flags(program: &Path, command: &str) -> Result<String> {
-    let help = run(Command::new(program)
-        .args(command.split(' ').skip(1))
-        .arg("-h"))?;
-    let (mut own, mut below, mut section) = (format!("{command}:"), String::new(), "");
-    for line in help.lines() {
-        let entry = line.trim_start().split("  ").next().unwrap_or_default();
-        match line.len() - line.trim_start().len() {
-            0 => section = line,
-            2 if section == "Commands:" && entry != "help" => {
-                below += &flags(program, &format!("{command} {entry}"))?;
+        lines += &format!("{command}:");
+        for line in section.lines() {
+            let options = if line.starts_with("| `-") {
+                line.split('`').nth(1).unwrap_or_default()
+            } else if line.starts_with("[Shared options]") {
+                line
+            } else {
+                continue;
+            };
+            let words = options.split([' ', ',', '`', '[']);
+            for flag in words.filter(|word| word.starts_with('-')) {
+                lines += &format!(" {flag}");
             }
-            2 | 6 if entry.starts_with('-') => {
-                let names = entry.split([' ', ',']).filter(|word| word.starts_with('-'));
-                own.extend(names.flat_map(|name| [" ", name]));
-            }
-            _ => {}
         }
+        lines += "\n";
     }
-    Ok(format!("{own}\n{below}"))
+    lines
 }
 
-/// Returns a line with the command, the name and the type of each field on the page about JSON
-/// output.
-pub(super) fn json_fields(source: &Path) -> Result<String> {
-    let list = source.join("goqueue-cli/tests/cli/references/json.txt");
-    if list.exists() {
-        return Ok(fs::read_to_string(list)?);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_has_its_own_flags_and_the_shared_ones() {
+        let page = "# All commands\n\n## Shared options\n\n| `--json` | a |\n\n\
+            ### `goqueue dead list`\n\n| `-w, --watch <N>` | like `--other` |\n\n\
+            [Shared options](#shared-options): `--json`, `--limit`\n";
+        assert_eq!(
+            flags(page),
+            "goqueue dead list: -w --watch --json --limit\n"
+        );
     }
-    // Until 0.1.4, the page had a row for every field of every command.
-    let page = fs::read_to_string(source.join("docs/src/json-output.md"))?;
-    let (mut fields, mut command) = (String::new(), "");
-    for line in page.lines() {
-        if let Some(heading) = line.strip_prefix("## ") {
-            command = heading;
-        } else if line.starts_with("| `") {
-            let cells: Vec<_> = line[2..].split(" | ").take(2).collect();
-            fields += &format!("{command}: {}\n", cells.join(" | "));
-        }
-    }
-    Ok(fields)
 }

@@ -1,13 +1,13 @@
-//! Checks against the released commits, and the fixtures that their programs write.
+//! Checks against the last release, and the fixtures that its code writes.
 
-mod api;
+mod breaks;
 mod interface;
-mod paths;
 mod programs;
 mod release;
 
 use std::error::Error;
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -15,19 +15,17 @@ use cargo_metadata::Metadata;
 use clap::ValueEnum;
 use tokio::time::Instant;
 
-use release::{LATEST, RELEASES, Release};
-
-/// The commit of the last release.
-pub(crate) const LAST_RELEASE: &str = LATEST.commit;
+/// The commit of the last release. No other release is ever built.
+pub(crate) const LAST_RELEASE: &str = "f667c7e4";
+/// Its version, as the changelog's heading "Upgrading from" has it.
+const LAST_VERSION: &str = "0.1.8";
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 /// One of the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Check {
-    /// The public API and the features of the last release remain, and new types are extensible
-    Api,
-    /// The examples and guide programs of every release compile
+    /// The programs in the docs of the last release compile and run, after the listed upgrade steps
     Programs,
     /// The last release runs what this version has migrated or written, and works beside it
     Rollback,
@@ -43,9 +41,8 @@ pub(crate) async fn check(only: &[Check], workspace: &Metadata) -> u8 {
     } {
         let since = Instant::now();
         let result = match check {
-            Check::Api => api::check(workspace),
-            Check::Programs => programs::check(workspace),
-            Check::Rollback => with_release("roll-back", LATEST, workspace).await,
+            Check::Programs => programs::check(workspace).await,
+            Check::Rollback => with_release("roll-back", workspace).await,
         };
         match result {
             Ok(()) => println!("xtask: compat: {check:?} passed in {:.0?}", since.elapsed()),
@@ -58,64 +55,82 @@ pub(crate) async fn check(only: &[Check], workspace: &Metadata) -> u8 {
     code
 }
 
-/// Writes the fixtures of every release that has no directory for them.
+/// Lists the flags, JSON fields and routes of the last release, and writes those of its fixtures
+/// that are missing.
 pub(crate) async fn fixtures(workspace: &Metadata) -> Result<u8> {
-    for release in RELEASES {
-        let dir = workspace
-            .workspace_root
-            .join_os("rigs/compat/fixtures")
-            .join(release.commit);
-        if dir.exists() {
-            println!("xtask: keeping {}", dir.display());
-            continue;
-        }
-        let command = release.build("command", workspace)?;
-        write(
-            &dir.join("flags.txt"),
-            &interface::flags(&command, "goqueue")?,
-        )?;
-        let fields = interface::json_fields(&release.source(workspace)?)?;
-        write(&dir.join("json.txt"), &fields)?;
-        if release.has_http_api() {
-            let scenario = release.build("scenario", workspace)?;
-            let description = run(Command::new(scenario).arg("openapi"))?;
-            write(&dir.join("openapi.json"), &description)?;
-        }
-        with_release("record", release, workspace).await?;
-    }
+    let fixtures = workspace.workspace_root.join_os("rigs/compat/fixtures");
+    let (source, dir) = (release::source(workspace)?, fixtures.join("interface"));
+    let commands = fs::read_to_string(source.join("docs/src/commands.md"))?;
+    write(&dir.join("flags.txt"), &interface::flags(&commands))?;
+    let fields = source.join("goqueue-cli/tests/cli/references/json.txt");
+    fs::copy(fields, dir.join("json.txt"))?;
+    let scenario = release::scenario(workspace)?;
+    let routes = run(Command::new(scenario).arg("openapi"))?;
+    write(&dir.join("openapi.json"), &routes)?;
+
+    with_release("record", workspace).await?;
     Ok(0)
 }
 
 /// Runs a task of `rigs/compat/examples/with_release.rs` on all durable backends.
-async fn with_release(task: &str, release: &Release, workspace: &Metadata) -> Result {
-    let scenario = release.build("scenario", workspace)?;
-    let program = build_example("with_release", workspace.workspace_root.as_ref(), workspace)?;
-    let mut command = tokio::process::Command::new(program);
-    command.args([task, release.commit]).arg(scenario);
+async fn with_release(task: &str, workspace: &Metadata) -> Result {
+    let scenario = release::scenario(workspace)?;
+    let root = workspace.workspace_root.as_std_path();
+    run(cargo("build", root, workspace).arg("--example=with_release"))?;
+
+    let mut command = tokio::process::Command::new(example("with_release", workspace));
+    command.args([task, LAST_RELEASE]).arg(scenario);
     let services = ["redis", "mariadb", "postgres", "sqs"];
     match crate::with(&services, task, command, workspace).await? {
         0 => Ok(()),
-        code => Err(format!("{task} {} exited with code {code}", release.commit).into()),
+        code => Err(format!("{task} exited with code {code}").into()),
     }
 }
 
-/// Builds an example and returns its path. With `--workspace`, dependencies have the features with
-/// which they were built for the tests.
-fn build_example(name: &str, dir: &Path, workspace: &Metadata) -> Result<PathBuf> {
-    run(cargo(dir, workspace).args(["build", "--workspace", "--example", name]))?;
-    Ok(workspace
-        .target_directory
-        .join_os("debug/examples")
-        .join(name))
+/// Creates a mirror of the workspace with one more member, and returns the mirror's directory. The
+/// member is in the subdirectory `name`.
+///
+/// Cargo only reuses a built crate if its features, its profile and its path within the workspace
+/// are the same. A package outside the workspace would therefore build most crates again.
+fn mirror(name: &str, manifest: &str, workspace: &Metadata) -> Result<PathBuf> {
+    let root = &workspace.workspace_root;
+    let mirror = workspace.target_directory.join_os("compat").join(name);
+    write(&mirror.join(name).join("Cargo.toml"), manifest)?;
+
+    let members = fs::read_to_string(root.join("Cargo.toml"))?;
+    let members = members.replace("\nmembers = [", &format!("\nmembers = [{name:?},"));
+    write(&mirror.join("Cargo.toml"), &members)?;
+    fs::copy(root.join("Cargo.lock"), mirror.join("Cargo.lock"))?;
+
+    for entry in root.read_dir_utf8()? {
+        let entry = entry?;
+        if entry.path().join("Cargo.toml").exists() || entry.file_name() == "rigs" {
+            let link = mirror.join(entry.file_name());
+            let _ = fs::remove_file(&link);
+            symlink(entry.path(), link)?;
+        }
+    }
+    Ok(mirror)
 }
 
-/// Returns cargo for any directory, with the target directory of the workspace.
-fn cargo(dir: &Path, workspace: &Metadata) -> Command {
+/// Returns a command of cargo for the workspace or its mirror in `dir`. It selects what the second
+/// tier of tests does, so that it reuses the crates that were built for those.
+fn cargo(task: &str, dir: &Path, workspace: &Metadata) -> Command {
     let mut cargo = Command::new(crate::cargo());
     cargo
-        .current_dir(dir)
+        .arg(task)
+        .args(crate::test::second_tier_args())
+        .arg("--manifest-path")
+        .arg(dir.join("Cargo.toml"))
+        .current_dir(&workspace.workspace_root)
         .env("CARGO_TARGET_DIR", &workspace.target_directory);
     cargo
+}
+
+/// Returns the path of a built example.
+fn example(name: &str, workspace: &Metadata) -> PathBuf {
+    let examples = workspace.target_directory.join_os("debug/examples");
+    examples.join(name)
 }
 
 /// Runs a command and returns its standard output.
@@ -136,31 +151,4 @@ fn write(path: &Path, content: &str) -> Result {
         fs::write(path, content)?;
     }
     Ok(())
-}
-
-/// Returns a directory in the user's cache, which `fill` creates if it is missing.
-fn cached(name: &str, fill: impl FnOnce(&Path) -> Result) -> Result<PathBuf> {
-    let home = std::env::home_dir().map(|home| home.join(".cache"));
-    let cache = std::env::var_os("XDG_CACHE_HOME")
-        .map(PathBuf::from)
-        .or(home);
-    let dir = cache
-        .ok_or("neither XDG_CACHE_HOME nor HOME is set")?
-        .join("goqueue")
-        .join(name);
-    if !dir.exists() {
-        let partial = dir.with_added_extension("partial");
-        let _ = fs::remove_dir_all(&partial);
-        fs::create_dir_all(&partial)?;
-        fill(&partial)?;
-        fs::rename(partial, &dir)?;
-    }
-    Ok(dir)
-}
-
-/// Returns the profiles in the workspace's manifest. Built dependencies are only reused with the
-/// same ones.
-fn profiles(workspace: &Metadata) -> Result<String> {
-    let manifest = fs::read_to_string(workspace.workspace_root.join("Cargo.toml"))?;
-    Ok(manifest[manifest.find("[profile.").unwrap_or(manifest.len())..].into())
 }

@@ -1,175 +1,281 @@
-//! Compiles the examples and guide programs of every release with this version, and with the
-//! features of the facade that they had.
+//! Compiles the programs in the docs and the examples of the last release with this version, and
+//! runs those that need no server.
+//!
+//! Generating code and linking take most of the time. So the blocks of the guides share one
+//! program, as they do under rustdoc, and whatever is not run is built as a library, in which
+//! `main` is dead code.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use cargo_metadata::Metadata;
+use cargo_metadata::{Metadata, MetadataCommand};
+use tokio::time::timeout;
 
-use super::release::{RELEASES, Release};
-use super::{Result, api::metadata, cargo, profiles, run, write};
+use super::breaks::{self, BREAKS};
+use super::{LAST_RELEASE, Result, cargo, example, mirror, release, run, write};
 
-struct Program {
+/// The files with programs, as patterns for git.
+const FILES: [&str; 4] = [
+    "README.md",
+    "docs/src/*.md",
+    "goqueue*/README.md",
+    "examples/*.rs",
+];
+/// The examples that end by themselves, with their arguments. They run in the release's source.
+const ENDING_EXAMPLES: [(&str, &[&str]); 3] = [
+    ("custom_middleware", &[]),
+    ("files", &["examples/sample"]),
+    ("log_groups", &[]),
+];
+/// How long a program may run.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A target of the generated package.
+struct Target {
     name: String,
-    path: PathBuf,
-    features: Vec<String>,
+    path: String,
+    /// The arguments of each of its runs.
+    runs: Vec<Vec<String>>,
 }
 
-pub(super) fn check(workspace: &Metadata) -> Result {
-    let (root, dir) = (
-        &workspace.workspace_root,
-        workspace.target_directory.join_os("compat/programs"),
-    );
-    let mut manifest =
-        include_str!("programs.toml").replace("ROOT", root.as_str()) + &profiles(workspace)?;
-    let mut by_features = BTreeMap::<_, Vec<_>>::new();
-    for release in RELEASES {
-        for Program {
-            name,
-            path,
-            features,
-        } in programs(release, &dir, workspace)?
-        {
-            let name = format!("{name}-{}", release.commit);
-            manifest += &format!("\n[[example]]\nname = {name:?}\npath = {path:?}\n");
-            by_features
-                .entry(features)
-                .or_default()
-                .push(format!("--example={name}"));
-        }
-    }
-    write(&dir.join("Cargo.toml"), &manifest)?;
-    fs::copy(root.join("Cargo.lock"), dir.join("Cargo.lock"))?;
-    for (features, examples) in by_features {
-        eprintln!(
-            "xtask: {} released programs with {features:?}",
-            examples.len()
-        );
-        let features = features
-            .iter()
-            .map(|name| format!("--features=goqueue/{name}"));
-        run(cargo(&dir, workspace)
-            .args(["check", "--keep-going"])
-            .args(features)
-            .args(examples))?;
-    }
-    for release in RELEASES {
-        for name in ["goqueue-shop", "goqueue-documents"] {
-            check_application(release, name, &manifest, &dir, workspace)?;
-        }
-    }
-    Ok(())
+/// A block of Rust code on a page.
+#[derive(Debug, PartialEq)]
+struct Block {
+    /// Its page and line, as an identifier.
+    name: String,
+    /// Includes the hidden lines.
+    code: String,
+    is_run: bool,
+    /// Whether it needs a program of its own, since job types register for the whole program.
+    is_standalone: bool,
 }
 
-/// Compiles an example application of a release, if it has it, as the library and the program of
-/// the package.
-fn check_application(
-    release: &Release,
-    name: &str,
-    manifest: &str,
-    dir: &Path,
-    workspace: &Metadata,
-) -> Result {
-    let packages = metadata(&release.source(workspace)?)?.packages;
-    let Some(package) = packages.iter().find(|one| *one.name == name) else {
-        return Ok(());
-    };
-    let mut manifest = manifest.to_owned();
-    for target in package
-        .targets
-        .iter()
-        .filter(|one| one.is_lib() || one.is_bin())
-    {
-        let table = if target.is_lib() { "[lib]" } else { "[[bin]]" };
-        let (name, path) = (&target.name, &target.src_path);
-        manifest += &format!("\n{table}\nname = {name:?}\npath = {path:?}\n");
+pub(super) async fn check(workspace: &Metadata) -> Result {
+    let source = release::source(workspace)?;
+    let mut files = read_files(&source, workspace)?;
+    let changelog = fs::read_to_string(workspace.workspace_root.join("CHANGELOG.md"))?;
+    breaks::apply(BREAKS, &changelog, &mut files)?;
+
+    let mut targets = examples(&source)?;
+    let pages = files.extract_if(.., |path, _| path.ends_with(".md"));
+    let blocks = Vec::from_iter(pages.flat_map(|(path, page)| blocks_of(&path, &page)));
+    for (name, blocks) in programs_of(blocks) {
+        let path = format!("{name}.rs");
+        files.insert(path.clone(), program(&blocks));
+        let run = blocks.into_iter().filter(|block| block.is_run);
+        let runs = run.map(|block| vec![block.name]).collect();
+        targets.push(Target { name, path, runs });
     }
-    write(&dir.join("Cargo.toml"), &manifest)?;
-    eprintln!("xtask: {name} of {}", release.commit);
-    let facade = package
-        .dependencies
-        .iter()
-        .filter(|one| one.name == "goqueue");
-    let features = facade.flat_map(|facade| &facade.features);
-    run(cargo(dir, workspace)
-        .args(["check", "--bins"])
-        .args(features.map(|name| format!("--features=goqueue/{name}"))))
-    .map(drop)
+
+    let dir = mirror("programs", &manifest(&targets), workspace)?;
+    for (path, text) in &files {
+        write(&dir.join("programs").join(path), text)?;
+    }
+    let mut build = cargo("build", &dir, workspace);
+    build.args(["--keep-going", "--test=released-shop-jobs"]);
+    for target in &targets {
+        build.arg(format!("--example=released-{}", target.name));
+    }
+    run(&mut build)?;
+
+    run(cargo("test", &dir, workspace).arg("--test=released-shop-jobs"))?;
+    run_all(&targets, &source, workspace).await
 }
 
-/// Returns the examples of a release, and a program in `dir` for each of its guides.
-fn programs(release: &Release, dir: &Path, workspace: &Metadata) -> Result<Vec<Program>> {
-    let (source, mut programs) = (release.source(workspace)?, Vec::new());
-    for package in metadata(&source)?.packages {
-        // Its example is part of these checks, not a user's program.
-        if *package.name == "goqueue-compat" {
+/// Returns the texts of the release's files with programs, by their paths.
+fn read_files(source: &Path, workspace: &Metadata) -> Result<BTreeMap<String, String>> {
+    let mut git = Command::new("git");
+    git.current_dir(&workspace.workspace_root)
+        .args(["grep", "--name-only", "", LAST_RELEASE, "--"])
+        .args(FILES);
+
+    let mut files = BTreeMap::new();
+    for line in run(&mut git)?.lines() {
+        let (_, path) = line.split_once(':').ok_or("git has listed no path")?;
+        files.insert(path.to_owned(), fs::read_to_string(source.join(path))?);
+    }
+    Ok(files)
+}
+
+/// Returns the examples of the release, and the programs of its example applications.
+fn examples(source: &Path) -> Result<Vec<Target>> {
+    let mut metadata = MetadataCommand::new();
+    metadata.cargo_path(crate::cargo()).current_dir(source);
+    let released = metadata.no_deps().exec()?;
+
+    let mut examples = Vec::new();
+    for target in released.packages.iter().flat_map(|one| &one.targets) {
+        let path = target.src_path.strip_prefix(&released.workspace_root)?;
+        if !path.starts_with("examples") || !(target.is_example() || target.is_bin()) {
             continue;
         }
-        let Some(facade) = package
-            .dependencies
-            .iter()
-            .find(|other| other.name == "goqueue")
-        else {
+        let ending = ENDING_EXAMPLES.iter().filter(|one| one.0 == target.name);
+        let runs = ending.map(|(_, args)| args.iter().map(|&arg| arg.into()).collect());
+        examples.push(Target {
+            name: target.name.clone(),
+            path: path.to_string(),
+            runs: runs.collect(),
+        });
+    }
+    Ok(examples)
+}
+
+fn manifest(targets: &[Target]) -> String {
+    let mut manifest = include_str!("programs.toml").to_owned();
+    for Target { name, path, runs } in targets {
+        manifest += &format!("\n[[example]]\nname = \"released-{name}\"\npath = {path:?}\n");
+        if runs.is_empty() {
+            manifest += "crate-type = [\"lib\"]\n";
+        }
+    }
+    manifest
+}
+
+/// Returns the blocks of a page that rustdoc compiles.
+fn blocks_of(path: &str, page: &str) -> Vec<Block> {
+    let stem = path.trim_start_matches("docs/src/").trim_end_matches(".md");
+    let stem = stem.to_lowercase().replace(['/', '-'], "_");
+
+    let (mut blocks, mut lines) = (Vec::new(), page.lines().zip(1..));
+    while let Some((line, number)) = lines.next() {
+        let Some(attributes) = line.trim().strip_prefix("```rust") else {
             continue;
         };
-        for example in package.targets.iter().filter(|target| target.is_example()) {
-            programs.push(Program {
-                name: example.name.clone(),
-                path: example.src_path.clone().into(),
-                features: [&facade.features[..], &example.required_features].concat(),
-            });
+
+        let mut code = String::new();
+        for (line, _) in lines.by_ref().take_while(|(line, _)| line.trim() != "```") {
+            if line.trim() != "#" {
+                code.extend([line.trim_start().strip_prefix("# ").unwrap_or(line), "\n"]);
+            }
         }
-        if *package.name != "goqueue-guides" {
+        if attributes.contains("ignore") || attributes.contains("compile_fail") {
             continue;
         }
-        // The crate of the guides includes each page, after the feature that it needs, if any.
-        for item in fs::read_to_string(source.join("docs/lib.rs"))?.split("{}") {
-            let mut quoted: Vec<_> = item
-                .split('"')
-                .skip(1)
-                .step_by(2)
-                .map(String::from)
-                .collect();
-            let Some(page) = quoted.pop().map(|page| source.join("docs").join(page)) else {
-                continue;
-            };
-            let name = page.file_stem().unwrap_or_default().to_string_lossy();
-            let code = code_of(&fs::read_to_string(&page)?);
-            if !code.is_empty() && !release.outdated.contains(&&*name) {
-                let path = dir.join(release.commit).join(format!("{name}.rs"));
-                // One page has got that feature from another crate of the workspace.
-                quoted.extend(code.contains("mysql::").then(|| "mysql".into()));
-                quoted.dedup();
-                write(&path, &(code + "fn main() {}\n"))?;
-                let features = [facade.features.clone(), quoted].concat();
-                programs.push(Program {
-                    name: format!("guide-{name}"),
-                    path,
-                    features,
-                });
-            }
-        }
+        blocks.push(Block {
+            name: format!("{stem}_{number}"),
+            code,
+            is_run: !attributes.contains("no_run"),
+            is_standalone: attributes.contains("standalone_crate"),
+        });
     }
-    Ok(programs)
+    blocks
 }
 
-/// Returns each Rust block of a page as a function, including its hidden lines.
-fn code_of(page: &str) -> String {
-    let mut code = String::new();
-    for (index, block) in page.split("```rust").skip(1).enumerate() {
-        code += &format!("fn block_{index}() -> impl Sized {{\n");
-        for line in block
-            .lines()
-            .skip(1)
-            .map(str::trim)
-            .take_while(|line| *line != "```")
-        {
-            if line != "#" {
-                code.extend([line.strip_prefix("# ").unwrap_or(line), "\n"]);
+impl Block {
+    fn has_main(&self) -> bool {
+        self.code.contains("fn main(")
+    }
+}
+
+/// Distributes the blocks over as few programs as possible, and returns those by name.
+fn programs_of(blocks: Vec<Block>) -> BTreeMap<String, Vec<Block>> {
+    let mut programs = BTreeMap::<_, Vec<_>>::new();
+    for mut block in blocks {
+        let name = if !block.is_standalone {
+            "guides".to_owned()
+        } else if block.is_run && block.has_main() {
+            block.name.clone()
+        } else {
+            // A standalone block without `main` only declares a job type.
+            block.is_run = false;
+            "declarations".to_owned()
+        };
+        programs.entry(name).or_default().push(block);
+    }
+    programs
+}
+
+/// Returns a program that runs the block which its argument names.
+fn program(blocks: &[Block]) -> String {
+    let (mut modules, mut arms) = (String::new(), String::new());
+    for block in blocks {
+        let Block { name, code, .. } = block;
+        modules += &format!("mod {name} {{\n");
+        if block.has_main() {
+            modules += code;
+        } else {
+            modules += &format!("fn main() -> impl std::process::Termination {{\n{code}}}\n");
+        }
+        modules += "pub fn run_block() -> std::process::ExitCode {\n    \
+            std::process::Termination::report(main())\n}\n}\n\n";
+        if block.is_run {
+            arms += &format!("        Some({name:?}) => {name}::run_block(),\n");
+        }
+    }
+    format!(
+        "{modules}fn main() -> std::process::ExitCode {{\n    \
+            match std::env::args().nth(1).as_deref() {{\n{arms}        \
+            other => panic!(\"no such block: {{other:?}}\"),\n    }}\n}}\n"
+    )
+}
+
+/// Runs each program in a process of its own, even if some fail.
+async fn run_all(targets: &[Target], source: &Path, workspace: &Metadata) -> Result {
+    let (mut count, mut failures) = (0, String::new());
+    for Target { name, runs, .. } in targets {
+        for args in runs {
+            let program = example(&format!("released-{name}"), workspace);
+            let mut command = tokio::process::Command::new(program);
+            command
+                .args(args)
+                .current_dir(source)
+                .env_remove("GOQUEUE_CONFIG")
+                .env_remove("GOQUEUE_DRIVER")
+                .stdin(Stdio::null())
+                .kill_on_drop(true);
+
+            count += 1;
+            let Ok(output) = timeout(PATIENCE, command.output()).await else {
+                failures += &format!("\n{name} {args:?} timed out");
+                continue;
+            };
+            let output = output?;
+            if !output.status.success() {
+                let errors = String::from_utf8_lossy(&output.stderr);
+                failures += &format!("\n{name} {args:?} failed ({})\n{errors}", output.status);
             }
         }
-        code += "}\n";
     }
-    code
+
+    eprintln!("xtask: ran {count} programs of {LAST_RELEASE}");
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(failures.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_have_their_hidden_lines_and_attributes() {
+        let page =
+            "```sh\nls\n```\n```rust,no_run\n# use a;\n#\n#[b]\n```\n```rust,ignore\nc\n```\n";
+        let expected = Block {
+            name: "going_live_4".into(),
+            code: "use a;\n#[b]\n".into(),
+            is_run: false,
+            is_standalone: false,
+        };
+        assert_eq!(blocks_of("docs/src/going-live.md", page), [expected]);
+    }
+
+    #[test]
+    fn only_a_standalone_block_that_runs_gets_its_own_program() {
+        let page = "```rust\nfn main() {}\n```\n\
+            ```rust,standalone_crate\nfn main() {}\n```\n\
+            ```rust,standalone_crate\nstruct A;\n```\n\
+            ```rust,no_run,standalone_crate\nfn main() {}\n```\n";
+        let programs = programs_of(blocks_of("a.md", page));
+        let sizes = programs.iter().map(|(name, all)| (&**name, all.len()));
+        assert_eq!(
+            Vec::from_iter(sizes),
+            [("a_4", 1), ("declarations", 2), ("guides", 1)]
+        );
+    }
 }

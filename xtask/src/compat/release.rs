@@ -1,236 +1,73 @@
-//! The released commits: their sources, and programs that are built from them.
+//! The source of the last release, and the scenario as built with it.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
 use cargo_metadata::Metadata;
 
-use super::{Result, build_example, cached, profiles, run, write};
-
-pub(super) struct Release {
-    pub(super) commit: &'static str,
-    /// The features of the facade that its command needs.
-    features: &'static [&'static str],
-    /// The features of `goqueue-compat` that it supports.
-    scenario: &'static [&'static str],
-    /// Guides whose programs need an upgrade step.
-    pub(super) outdated: &'static [&'static str],
-}
-
-pub(super) const RELEASES: &[Release] = &[
-    Release {
-        commit: "2e040dc",
-        features: &["mysql", "redis", "sqs"],
-        scenario: &[],
-        outdated: &["writing-a-driver"],
-    },
-    Release {
-        commit: "97d18a0",
-        features: &["log", "mysql", "postgres", "redis", "sqlite", "sqs", "web"],
-        scenario: &["state"],
-        outdated: &[],
-    },
-    Release {
-        commit: "7ee8061",
-        features: &["mysql", "postgres", "redis", "sqlite", "sqs", "web"],
-        scenario: &["state", "batches"],
-        outdated: &[],
-    },
-    Release {
-        commit: "5a0aad8",
-        features: &[
-            "compression",
-            "encryption",
-            "mysql",
-            "postgres",
-            "redis",
-            "serve",
-            "sqlite",
-            "sqs",
-        ],
-        scenario: &["state", "batches", "waits"],
-        outdated: &[],
-    },
-    Release {
-        commit: "f315806",
-        features: &[
-            "compression",
-            "encryption",
-            "mysql",
-            "postgres",
-            "redis",
-            "serve",
-            "sqlite",
-            "sqs",
-        ],
-        scenario: &["state", "batches", "waits", "journals"],
-        outdated: &[],
-    },
-    Release {
-        commit: "41cc11cd",
-        features: &[
-            "compression",
-            "encryption",
-            "mysql",
-            "postgres",
-            "redis",
-            "serve",
-            "sqlite",
-            "sqs",
-        ],
-        scenario: &["state", "batches", "waits", "journals", "restarts"],
-        outdated: &[],
-    },
-    Release {
-        commit: "78cbc5f9",
-        features: &[
-            "compression",
-            "encryption",
-            "mysql",
-            "postgres",
-            "redis",
-            "serve",
-            "sqlite",
-            "sqs",
-        ],
-        scenario: &["state", "batches", "waits", "journals", "restarts", "stops"],
-        outdated: &[],
-    },
-    Release {
-        commit: "8ae1635b",
-        features: &[
-            "compression",
-            "encryption",
-            "mysql",
-            "postgres",
-            "redis",
-            "serve",
-            "sqlite",
-            "sqs",
-        ],
-        scenario: &[
-            "state", "batches", "waits", "journals", "restarts", "stops", "packed",
-        ],
-        outdated: &[],
-    },
-];
-pub(super) const LATEST: &Release = &RELEASES[RELEASES.len() - 1];
+use super::{LAST_RELEASE, Result, cargo, example, mirror, run, write};
 
 const MAIN: &str = r#"
+#[path = "../rigs/compat/src/scenario/mod.rs"]
+mod scenario;
+
 #[tokio::main]
 async fn main() -> scenario::Result {
-    let args: Vec<_> = std::env::args().collect();
-    match args[1].as_str() {
-        "write" => scenario::write(&args[2]).await,
-        "read" => scenario::read(&args[2], true).await,
-        #[cfg(feature = "batches")]
-        "write-features" => scenario::features::write(&args[2]).await,
-        #[cfg(feature = "batches")]
-        "read-features" => scenario::features::read(&args[2]).await,
-        #[cfg(feature = "batches")]
-        "write-waits" => scenario::waits::write(&args[2]).await,
-        #[cfg(feature = "waits")]
-        "write-suspended" => scenario::suspended::write(&args[2]).await,
-        #[cfg(feature = "waits")]
-        "read-suspended" => scenario::suspended::read(&args[2]).await,
-        #[cfg(feature = "waits")]
-        "openapi" => Ok(println!("{}", scenario::openapi().await?)),
-        #[cfg(feature = "journals")]
-        "write-journals" => scenario::journals::write(&args[2]).await,
-        #[cfg(feature = "journals")]
-        "read-journals" => scenario::journals::read(&args[2]).await,
-        #[cfg(feature = "restarts")]
-        "write-restarts" => scenario::restarts::write(&args[2]).await,
-        #[cfg(feature = "restarts")]
-        "read-restarts" => scenario::restarts::read(&args[2]).await,
-        #[cfg(feature = "stops")]
-        "write-stops" => scenario::stops::write(&args[2]).await,
-        #[cfg(feature = "stops")]
-        "read-stops" => scenario::stops::read(&args[2]).await,
-        #[cfg(feature = "packed")]
-        "write-packed" => scenario::packed::write(&args[2], true).await,
-        #[cfg(feature = "packed")]
-        "read-packed" => scenario::packed::read(&args[2]).await,
-        #[cfg(feature = "packed")]
-        "publish" => scenario::mixed_log::publish(&args[2], args[3].parse()?, true).await,
-        #[cfg(feature = "packed")]
-        "subscribe" => {
-            let stop = scenario::mixed::input_closed();
-            scenario::mixed_log::subscribe(&args[2], args[3].as_ref(), true, stop).await
-        }
-        #[cfg(feature = "packed")]
-        "serve" => scenario::mixed::serve(&args[2], args[3].as_ref()).await,
-        step => Err(format!("this release has no step `{step}`").into()),
-    }
+    scenario::run(&Vec::from_iter(std::env::args().skip(1))).await
 }
 "#;
 
-impl Release {
-    pub(super) fn has_http_api(&self) -> bool {
-        self.features.contains(&"serve")
+/// Returns the directory with the files of the release.
+///
+/// It is in the user's cache. Under the target directory it would usually be inside the workspace,
+/// and its crates would be taken for members.
+pub(super) fn source(workspace: &Metadata) -> Result<PathBuf> {
+    let home = std::env::home_dir().map(|home| home.join(".cache"));
+    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
+    let cache = cache.or(home).ok_or("HOME is not set")?;
+    let dir = cache.join("goqueue/releases").join(LAST_RELEASE);
+    if dir.exists() {
+        return Ok(dir);
     }
 
-    /// Returns the directory with the files of the commit. Its crates get a version of their own,
-    /// by which cargo tells them from the present ones.
-    pub(super) fn source(&self, workspace: &Metadata) -> Result<PathBuf> {
-        let commit = self.commit;
-        cached(&format!("releases/{commit}"), |dir| {
-            let archive = dir.join("source.tar");
-            let mut git = Command::new("git");
-            git.current_dir(&workspace.workspace_root)
-                .args(["archive", commit, "--output"])
-                .arg(&archive);
-            run(&mut git)
-                .map_err(|error| format!("{error}a shallow clone needs `git fetch --unshallow`"))?;
-            run(Command::new("tar")
-                .arg("-xf")
-                .arg(&archive)
-                .current_dir(dir))?;
-            fs::remove_file(archive)?;
-            let manifest = fs::read_to_string(dir.join("Cargo.toml"))?;
-            let manifest = manifest.split("[profile.").next().unwrap_or_default();
-            let manifest = with_own_version(manifest, commit)?;
-            write(&dir.join("Cargo.toml"), &(manifest + &profiles(workspace)?))
-        })
-    }
+    let partial = dir.with_added_extension("partial");
+    let _ = fs::remove_dir_all(&partial);
+    fs::create_dir_all(&partial)?;
 
-    /// Builds the `scenario` of `goqueue-compat` or the `command` with this release, and returns
-    /// its path.
-    ///
-    /// Their package joins a mirror of the workspace, so that it shares the built dependencies.
-    pub(super) fn build(&self, program: &str, workspace: &Metadata) -> Result<PathBuf> {
-        let (root, commit) = (&workspace.workspace_root, self.commit);
-        let mirror = workspace.target_directory.join_os("compat").join(commit);
-        let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
-        write(
-            &mirror.join("Cargo.toml"),
-            &manifest.replace("\nmembers = [", &format!("\nmembers = [\"{commit}\",")),
-        )?;
-        fs::copy(root.join("Cargo.lock"), mirror.join("Cargo.lock"))?;
-        for entry in root.read_dir_utf8()? {
-            let entry = entry?;
-            if entry.path().join("Cargo.toml").exists() || entry.file_name() == "rigs" {
-                let link = mirror.join(entry.file_name());
-                let _ = fs::remove_file(&link);
-                symlink(entry.path(), link)?;
-            }
-        }
-        let package = include_str!("release.toml")
-            .replace("COMMIT", commit)
-            .replace("[\"FEATURES\"]", &format!("{:?}", self.features))
-            .replace("[\"SCENARIO\"]", &format!("{:?}", self.scenario))
-            .replace("SOURCE", &self.source(workspace)?.to_string_lossy());
-        write(&mirror.join(commit).join("Cargo.toml"), &package)?;
-        let main =
-            format!("#[path = \"{root}/rigs/compat/src/scenario/mod.rs\"]\nmod scenario;\n{MAIN}");
-        write(&mirror.join(commit).join("main.rs"), &main)?;
-        build_example(&format!("{program}-{commit}"), &mirror, workspace)
-    }
+    let archive = partial.join("source.tar");
+    let mut git = Command::new("git");
+    git.current_dir(&workspace.workspace_root)
+        .args(["archive", LAST_RELEASE, "--output"])
+        .arg(&archive);
+    run(&mut git)
+        .map_err(|error| format!("{error}a shallow clone needs `git fetch --unshallow`"))?;
+    run(Command::new("tar")
+        .arg("-xf")
+        .arg(&archive)
+        .current_dir(&partial))?;
+    fs::remove_file(archive)?;
+
+    let manifest = partial.join("Cargo.toml");
+    let renumbered = with_own_version(&fs::read_to_string(&manifest)?, LAST_RELEASE)?;
+    write(&manifest, &renumbered)?;
+    fs::rename(partial, &dir)?;
+    Ok(dir)
 }
 
-/// Replaces the version of the workspace, and the requirements of its crates on each other.
+/// Builds the scenario of `goqueue-compat` with the release, and returns its path.
+pub(super) fn scenario(workspace: &Metadata) -> Result<PathBuf> {
+    let source = source(workspace)?;
+    let manifest = include_str!("release.toml").replace("SOURCE", &source.to_string_lossy());
+    let dir = mirror("release", &manifest, workspace)?;
+    write(&dir.join("release/main.rs"), MAIN)?;
+
+    run(cargo("build", &dir, workspace).arg("--example=released-scenario"))?;
+    Ok(example("released-scenario", workspace))
+}
+
+/// Replaces the version of the workspace, and the requirements of its crates on each other. A lock
+/// file cannot hold two local crates with one name and version.
 fn with_own_version(manifest: &str, commit: &str) -> Result<String> {
     let version = manifest.lines().find(|line| line.starts_with("version = "));
     let version = version.ok_or("the manifest of the release has no version")?;

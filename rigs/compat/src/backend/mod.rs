@@ -33,20 +33,26 @@ pub enum Backend {
 }
 
 impl Backend {
-    /// Returns the backends for which a release has a driver.
-    #[must_use]
-    pub fn of(release: &str) -> Vec<Self> {
-        let mut backends = vec![Self::Redis, Self::Mysql, Self::Sqs, Self::SqsFifo];
-        if release != "2e040dc" {
-            backends.extend([Self::Postgres, Self::Sqlite]);
-        }
-        backends
-    }
+    /// All backends.
+    pub const ALL: [Self; 6] = [
+        Self::Redis,
+        Self::Mysql,
+        Self::Postgres,
+        Self::Sqlite,
+        Self::Sqs,
+        Self::SqsFifo,
+    ];
 
     /// Returns whether it is one of the two kinds of SQS queues.
     #[must_use]
     pub fn is_sqs(self) -> bool {
         matches!(self, Self::Sqs | Self::SqsFifo)
+    }
+
+    /// Returns whether it has a fixture in `dir`.
+    #[must_use]
+    pub fn has_fixture(self, dir: &str) -> bool {
+        self.fixture(dir).exists()
     }
 
     fn fixture(self, dir: &str) -> PathBuf {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use goqueue::{
     QueueName, WorkerBuilder,
     dead_letter::DeadReason,
-    driver::{
-        JobState, PageRequest, QueueShare, ReserveRequest, Reserved, Selection, Settlement, Verdict,
-    },
+    driver::{PageRequest, QueueShare, ReserveRequest, Reserved, Selection, Settlement, Verdict},
     prelude::*,
+    select::State,
 };
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -36,10 +35,6 @@ type Run = (String, u32);
 
 impl Handler for Step {
     async fn handle(self, cx: JobContext) -> JobResult {
-        #[cfg(feature = "state")]
-        if self.name == "tracked" {
-            cx.output(&42)?;
-        }
         cx.state::<mpsc::UnboundedSender<Run>>()?
             .send((self.name, cx.attempt()))?;
         Ok(())
@@ -73,22 +68,18 @@ pub(super) async fn run(queue: &Queue, name: &str, count: usize) -> Result<Vec<R
 }
 
 async fn reserve(queue: &Queue, lease: Duration) -> Result<Reserved> {
+    reserve_from(queue, QUEUE, lease).await
+}
+
+/// Takes a job as a worker would.
+pub(super) async fn reserve_from(queue: &Queue, name: &str, lease: Duration) -> Result<Reserved> {
     let queues = vec![QueueShare {
-        queue: QueueName::new(QUEUE)?,
+        queue: QueueName::new(name)?,
         share: 1,
     }];
-    #[cfg(feature = "state")]
     let request = ReserveRequest {
         wait: PATIENCE,
         ..ReserveRequest::new(queues, 1, lease)
-    };
-    #[cfg(not(feature = "state"))]
-    let request = ReserveRequest {
-        queues,
-        max: 1,
-        lease,
-        wait: PATIENCE,
-        cancel: Default::default(),
     };
     Ok(queue
         .driver()
@@ -108,7 +99,7 @@ async fn settle(queue: &Queue, job: Reserved, verdict: Verdict) -> Result {
 }
 
 /// On SQS, attempts and unique keys are state of the service, and not in a fixture.
-fn is_sqs(queue: &Queue) -> bool {
+pub(super) fn is_sqs(queue: &Queue) -> bool {
     queue.capabilities().driver == "sqs"
 }
 
@@ -197,10 +188,9 @@ pub(super) async fn read(queue: &Queue) -> Result {
             let has_run = name == "retrying 1" || name == "running 1";
             assert_eq!(*attempt, 1 + u32::from(has_run), "the attempt of `{name}`");
         }
-        let later = inspect
-            .peek(&name, JobState::Scheduled, PageRequest::first(9))
-            .await?
-            .items;
+        let later = queue.jobs().queue(QUEUE).state(State::Scheduled);
+        let later = later.page(PageRequest::first(9)).await?.items;
+        let later = Vec::from_iter(later.iter().filter_map(|job| job.live()));
         assert!(
             matches!(&later[..], [job] if job.due_in > PATIENCE),
             "{later:?}"

@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::{
-    Result,
+    Output, Result,
     callbacks::{self, Forwarded},
     config, kept_log,
     suspended::{Side, WEEKS, work},
@@ -101,11 +101,11 @@ pub(super) fn can_look_up(side: &Side) -> bool {
 /// Catches the error of a step, races two signals, and receives three messages. Its output has all
 /// results.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.journal")]
+#[job(name = "compat.journal", output = String)]
 struct Journal(String);
 
-impl Handler for Journal {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Journal {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let side = cx.state::<Side>()?;
         let charge = || match side.role {
             "writer" => ready(Err(JobError::permanent("declined"))),
@@ -123,7 +123,7 @@ impl Handler for Journal {
         for _ in 0..3 {
             messages.extend(cx.receive::<u32>(&side.name("inbox"), WEEKS).await?);
         }
-        cx.output(&format!(
+        Ok(format!(
             "{charge} {} {messages:?}",
             winner.unwrap_or_default()
         ))
@@ -199,14 +199,14 @@ async fn read_long_job(side: &Side) -> Result {
 
 /// Only ends in the reader.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.refresh")]
+#[job(name = "compat.refresh", output = String)]
 struct Refresh(String);
 
-impl Handler for Refresh {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Refresh {
+    async fn run(self, cx: JobContext) -> Output<String> {
         match cx.state::<Side>()?.role {
             "writer" => Err(JobError::retry_in(Duration::from_secs(3), "later")),
-            role => cx.output(&role),
+            role => Ok(role.into()),
         }
     }
 }

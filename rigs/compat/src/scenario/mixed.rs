@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{JobId, StopReason, driver::InspectCapability, prelude::*};
+use goqueue::{
+    JobId, StopReason, driver::InspectCapability, limit::Limit, prelude::*, workflow::Input,
+};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::spawn_blocking,
@@ -17,7 +19,7 @@ use tokio::{
 };
 
 use super::{
-    PATIENCE, Result, config,
+    Output, PATIENCE, Result, config,
     mixed_packed::{self, PACKED, enqueue_packed, unpack_for_other},
     suspended::work,
 };
@@ -34,9 +36,11 @@ pub(crate) const STEPS: &str = "steps";
 const RESTART: &str = "restart";
 /// The kinds of a job that waits, and of the jobs on the other worker that end its waits. Each
 /// worker runs one of each.
-pub(crate) const WAITS: [&str; 3] = [PARENT, CHILD, SENDER];
+pub(crate) const WAITS: [&str; 4] = [PARENT, CHILD, CALLED, SENDER];
 const PARENT: &str = "parent";
 const CHILD: &str = "child";
+/// The member of a packed batch that is a child.
+const CALLED: &str = "called";
 const SENDER: &str = "sender";
 /// The kinds of a job that hangs, and of the job on the other worker that stops its run. Each
 /// worker runs one of each.
@@ -46,6 +50,8 @@ const STOPPER: &str = "stopper";
 /// A job of this kind is unique until started, and enqueues the next one with its key while it
 /// runs.
 pub(crate) const SUCCESSOR: &str = "ordered by a unique key";
+/// The units that each job of a [`MEETING`] spends.
+pub(crate) const UNITS: u64 = 7;
 /// The number of jobs in a batch or workflow.
 pub(crate) const LENGTH: usize = 6;
 
@@ -61,7 +67,7 @@ pub(crate) fn job(kind: &str, number: usize) -> Mixed {
 
 /// A job that records its start and its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Job)]
-#[job(name = "compat.mixed", queue = "mixed")]
+#[job(name = "compat.mixed", queue = "mixed", output = usize)]
 pub(crate) struct Mixed {
     pub(crate) kind: String,
     pub(crate) number: usize,
@@ -125,7 +131,8 @@ impl Ledger {
 }
 
 impl Mixed {
-    /// Sleeps, calls a child on the other worker, and waits for a signal and a message from there.
+    /// Sleeps, calls a child and a packed batch on the other worker, and waits for a signal and a
+    /// message from there.
     async fn wait(&self, cx: &JobContext, ledger: &Ledger) -> JobResult {
         let second = Duration::from_secs(1);
         let other = |kind| {
@@ -137,6 +144,8 @@ impl Mixed {
             .await?;
         cx.sleep("sleep", second).await?;
         let output: usize = cx.call("call", other(CHILD)).await?;
+        let batch = cx.queue_handle().batch(CALLED).into_job([other(CALLED)])?;
+        cx.call::<()>("call batch", batch).await?;
         cx.step("ask", || async { other(SENDER).await.map(drop) })
             .await?;
         let value = cx.wait_for(&self.number.to_string(), PATIENCE * 30).await?;
@@ -200,16 +209,32 @@ impl Mixed {
     }
 }
 
-impl Handler for Mixed {
-    async fn handle(self, cx: JobContext) -> JobResult {
-        let ledger = cx.state::<Ledger>()?;
+/// A job of a wired workflow. Its input is the output of the previous job.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "compat.link", output = usize)]
+struct Link(Mixed, Input<usize>);
+
+impl OutputHandler for Link {
+    async fn run(self, cx: JobContext) -> Output<usize> {
+        let Self(job, previous) = self;
+        if previous.get(&cx).await? != job.number.saturating_sub(1) {
+            return Err(JobError::permanent("wrong output of the previous job"));
+        }
+        job.run(cx).await
+    }
+}
+
+impl OutputHandler for Mixed {
+    async fn run(self, cx: JobContext) -> Output<usize> {
+        let (ledger, mut output) = (cx.state::<Ledger>()?, self.number);
         if self.kind == PARENT {
-            return self.wait(&cx, ledger).await;
+            self.wait(&cx, ledger).await?;
+            return Ok(output);
         }
         if self.kind == RESTART {
             // The step of this name has to run again after the restart.
             cx.step("start", || ready(JobResult::Ok(()))).await?;
-            return cx.restart_with(job(STEPS, self.number));
+            return cx.restart(job(STEPS, self.number));
         }
         if self.kind == STEPS {
             if cx.queue_handle().capabilities().release_without_attempt {
@@ -223,11 +248,13 @@ impl Handler for Mixed {
             if cx.step("start", start).await? == ledger.is_old_worker {
                 return Err(JobError::snooze(Duration::from_secs(1)));
             }
-            return Ok(ledger.append(&self, &cx, false)?);
+            ledger.append(&self, &cx, false)?;
+            return Ok(output);
         }
         ledger.append(&self, &cx, true)?;
         if self.kind == HANGING {
-            return self.hang(&cx, ledger).await;
+            self.hang(&cx, ledger).await?;
+            return Ok(output);
         }
         let mut pause = Duration::from_millis(10);
         if self.kind.starts_with(MEETING) {
@@ -235,24 +262,16 @@ impl Handler for Mixed {
                 entry.job.kind == self.kind && entry.is_old_worker != ledger.is_old_worker
             };
             ledger.until(|all| all.iter().any(of_other)).await?;
+            cx.spend(QUEUE, UNITS).await?;
             pause *= 30;
         } else if let Some(creator) = self.kind.strip_prefix("member of ") {
             cx.batch()?
                 .enqueue(job(&format!("added to {creator}"), self.number))
                 .await?;
-        } else if self.kind.starts_with("chain") {
-            if let Some(before) = self.number.checked_sub(1)
-                && cx.output_of::<usize>(&before.to_string()).await? != before
-            {
-                return Err(JobError::permanent("wrong output of the previous job"));
-            }
-            cx.output(&self.number)?;
         } else if self.kind.starts_with(PACKED) {
-            mixed_packed::run(&self, &cx).await?;
+            output = mixed_packed::run(&self, &cx).await?;
         } else if self.kind == STOPPER {
             self.stop(&cx, ledger).await?;
-        } else if self.kind == CHILD {
-            cx.output(&self.number)?;
         } else if self.kind == SENDER {
             cx.queue_handle()
                 .signal(self.number.to_string(), self.number)
@@ -266,7 +285,8 @@ impl Handler for Mixed {
         }
         // Gives a job that should have waited the time to start beside this one.
         sleep(pause).await;
-        Ok(ledger.append(&self, &cx, false)?)
+        ledger.append(&self, &cx, false)?;
+        Ok(output)
     }
 }
 
@@ -304,7 +324,7 @@ pub(crate) async fn run_steps(queue: &Queue, ledger: &Ledger) -> Result {
     Ok(())
 }
 
-/// Creates a batch and a workflow whose jobs go to the two workers in turn.
+/// Creates a batch and a wired workflow whose jobs go to the two workers in turn.
 pub(crate) async fn create(queue: &Queue, creator: &str) -> Result {
     let job = |kind: &str, number: usize| {
         let job = queue.enqueue(job(&format!("{kind} of {creator}"), number));
@@ -315,9 +335,14 @@ pub(crate) async fn create(queue: &Queue, creator: &str) -> Result {
         .enqueue_all((0..LENGTH).map(|n| job("member", n)))
         .await?;
     let mut flow = queue.workflow(creator).on_success(job("callback", 1));
-    let mut last = flow.add("0", job("chain", 0)).id();
-    for n in 1..LENGTH {
-        last = flow.add(n.to_string(), job("chain", n)).after(last).id();
+    let mut last = None;
+    for n in 0..LENGTH {
+        let link = flow.wire(n.to_string(), |w| {
+            w.options().queue(side(n.is_multiple_of(2)));
+            let previous = last.as_ref().map_or(Input::ready(0), |last| w.output(last));
+            Link(self::job(&format!("chain of {creator}"), n), previous)
+        });
+        last = Some(link);
     }
     flow.enqueue().await?;
     Ok(())
@@ -358,7 +383,8 @@ pub async fn serve(settings: &str, ledger: &Path) -> Result {
     };
     unpack_for_other(&queue, &ledger).await?;
     run_steps(&queue, &ledger).await?;
-    let limit = goqueue::limit::Limit::new(["unused"]).concurrency(1);
+    let limit = Limit::new(["unused"]).concurrency(1);
+    let limit = limit.units("9/1m".parse()?);
     queue.set_limit("of-the-release", limit).await?;
     create(&queue, side(true)).await?;
     enqueue_packed(&queue, &ledger).await?;

@@ -4,7 +4,7 @@ use futures_util::TryStreamExt;
 use goqueue::{BatchState, prelude::*};
 
 use super::{
-    Result,
+    Output, Result,
     mixed::{Entry, Ledger, Mixed, QUEUE, job, side},
     suspended::work,
     task::find,
@@ -23,8 +23,7 @@ enum Route {
     Own,
     /// That of the other worker.
     Other,
-    /// That of the other worker, but its creator unpacks it. If the packed job stays in its queue
-    /// after that, the other worker has to end it.
+    /// That of the other worker, but its creator unpacks it. The other worker has to end it.
     UnpackedForOther,
 }
 
@@ -91,8 +90,6 @@ impl Packed {
         let name = self.name();
         let job = |kind, to| queue.enqueue(stage(kind, &name, 0)).queue(to);
 
-        // No worker serves the shared queue while `unpack_for_other` runs, so a release that
-        // leaves the job there does nothing but unpack.
         let split = match self.route {
             Route::UnpackedForOther => job("split", QUEUE),
             _ => job("split", side(!self.goes_to_old_worker())),
@@ -153,14 +150,13 @@ pub(crate) async fn unpack_for_other(queue: &Queue, ledger: &Ledger) -> Result {
             let is_unpacked = || async { Ok(find(queue, &name).await?.is_some()) };
             until(&format!("the unpacking of `{name}`"), is_unpacked).await?;
 
-            // This version passes the packed job's queue on to the first job. The worker has to
-            // finish all that it gets that way, since putting a job back spends an attempt on SQS.
-            if !ledger.is_old_worker {
-                let parts = (0..PARTS).step_by(2).map(|n| stage("part", &name, n));
-                for job in parts.chain([stage("split", &name, 0)]) {
-                    let is_end = |entry: &Entry| !entry.is_start && entry.job == job;
-                    ledger.until(|all| all.iter().any(is_end)).await?;
-                }
+            // The packed job passes its queue on to the first job. The worker has to finish all
+            // that it gets that way, since putting a job back spends an attempt on SQS.
+            let own = (0..PARTS).filter(|n| n.is_multiple_of(2) != ledger.is_old_worker);
+            let parts = own.map(|n| stage("part", &name, n));
+            for job in parts.chain([stage("split", &name, 0)]) {
+                let is_end = |entry: &Entry| !entry.is_start && entry.job == job;
+                ledger.until(|all| all.iter().any(is_end)).await?;
             }
         }
         Ok(())
@@ -168,8 +164,8 @@ pub(crate) async fn unpack_for_other(queue: &Queue, ledger: &Ledger) -> Result {
     .await
 }
 
-/// Does the work of a job whose kind begins with [`PACKED`].
-pub(super) async fn run(job: &Mixed, cx: &JobContext) -> JobResult {
+/// Does the work of a job whose kind begins with [`PACKED`], and returns its output.
+pub(super) async fn run(job: &Mixed, cx: &JobContext) -> Output<usize> {
     let kind = job.kind.trim_start_matches(PACKED);
     let (kind, name) = kind.split_once(": ").ok_or("the job has no batch")?;
 
@@ -180,22 +176,22 @@ pub(super) async fn run(job: &Mixed, cx: &JobContext) -> JobResult {
                 part.queue(side(n.is_multiple_of(2)))
             };
             cx.batch()?.enqueue_all((0..PARTS).map(part)).await?;
-            Ok(())
+            Ok(0)
         }
-        "part" => cx.output(&job.number),
+        "part" => Ok(job.number),
         "sum" => {
             let parts: Vec<_> = cx.outputs_of::<usize>("split").try_collect().await?;
             if parts != Vec::from_iter(0..PARTS) {
                 return Err(JobError::permanent(format!("wrong outputs: {parts:?}")));
             }
-            cx.output(&parts.iter().sum::<usize>())
+            Ok(parts.iter().sum())
         }
         _ if name.starts_with("workflow") => match cx.output_of::<usize>("sum").await? {
-            sum if sum == (0..PARTS).sum::<usize>() => Ok(()),
+            sum if sum == (0..PARTS).sum::<usize>() => Ok(0),
             sum => Err(JobError::permanent(format!("wrong sum: {sum}"))),
         },
         _ => match cx.batch()?.status().await?.state {
-            BatchState::Succeeded => Ok(()),
+            BatchState::Succeeded => Ok(0),
             state => Err(JobError::permanent(format!("wrong state: {state:?}"))),
         },
     }

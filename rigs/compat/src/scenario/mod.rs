@@ -1,59 +1,102 @@
-//! A program that stores data, and later checks it. It is also compiled with every release, so it
-//! uses only their API.
+//! A program that stores data, and later checks it. It is also compiled with the last release, so it
+//! uses only the API that both versions have.
+//!
+//! Each `read` also opens the fixtures of earlier releases, which cannot be recorded again. So what
+//! a `write` stores must not change: new kinds of data get a new part.
 
-#[cfg(feature = "waits")]
 mod callbacks;
-#[cfg(feature = "packed")]
 mod cancelled_in;
-#[cfg(feature = "packed")]
 mod changed_types;
-#[cfg(feature = "restarts")]
 mod consumed_log;
-#[cfg(feature = "batches")]
 pub mod features;
 mod jobs;
-#[cfg(feature = "journals")]
 pub mod journals;
-#[cfg(feature = "journals")]
 mod kept_log;
 mod log;
-#[cfg(feature = "packed")]
 pub mod mixed;
-#[cfg(feature = "packed")]
 pub mod mixed_log;
-#[cfg(feature = "packed")]
 pub(crate) mod mixed_packed;
-#[cfg(feature = "restarts")]
 mod moved_and_extra;
-#[cfg(feature = "packed")]
 pub mod packed;
-#[cfg(feature = "stops")]
 mod requeued_log;
-#[cfg(feature = "restarts")]
 pub mod restarts;
-#[cfg(feature = "state")]
 mod state;
-#[cfg(feature = "stops")]
 pub mod stops;
-#[cfg(feature = "waits")]
 pub mod suspended;
-#[cfg(feature = "batches")]
 pub mod task;
-#[cfg(feature = "batches")]
 pub mod waits;
+pub mod wired;
+mod wired_flows;
 
 use std::time::Duration;
 
-use goqueue::{BoxError, Config, Queue};
+use goqueue::{BoxError, Config, JobError, Queue};
 use tokio::time::{Instant, sleep};
 
 /// The result of a step.
 pub type Result<T = ()> = std::result::Result<T, BoxError>;
 
+/// The result of a handler.
+type Output<T> = std::result::Result<T, JobError>;
+
 /// Longer than the fixtures, which contain absolute times, will be in use.
 const DECADES: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// How long to wait for something that must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+
+/// Runs the step that the first argument names. This is the `main` of the release's program.
+///
+/// # Errors
+/// If the step is unknown or fails.
+pub async fn run(args: &[String]) -> Result {
+    match Vec::from_iter(args.iter().map(String::as_str))[..] {
+        ["write", part, settings] => write_part(part, settings).await,
+        ["read", part, settings] => read_part(part, settings).await,
+        ["serve", settings, ledger] => Box::pin(mixed::serve(settings, ledger.as_ref())).await,
+        ["publish", settings, round] => mixed_log::publish(settings, round.parse()?, true).await,
+        ["subscribe", settings, ledger] => {
+            mixed_log::subscribe(settings, ledger.as_ref(), true, mixed::input_closed()).await
+        }
+        ["openapi"] => {
+            println!("{}", openapi().await?);
+            Ok(())
+        }
+        _ => Err(format!("unknown step {args:?}").into()),
+    }
+}
+
+/// Stores a part of the scenario. The empty name stands for [`write()`].
+///
+/// # Errors
+/// If the part is unknown, or a call fails.
+pub async fn write_part(part: &str, settings: &str) -> Result {
+    match part {
+        "" => Box::pin(write(settings)).await,
+        "features" => Box::pin(features::write(settings)).await,
+        "journals" => Box::pin(journals::write(settings)).await,
+        "packed" => Box::pin(packed::write(settings, true)).await,
+        "restarts" => Box::pin(restarts::write(settings)).await,
+        "stops" => Box::pin(stops::write(settings)).await,
+        "suspended" => Box::pin(suspended::write(settings)).await,
+        "waits" => Box::pin(waits::write(settings)).await,
+        "wired" => Box::pin(wired::write(settings)).await,
+        _ => Err(format!("unknown part `{part}`").into()),
+    }
+}
+
+async fn read_part(part: &str, settings: &str) -> Result {
+    match part {
+        "" => Box::pin(read(settings, true)).await,
+        "features" => Box::pin(features::read(settings)).await,
+        "journals" => Box::pin(journals::read(settings)).await,
+        "packed" => Box::pin(packed::read(settings)).await,
+        "restarts" => Box::pin(restarts::read(settings)).await,
+        "stops" => Box::pin(stops::read(settings)).await,
+        "suspended" => Box::pin(suspended::read(settings)).await,
+        "wired" => Box::pin(wired::read(settings)).await,
+        _ => Err(format!("unknown part `{part}`").into()),
+    }
+}
 
 /// Adds timeouts that a slow machine does not reach.
 ///
@@ -83,7 +126,6 @@ pub(crate) async fn until<F: Future<Output = Result<bool>>>(
 ///
 /// # Errors
 /// If the request fails.
-#[cfg(feature = "waits")]
 pub async fn openapi() -> Result<String> {
     let api = goqueue::serve::Api::local(&Queue::connect(&config("")?).await?);
     let request = axum::http::Request::get("/v1/openapi.json").body(String::new())?;
@@ -100,7 +142,6 @@ pub async fn write(settings: &str) -> Result {
     let config = config(settings)?;
     let queue = Queue::connect(&config).await?;
     jobs::write(&queue).await?;
-    #[cfg(feature = "state")]
     if queue.state_store().is_some() {
         state::write(&queue).await?;
     }
@@ -121,7 +162,6 @@ pub async fn read(settings: &str, has_state: bool) -> Result {
     let config = config(settings)?;
     let queue = Queue::connect(&config).await?;
     jobs::read(&queue).await?;
-    #[cfg(feature = "state")]
     if has_state && queue.state_store().is_some() {
         state::read(&queue).await?;
     }

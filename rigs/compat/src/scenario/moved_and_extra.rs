@@ -10,7 +10,7 @@ use goqueue::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Result,
+    Output, Result,
     journals::can_look_up,
     restarts::{Effects, start},
     suspended::{Side, WEEKS},
@@ -39,11 +39,11 @@ pub(super) async fn read(side: &Side) -> Result {
 /// Has its payload as the effect of a step, and its queue as its output. The `waiter` waits for a
 /// signal in between.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.copy")]
+#[job(name = "compat.copy", output = String)]
 struct CopyRow(String);
 
-impl Handler for CopyRow {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for CopyRow {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (side, effects) = (cx.state::<Side>()?, cx.state::<Effects>()?);
         let copy = || async {
             effects.add(&self.0);
@@ -53,7 +53,7 @@ impl Handler for CopyRow {
         if self.0 == "waiter" {
             cx.wait_for::<()>(&side.name("moved"), WEEKS).await?;
         }
-        cx.output(&cx.queue())
+        Ok(cx.queue().into())
     }
 }
 

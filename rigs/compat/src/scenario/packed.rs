@@ -6,13 +6,13 @@
 
 use futures_util::TryStreamExt;
 use goqueue::{
-    BatchState, BatchStatus, OutputHandler, OutputOf, QueueName, WorkerBuilder, batch::BatchStart,
-    prelude::*, queue::Enqueue, workflow::WorkflowBuilder,
+    BatchState, BatchStatus, QueueName, WorkerBuilder, batch::BatchStart, prelude::*,
+    queue::Enqueue, workflow::WorkflowBuilder,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Result, cancelled_in, changed_types,
+    Output, Result, cancelled_in, changed_types,
     restarts::Effects,
     suspended::{Side, work},
     task::find,
@@ -89,7 +89,7 @@ enum Kind {
 }
 
 impl OutputHandler for Stage {
-    async fn run(self, cx: JobContext) -> std::result::Result<String, JobError> {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (Self(name, kind), side) = (self, cx.state::<Side>()?);
 
         let output = match kind {

@@ -10,12 +10,14 @@ use std::{
 };
 
 use futures_util::FutureExt;
-use goqueue::{JobErrorKind, JobId, prelude::*, wait::StepState};
+use goqueue::{JobErrorKind, JobId, QueueName, prelude::*, wait::StepState};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{
-    Result, config, consumed_log, moved_and_extra,
+    Output, Result, config, consumed_log,
+    journals::can_look_up,
+    moved_and_extra,
     suspended::{Side, WEEKS, work},
     until,
 };
@@ -106,7 +108,13 @@ pub(super) async fn start(
         let has_effects = effects.all().len() >= expected.len();
         let mut steps = side.queue.steps(id).await?;
         steps.retain(|step| matches!(step.state, StepState::Waiting));
-        Ok(has_effects && steps.iter().any(|step| step.name.starts_with(wait)))
+        if !has_effects || !steps.iter().any(|step| step.name.starts_with(wait)) {
+            return Ok(false);
+        }
+
+        // The wait is stored before the job is released, which a worker that stops may give up.
+        let stats = side.queue.inspect()?.stats(&QueueName::new(&name)?).await?;
+        Ok(stats.running == 0 || !can_look_up(side))
     };
     let worker = side.worker(&name).state(effects.clone());
     work(worker, until(&format!("a wait in `{name}`"), is_waiting)).await?;
@@ -129,11 +137,11 @@ async fn finish(side: &Side, name: &str, expected: &[&str], result: (&str, &str)
 /// Receives one message in each of three rounds, and starts afresh between them. Its payload has
 /// the earlier messages.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.rounds")]
+#[job(name = "compat.rounds", output = String)]
 struct Rounds(String);
 
-impl Handler for Rounds {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Rounds {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (side, effects) = (cx.state::<Side>()?, cx.state::<Effects>()?);
         let round = self.0.len();
         let bill = || async {
@@ -150,8 +158,8 @@ impl Handler for Rounds {
         let letter = cx.receive::<String>(&side.name("letters"), WEEKS).await?;
         let letters = self.0 + &letter.unwrap_or_default();
         match round {
-            0 | 1 => cx.restart_with(Self(letters)),
-            _ => cx.output(&letters),
+            0 | 1 => cx.restart(Self(letters)),
+            _ => Ok(letters),
         }
     }
 }
@@ -173,11 +181,11 @@ async fn read_rounds(side: &Side) -> Result {
 /// Tries five banks, and waits for a signal. Only the last bank works for the writer, and all would
 /// work for the reader.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.payment")]
+#[job(name = "compat.payment", output = String)]
 struct Payment(String);
 
-impl Handler for Payment {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Payment {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (side, effects) = (cx.state::<Side>()?, cx.state::<Effects>()?);
         let charge = |bank: &'static str| {
             effects.add(bank);
@@ -214,7 +222,7 @@ impl Handler for Payment {
         cx.wait_for::<()>(&side.name("paid"), WEEKS).await?;
         let [failing, slow] =
             [failing, slow].map(|result| result.unwrap_or_else(|error| error.to_string()));
-        cx.output(&[failing, slow, dropped, outrun, working].join(", "))
+        Ok([failing, slow, dropped, outrun, working].join(", "))
     }
 }
 
@@ -239,11 +247,11 @@ async fn read_payment(side: &Side) -> Result {
 
 /// Has a step that fails twice: once for the writer, and once for the reader.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.retry")]
+#[job(name = "compat.retry", output = String)]
 struct Retry(String);
 
-impl Handler for Retry {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Retry {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (side, effects) = (cx.state::<Side>()?, cx.state::<Effects>()?);
         let call = || {
             effects.add("call");
@@ -252,8 +260,8 @@ impl Handler for Retry {
         };
         let result = cx.step_with("call").attempts(2).run(call).await;
         match result {
-            Err(error) if error.kind() == JobErrorKind::Permanent => cx.output(&error.to_string()),
-            other => other,
+            Err(error) if error.kind() == JobErrorKind::Permanent => Ok(error.to_string()),
+            other => other.map(|()| "succeeded".into()),
         }
     }
 }

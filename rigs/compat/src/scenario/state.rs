@@ -1,19 +1,30 @@
 //! State records: a pause, a cancellation, the outcome of a tracked job, and a schedule.
 
 use goqueue::prelude::*;
+use serde::{Deserialize, Serialize};
 
 use super::{
-    DECADES, PATIENCE, Result,
+    DECADES, Output, PATIENCE, Result,
     jobs::{run, step, worker},
 };
 
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "compat.answer", output = u32)]
+pub(super) struct Answer;
+
+impl OutputHandler for Answer {
+    async fn run(self, _cx: JobContext) -> Output<u32> {
+        Ok(42)
+    }
+}
+
 pub(super) async fn write(queue: &Queue) -> Result {
     let tracked = queue
-        .enqueue(step("tracked"))
+        .enqueue(Answer)
         .queue("tracked")
         .tracked(DECADES)
         .await?;
-    run(queue, "tracked", 1).await?;
+    worker(queue, "tracked").build()?.drain().await?;
     queue.enqueue(step("paused")).queue("paused").await?;
     // The reason passes the id to the reader.
     queue

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{
-    Result, config, requeued_log,
+    Output, Result, config, requeued_log,
     restarts::Effects,
     suspended::{Side, work},
     until,
@@ -57,11 +57,11 @@ pub async fn read(settings: &str) -> Result {
 
 /// Hangs for the writer, who stops its only attempt.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.hanging", max_attempts = 1)]
+#[job(name = "compat.hanging", output = String, max_attempts = 1)]
 struct Hanging(String);
 
-impl Handler for Hanging {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Hanging {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let role = cx.state::<Side>()?.role;
         let effects = cx.state::<Effects>()?;
         if role == "writer" {
@@ -71,17 +71,17 @@ impl Handler for Hanging {
 
         // The writer's request is still stored, and must not stop this run.
         sleep(POLLED).await;
-        cx.output(&role)
+        Ok(role.into())
     }
 }
 
 /// Has a second step that fails for the writer. The history of its steps records that death.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.dying")]
+#[job(name = "compat.dying", output = String)]
 struct Dying(String);
 
-impl Handler for Dying {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Dying {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let role = cx.state::<Side>()?.role;
         let succeed = || ready(Ok::<_, JobError>(role.to_owned()));
         let ship = || match role {
@@ -91,7 +91,7 @@ impl Handler for Dying {
 
         let charged = cx.step("charge", succeed).await?;
         let shipped = cx.step_with("ship").run(ship).await?;
-        cx.output(&format!("{charged}, {shipped}"))
+        Ok(format!("{charged}, {shipped}"))
     }
 }
 
@@ -110,7 +110,11 @@ async fn write_jobs(side: &Side) -> Result {
         sleep(POLLED).await;
         assert!(side.queue.job(&name, hanging).stop_run().await?);
 
-        let have_died = || async { Ok(side.results(&name).await?.len() == 2) };
+        // A finished job is stored before its dead letter, which a worker that stops may give up.
+        let have_died = || async {
+            let stats = side.queue.inspect()?.stats(&QueueName::new(&name)?).await?;
+            Ok(stats.dead == 2 && side.results(&name).await?.len() == 2)
+        };
         until("two dead letters", have_died).await
     })
     .await

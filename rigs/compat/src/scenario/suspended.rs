@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures_util::{FutureExt, future::BoxFuture};
 use goqueue::{
     JobId, JobStatus, WorkerBuilder, async_trait,
     codec::{Compression, Keys},
@@ -22,7 +23,7 @@ use goqueue::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{PATIENCE, Result, callbacks, config, until};
+use super::{Output, PATIENCE, Result, callbacks, config, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A time that has not passed when the reader runs.
@@ -260,16 +261,21 @@ fn mornings() -> Schedule {
     Schedule::cron("0 8 * * *").timezone("Europe/Berlin")
 }
 
-pub(super) async fn work(
+/// Runs a worker until a future completes. Both are boxed, since a debug build would otherwise copy
+/// them at each level of nesting, and overflow the stack of a test.
+pub(super) fn work<'a>(
     worker: WorkerBuilder,
-    until: impl Future<Output = Result> + Send,
-) -> Result {
-    let mut result = Ok(());
-    worker
-        .build()?
-        .run_until(async { result = until.await })
-        .await?;
-    result
+    until: impl Future<Output = Result> + Send + 'a,
+) -> BoxFuture<'a, Result> {
+    let until = until.boxed();
+    Box::pin(async move {
+        let mut result = Ok(());
+        worker
+            .build()?
+            .run_until(async { result = until.await })
+            .await?;
+        result
+    })
 }
 
 /// Stores them in an empty backend.
@@ -295,7 +301,7 @@ pub async fn read(settings: &str) -> Result {
     let [plain, encrypted] = Side::connect(settings, "reader").await?;
     tokio::try_join!(plain.read(), encrypted.read())?;
     let erased = encrypted.queue.erase(encrypted.form).await?;
-    // Children of this version have the tag as well.
+    // A child has the tag of its parent, unless an early release has stored it.
     let kept = plain.queue.finished().tag(plain.form).await?.items.len() as u64;
     assert_eq!((erased.dead_letters, erased.finished_jobs), (1, kept));
     Ok(plain.queue.close().await?)
@@ -303,11 +309,11 @@ pub async fn read(settings: &str) -> Result {
 
 /// Its output tells who ran its first step, what its wait returned, and who ended it.
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.suspended")]
+#[job(name = "compat.suspended", output = String)]
 struct Suspended(String);
 
-impl Handler for Suspended {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Suspended {
+    async fn run(self, cx: JobContext) -> Output<String> {
         let (side, kind) = (cx.state::<Side>()?, self.0.as_str());
         let first = cx
             .step("first", || ready(Ok::<_, JobError>(side.role.to_owned())))
@@ -339,12 +345,12 @@ impl Handler for Suspended {
         if side.role == "writer" && kind != "done" {
             return Err(JobError::snooze(SECOND * 3));
         }
-        cx.output(&format!("{first}, {got}, {}", side.role))
+        Ok(format!("{first}, {got}, {}", side.role))
     }
 }
 
 /// Commits a receipt, and returns whether it is new.
-async fn once(cx: &JobContext, url: &str, name: &str) -> std::result::Result<bool, JobError> {
+async fn once(cx: &JobContext, url: &str, name: &str) -> Output<bool> {
     let is_new;
     if let Some(path) = url.strip_prefix("sqlite://") {
         let mut tx = Sqlite::begin(path)?;

@@ -9,10 +9,10 @@ use goqueue::{BatchStatus, WorkerBuilder, driver::PageRequest, prelude::*, queue
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{PATIENCE, Result};
+use super::{Output, PATIENCE, Result};
 
 #[derive(Serialize, Deserialize, Job)]
-#[job(name = "compat.task")]
+#[job(name = "compat.task", output = Option<u32>)]
 struct Task {
     name: String,
 }
@@ -90,8 +90,8 @@ impl Runs {
     }
 }
 
-impl Handler for Task {
-    async fn handle(self, cx: JobContext) -> JobResult {
+impl OutputHandler for Task {
+    async fn run(self, cx: JobContext) -> Output<Option<u32>> {
         let (runs, mut run, mut result) = (cx.state::<Runs>()?, self.name.clone(), Ok(()));
         if self.name.starts_with("steps") {
             let step = || async {
@@ -111,7 +111,6 @@ impl Handler for Task {
                 let added = task(cx.queue_handle(), "late", &format!("added by {run}"));
                 cx.batch()?.enqueue(added).await?;
             }
-            "charge" => cx.output(&12)?,
             "ship" => run += &format!(" for {}", cx.output_of::<u32>("charge").await?),
             _ => {}
         }
@@ -119,7 +118,7 @@ impl Handler for Task {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .push(run);
-        result
+        result.map(|()| (self.name == "charge").then_some(12))
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue::{Queue, driver::RecordKey};
+use goqueue::Queue;
 use tokio::{runtime::Builder, task::spawn_blocking, time::sleep};
 
 use super::{
@@ -14,9 +14,8 @@ use super::{
     task::{drain, find, task},
 };
 
-/// Stores `trial`, whose second job has a delay of 30 days, and two workflows whose creator dies
-/// before it has enqueued a job: `stored` right after it is stored, and `released` after its first
-/// job was marked for sending.
+/// Stores `trial`, whose second job has a delay of 30 days, and `stored`, whose creator dies right
+/// after it is stored and before it has enqueued a job.
 ///
 /// # Errors
 /// If a call fails.
@@ -38,47 +37,31 @@ pub async fn write(settings: &str) -> Result {
     flow.enqueue().await?;
     assert_eq!(drain(&queue, &["trial"], 1).await?, ["welcome"]);
 
-    for (name, writes) in [("stored", 1), ("released", 2)] {
-        // From 0.1.3 on, the second write completes the workflow.
-        if cfg!(feature = "waits") && writes == 2 {
-            break;
-        }
-        let settings = settings.to_owned();
-        // With one thread, no reply arrives while the creator is being polled.
-        let create = move || {
-            let runtime = Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(die_while_creating(&settings, name, writes))
-        };
-        spawn_blocking(create).await??;
-        assert_eq!(
-            drain(&queue, &[name], 0).await?,
-            [""; 0],
-            "`{name}` has started"
-        );
-    }
+    let settings = settings.to_owned();
+    // With one thread, no reply arrives while the creator is being polled.
+    let create = move || {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(die_while_creating(&settings, "stored"))
+    };
+    spawn_blocking(create).await??;
+    let runs = drain(&queue, &["stored"], 0).await?;
+    assert_eq!(runs, [""; 0], "`stored` has started");
     Ok(queue.close().await?)
 }
 
-/// Creates a workflow one call at a time, until its main record has been written this often.
-async fn die_while_creating(settings: &str, name: &str, writes: usize) -> Result {
+/// Creates a workflow one call at a time, until it can be found.
+async fn die_while_creating(settings: &str, name: &str) -> Result {
     let queue = &Queue::connect(&config(settings)?).await?;
     let mut flow = queue.workflow(name);
     let charge = flow.add("charge", task(queue, name, "charge")).id();
     flow.add("ship", task(queue, name, "ship")).after(charge);
-    let store = queue.state_store().ok_or("there is no state store")?;
-    let (mut creator, mut seen) = (Box::pin(flow.enqueue()), Vec::new());
-    while seen.len() < writes {
+    let mut creator = Box::pin(flow.enqueue());
+    while find(queue, name).await?.is_none() {
         let step = creator
             .as_mut()
             .poll(&mut Context::from_waker(Waker::noop()));
         assert!(step.is_pending(), "`{name}` was created completely");
         sleep(Duration::from_millis(100)).await;
-        if let Some(status) = find(queue, name).await? {
-            let head = RecordKey::new("batchhead", status.id.to_string());
-            let head = store.read(vec![head]).await?.remove(0);
-            seen.push(head.ok_or("the main record is missing")?.value);
-            seen.dedup();
-        }
     }
     // Dropping it would cancel the workflow, which a killed process does not.
     mem::forget(creator);

@@ -1,4 +1,4 @@
-//! `enqueue_in` compiles beside the prelude with all drivers, with and without their traits.
+//! `enqueue_in` compiles beside the prelude with all drivers.
 
 use goqueue::{
     Error, QueueName,
@@ -27,15 +27,10 @@ async fn count(queue: &Queue) -> Result<u64> {
         .ready)
 }
 
-/// Enqueues three jobs.
-async fn borrowed(
-    queue: &Queue,
-    bound: &impl EnqueueIn,
-    mut tx: &mut Transaction<'_, MySql>,
-) -> goqueue::Result<()> {
+/// Enqueues two jobs.
+async fn borrowed(queue: &Queue, mut tx: &mut Transaction<'_, MySql>) -> goqueue::Result<()> {
     queue.enqueue_in(tx, Ping).await?;
-    queue.enqueue_in(&mut tx, Ping).await?;
-    bound.enqueue_in(tx, Ping).await.map(drop)
+    queue.enqueue_in(&mut tx, Ping).await.map(drop)
 }
 
 fn is_send<F: Send>(future: F) -> F {
@@ -47,16 +42,11 @@ async fn on_mysql() -> Result {
     let (_store, queue) = connect(Backend::Mysql).await?;
     let mut connection = MySqlConnection::connect(queue.config().driver.expose()).await?;
     let mut tx = connection.begin().await?;
-    is_send(borrowed(&queue, &queue, &mut tx)).await?;
-    {
-        use goqueue::mysql::{EnqueueIn as _, EnqueueInTransaction};
-        let builder: EnqueueInTransaction<'_> = queue.enqueue_in(&mut tx, Ping);
-        builder.await?;
-    }
+    is_send(borrowed(&queue, &mut tx)).await?;
     let tx = tokio::sync::Mutex::new(tx);
     queue.enqueue_in(&mut tx.lock().await, Ping).await?;
     tx.into_inner().commit().await?;
-    assert_eq!(count(&queue).await?, 5);
+    assert_eq!(count(&queue).await?, 3);
     Ok(())
 }
 
@@ -66,10 +56,6 @@ async fn on_postgres() -> Result {
     let mut connection = PgConnection::connect(queue.config().driver.expose()).await?;
     let mut tx = connection.begin().await?;
     queue.enqueue_in(&mut tx, Ping).await?;
-    {
-        use goqueue::postgres::EnqueueIn;
-        queue.enqueue_in(&mut tx, Ping).await?;
-    }
     let (_file, elsewhere) = connect(Backend::Sqlite).await?;
     let refused = elsewhere.enqueue_in(&mut tx, Ping).await;
     assert!(
@@ -77,13 +63,12 @@ async fn on_postgres() -> Result {
         "{refused:?}"
     );
     tx.commit().await?;
-    assert_eq!(count(&queue).await?, 2);
+    assert_eq!(count(&queue).await?, 1);
     Ok(())
 }
 
 #[tokio::test]
 async fn on_sqlite() -> Result {
-    use goqueue::sqlite::EnqueueIn;
     let (_store, queue) = connect(Backend::Sqlite).await?;
     let file = queue
         .config()
@@ -92,7 +77,7 @@ async fn on_sqlite() -> Result {
         .trim_start_matches("sqlite://");
     let mut connection = rusqlite::Connection::open(file)?;
     let tx = connection.transaction()?;
-    queue.enqueue_in(&tx, Ping).store()?;
+    goqueue::sqlite::store_in(&tx, queue.enqueue(Ping))?;
     tx.commit()?;
     assert_eq!(count(&queue).await?, 1);
     Ok(())

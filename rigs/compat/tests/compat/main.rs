@@ -1,5 +1,5 @@
-//! This version works with the data and the settings of every release, and with jobs of other
-//! languages.
+//! This version works with the data of every release, the settings and routes of the last one, and
+//! jobs of other languages.
 
 mod backups;
 #[path = "../../../capture.rs"]

@@ -1,12 +1,9 @@
-//! Every released HTTP route keeps its right, its parameters and its fields.
+//! Every HTTP route of the last release keeps its right, its parameters and its fields.
 //!
 //! This compares OpenAPI descriptions. The tests of goqueue-serve compare the present one with the
 //! replies.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use goqueue_compat::scenario::{Result, openapi};
 use serde_json::{Value, json};
@@ -118,31 +115,22 @@ fn breaks(old: &Value, new: &Value) -> Vec<String> {
     found
 }
 
-fn released() -> Result<Vec<Value>> {
-    let mut all = Vec::new();
-    for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures"))? {
-        let file = entry?.path().join("openapi.json");
-        if file.exists() {
-            all.push(serde_json::from_slice(&fs::read(file)?)?);
-        }
-    }
-    assert!(!all.is_empty());
-    Ok(all)
+fn released() -> Result<Value> {
+    let description = include_str!("../../fixtures/interface/openapi.json");
+    Ok(serde_json::from_str(description)?)
 }
 
 #[tokio::test]
 async fn every_released_route_still_serves_its_clients() -> Result {
     let present = serde_json::from_str(&openapi().await?)?;
-    for release in released()? {
-        let found = breaks(&release, &present);
-        assert!(found.is_empty(), "\n{}", found.join("\n"));
-    }
+    let found = breaks(&released()?, &present);
+    assert!(found.is_empty(), "\n{}", found.join("\n"));
     Ok(())
 }
 
 #[test]
 fn each_kind_of_break_is_found() -> Result {
-    let old = released()?.remove(0);
+    let old = released()?;
     let (route, schemas) = ("/paths/~1v1~1signals~1{key}", "/components/schemas");
     for (base, place, value, expected) in [
         (route, "/delete", json!({}), "> 200 is gone"),

@@ -1,4 +1,4 @@
-//! Every released setting is still accepted.
+//! Every setting of the last release is still accepted.
 
 use goqueue::{
     Config, Queue, memory::MemoryDriver, mysql, postgres, redis, serve::Server, sqlite, sqs,

@@ -90,6 +90,16 @@ fixtures! {
     sqs_fifo_of_8ae1635b: SqsFifo,
 }
 
+fixtures! {
+    "f667c7e4", has_state: true,
+    redis_of_f667c7e4: Redis,
+    mysql_of_f667c7e4: Mysql,
+    postgres_of_f667c7e4: Postgres,
+    sqlite_of_f667c7e4: Sqlite,
+    sqs_of_f667c7e4: Sqs,
+    sqs_fifo_of_f667c7e4: SqsFifo,
+}
+
 macro_rules! features {
     ($dir:literal, $scenario:ident, $($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
@@ -299,4 +309,71 @@ features! {
     sqlite_packed_of_8ae1635b: Sqlite,
     sqs_packed_of_8ae1635b: Sqs,
     sqs_fifo_packed_of_8ae1635b: SqsFifo,
+}
+
+features! {
+    "f667c7e4/features", features,
+    redis_features_of_f667c7e4: Redis,
+    mysql_features_of_f667c7e4: Mysql,
+    postgres_features_of_f667c7e4: Postgres,
+    sqlite_features_of_f667c7e4: Sqlite,
+    sqs_features_of_f667c7e4: Sqs,
+    sqs_fifo_features_of_f667c7e4: SqsFifo,
+}
+
+features! {
+    "f667c7e4/suspended", suspended,
+    redis_suspended_of_f667c7e4: Redis,
+    mysql_suspended_of_f667c7e4: Mysql,
+    postgres_suspended_of_f667c7e4: Postgres,
+    sqlite_suspended_of_f667c7e4: Sqlite,
+    sqs_suspended_of_f667c7e4: Sqs,
+    sqs_fifo_suspended_of_f667c7e4: SqsFifo,
+}
+
+features! {
+    "f667c7e4/journals", journals,
+    redis_journals_of_f667c7e4: Redis,
+    mysql_journals_of_f667c7e4: Mysql,
+    postgres_journals_of_f667c7e4: Postgres,
+    sqlite_journals_of_f667c7e4: Sqlite,
+    sqs_journals_of_f667c7e4: Sqs,
+}
+
+features! {
+    "f667c7e4/restarts", restarts,
+    redis_restarts_of_f667c7e4: Redis,
+    mysql_restarts_of_f667c7e4: Mysql,
+    postgres_restarts_of_f667c7e4: Postgres,
+    sqlite_restarts_of_f667c7e4: Sqlite,
+    sqs_restarts_of_f667c7e4: Sqs,
+}
+
+features! {
+    "f667c7e4/stops", stops,
+    redis_stops_of_f667c7e4: Redis,
+    mysql_stops_of_f667c7e4: Mysql,
+    postgres_stops_of_f667c7e4: Postgres,
+    sqlite_stops_of_f667c7e4: Sqlite,
+    sqs_stops_of_f667c7e4: Sqs,
+}
+
+features! {
+    "f667c7e4/packed", packed,
+    redis_packed_of_f667c7e4: Redis,
+    mysql_packed_of_f667c7e4: Mysql,
+    postgres_packed_of_f667c7e4: Postgres,
+    sqlite_packed_of_f667c7e4: Sqlite,
+    sqs_packed_of_f667c7e4: Sqs,
+    sqs_fifo_packed_of_f667c7e4: SqsFifo,
+}
+
+features! {
+    "f667c7e4/wired", wired,
+    redis_wired_of_f667c7e4: Redis,
+    mysql_wired_of_f667c7e4: Mysql,
+    postgres_wired_of_f667c7e4: Postgres,
+    sqlite_wired_of_f667c7e4: Sqlite,
+    sqs_wired_of_f667c7e4: Sqs,
+    sqs_fifo_wired_of_f667c7e4: SqsFifo,
 }

@@ -8,7 +8,7 @@ use goqueue::{
     },
     postgres::PostgresDriver,
     prelude::*,
-    sqlite::{EnqueueIn, SqliteDriver, rusqlite},
+    sqlite::{SqliteDriver, rusqlite, store_in},
     web::{Access, Dashboard},
 };
 use goqueue_compat::{Backend, scenario::Result};
@@ -30,7 +30,7 @@ async fn take_order(backend: Backend, config: &Config, payload: &str) -> Result<
         let queue = Queue::new(driver);
         let tx = connection.transaction()?;
         tx.execute(ORDER, [])?;
-        EnqueueIn::enqueue_in(&queue, &tx, job).store()?;
+        store_in(&tx, queue.enqueue(job))?;
         tx.commit()?;
         Ok(queue)
     } else if backend == Backend::Mysql {
