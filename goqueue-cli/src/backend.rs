@@ -3,8 +3,8 @@
 use goqueue::{
     Config, Queue, QueueName,
     driver::{self, Inspect},
-    web::report::{can_page, finished_config, state_config},
 };
+use goqueue_report::{can_page, finished_config, state_config};
 
 use crate::{
     args::Global,

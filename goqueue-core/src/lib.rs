@@ -9,7 +9,6 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod codec;
-mod concurrent;
 pub mod config;
 pub mod context;
 pub mod dead_letter;
@@ -23,7 +22,6 @@ pub mod middleware;
 pub mod queue;
 pub mod registry;
 pub mod retry;
-mod sorted;
 pub mod state;
 mod store;
 #[doc(hidden)]

@@ -101,8 +101,7 @@ impl LogAdmin {
     }
 
     /// Returns the messages of a topic with this id, at most one per partition, with their delivery
-    /// states. The id of a dead letter may lack its offset (`id@group`). The search then reads the
-    /// topic, and fails if a partition has several such dead letters.
+    /// states.
     pub async fn message(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<MessageDetails>> {
         let found = self.find(topic, id).await?;
 
@@ -118,6 +117,11 @@ impl LogAdmin {
         }
 
         Ok(details)
+    }
+
+    async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {
+        let call = self.0.inner.messages().find(topic, id);
+        self.0.timed(StoreKind::Messages, "find", call).await
     }
 
     /// Deletes one message for every group, read or not. Returns whether it existed.

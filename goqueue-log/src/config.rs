@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use super::names::{GroupName, SubscriberName, TopicName};
 use goqueue_core::{
-    JobId, RetryPolicy,
+    RetryPolicy,
     error::{Error, Result},
 };
 
@@ -15,6 +15,13 @@ pub const MAX_BATCH: usize = 10_000;
 /// Longest duration that any setting accepts.
 pub const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// The default number of attempts in a stream.
+const STREAM_ATTEMPTS: u32 = 3;
+/// The default retry policy of a stream.
+const STREAM_RETRY: RetryPolicy = RetryPolicy::exponential(Duration::from_secs(1))
+    .max_delay(Duration::from_secs(30))
+    .max_attempts(STREAM_ATTEMPTS);
+
 /// Settings of a subscription. Create them with [`new`](SubscriptionConfig::new) and change fields
 /// as needed; [`subscribe`](super::Log::subscribe) validates them.
 ///
@@ -23,7 +30,7 @@ pub const LONGEST: Duration = Duration::from_secs(365 * 24 * 3600);
 /// # use goqueue_log::SubscriptionConfig;
 /// let mut config = SubscriptionConfig::new("worker-1", "billing");
 /// config.batch_size = 100;
-/// config.retry.max_attempts = 5;
+/// config.retry = config.retry.max_attempts(5);
 /// config.dead_letters.topic_suffix = ".dead".into();
 /// assert!(config.check("orders").is_ok());
 /// config.lease_renewal_interval = Duration::from_secs(40);
@@ -60,8 +67,10 @@ pub struct SubscriptionConfig {
     pub lease_renewal_interval: Duration,
     /// How long the partitions of a crashed subscriber stay leased. Default: 30 s.
     pub lease_duration: Duration,
-    /// When and how often a failed message is redelivered.
-    pub retry: RetryConfig,
+    /// When and how often a failed message is redelivered. The default of a stream is 3 attempts,
+    /// with delays that double from 1 s up to 30 s. A [`Consumer`](crate::Consumer) retries like a
+    /// job. A policy that sets no number of attempts keeps the default number.
+    pub retry: RetryPolicy,
     /// What happens to messages that are out of attempts or rejected.
     pub dead_letters: DeadLetterTopicConfig,
     /// Where a new group starts reading. Default: at the beginning.
@@ -72,20 +81,9 @@ pub struct SubscriptionConfig {
     /// How long the offsets of a partition key without messages are kept after its last ack. If the
     /// key is used again later, its offsets start at 1. `None`, the default, keeps them for good.
     pub key_retention: Option<Duration>,
-}
-
-/// When and how often a failed message is redelivered. The defaults are those of a stream; a
-/// [`Consumer`](crate::Consumer) retries like a job unless one of these fields is set.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct RetryConfig {
-    /// The most deliveries of a message. Default: 3.
-    pub max_attempts: u32,
-    /// How long a message stays invisible after its first failure. Default: 1 s.
-    pub initial_backoff: Duration,
-    /// The longest backoff. Default: 30 s.
-    pub max_backoff: Duration,
-    /// The factor by which each backoff grows. Default: 2.0.
-    pub multiplier: f64,
+    /// The number of attempts if `retry` sets none. It is kept apart, so that a program that only
+    /// replaces the delays for a dead-letter topic does not start to drop its letters.
+    pub(crate) default_attempts: u32,
 }
 
 /// What happens to messages that are out of attempts or rejected.
@@ -121,11 +119,12 @@ impl SubscriptionConfig {
             visibility_timeout: Duration::from_secs(60),
             lease_renewal_interval: Duration::from_secs(10),
             lease_duration: Duration::from_secs(30),
-            retry: RetryConfig::default(),
+            retry: STREAM_RETRY,
             dead_letters: DeadLetterTopicConfig::default(),
             start_from: StartFrom::default(),
             retention: None,
             key_retention: None,
+            default_attempts: STREAM_ATTEMPTS,
         }
     }
 
@@ -134,7 +133,8 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn for_dead_letters(mut self) -> Self {
         self.dead_letters.enabled = false;
-        self.retry.max_attempts = u32::MAX;
+        self.retry = self.retry.max_attempts(u32::MAX);
+        self.default_attempts = u32::MAX;
         self
     }
 
@@ -194,60 +194,6 @@ impl SubscriptionConfig {
     }
 }
 
-impl RetryConfig {
-    fn check(&self) -> Result<()> {
-        require(
-            self.max_attempts > 0,
-            "retry.max_attempts",
-            self.max_attempts,
-            "at least 1 (including the first delivery)",
-        )?;
-        require(
-            self.multiplier >= 1.0 && self.multiplier.is_finite(),
-            "retry.multiplier",
-            self.multiplier,
-            "a finite number of at least 1.0",
-        )?;
-
-        require(
-            self.max_backoff <= LONGEST,
-            "retry.max_backoff",
-            self.max_backoff,
-            "at most 365 days",
-        )?;
-        require(
-            self.initial_backoff <= self.max_backoff,
-            "retry.initial_backoff",
-            self.initial_backoff,
-            "at most `retry.max_backoff`",
-        )
-    }
-
-    /// Returns how long a message stays invisible after delivery `attempt`, counted from 1, has
-    /// failed.
-    #[must_use]
-    pub fn backoff_after(&self, attempt: u32) -> Duration {
-        self.policy().delay_after(attempt, JobId::new())
-    }
-
-    fn policy(&self) -> RetryPolicy {
-        RetryPolicy::exponential(self.initial_backoff)
-            .multiplier(self.multiplier)
-            .max_delay(self.max_backoff)
-    }
-}
-
-impl Default for RetryConfig {
-    fn default() -> Self {
-        Self {
-            max_attempts: 3,
-            initial_backoff: Duration::from_secs(1),
-            max_backoff: Duration::from_secs(30),
-            multiplier: 2.0,
-        }
-    }
-}
-
 impl Default for DeadLetterTopicConfig {
     fn default() -> Self {
         Self {
@@ -278,8 +224,8 @@ pub(crate) struct Checked {
     pub(crate) dead_letters: Option<TopicName>,
     pub(crate) config: SubscriptionConfig,
     pub(crate) order: Order,
-    /// The delays before retries. `config` has the number of attempts.
-    pub(crate) backoff: RetryPolicy,
+    /// The most deliveries of a message.
+    pub(crate) max_attempts: u32,
     /// How often a consumer may vanish while it has a message, for example in a crash. The message
     /// then becomes a dead letter, even if it has attempts left.
     pub(crate) max_losses: u32,
@@ -319,7 +265,7 @@ impl Checked {
             subscriber: SubscriberName::new(&config.subscriber)?,
             topic,
             dead_letters,
-            backoff: config.retry.policy(),
+            max_attempts: config.retry.attempts().unwrap_or(config.default_attempts),
             config,
             order: Order::Stream,
             max_losses: u32::MAX,
@@ -330,7 +276,7 @@ impl Checked {
     /// [for a dead-letter topic](SubscriptionConfig::for_dead_letters), where giving up a message
     /// would delete its last copy.
     pub(crate) fn never_gives_up(&self) -> bool {
-        self.dead_letters.is_none() && self.config.retry.max_attempts == u32::MAX
+        self.dead_letters.is_none() && self.max_attempts == u32::MAX
     }
 
     /// Returns whether the backend has to keep messages from overtaking a delivered one.
@@ -358,6 +304,8 @@ pub(crate) fn require(
 
 #[cfg(test)]
 mod tests {
+    use goqueue_core::JobId;
+
     use super::*;
 
     fn refused(change: impl FnOnce(&mut SubscriptionConfig)) -> String {
@@ -385,17 +333,9 @@ mod tests {
         assert_eq!(config.start_from, StartFrom::Beginning);
         assert_eq!(config.retention, None);
 
-        let retry = config.retry;
-        let delays: Vec<_> = (1..=7).map(|n| retry.backoff_after(n).as_secs()).collect();
-        assert_eq!(delays, [1, 2, 4, 8, 16, 30, 30]);
-        assert_eq!(retry.backoff_after(u32::MAX), seconds(30));
-
-        let without = RetryConfig {
-            initial_backoff: Duration::ZERO,
-            ..retry
-        };
-        assert_eq!(without.backoff_after(u32::MAX), Duration::ZERO);
-        assert_eq!(retry.max_attempts, 3);
+        let delays = (1..=7).map(|n| config.retry.delay_after(n, JobId::new()).as_secs());
+        assert_eq!(Vec::from_iter(delays), [1, 2, 4, 8, 16, 30, 30]);
+        assert_eq!(config.retry.attempts(), Some(3));
     }
 
     #[test]
@@ -423,19 +363,13 @@ mod tests {
             ),
             ("retention", refused(|c| c.retention = Some(zero))),
             ("key_retention", refused(|c| c.key_retention = Some(zero))),
-            ("retry.max_attempts", refused(|c| c.retry.max_attempts = 0)),
-            ("retry.multiplier", refused(|c| c.retry.multiplier = 0.5)),
             (
-                "retry.multiplier",
-                refused(|c| c.retry.multiplier = f64::NAN),
+                "retry multiplier",
+                refused(|c| c.retry = c.retry.multiplier(0.5)),
             ),
             (
-                "retry.max_backoff",
-                refused(|c| c.retry.max_backoff = LONGEST * 2),
-            ),
-            (
-                "retry.initial_backoff",
-                refused(|c| c.retry.max_backoff = zero),
+                "retry multiplier",
+                refused(|c| c.retry = c.retry.multiplier(f64::NAN)),
             ),
         ] {
             assert!(
@@ -460,6 +394,10 @@ mod tests {
         let config = SubscriptionConfig::new("worker-1", "billing").for_dead_letters();
         let checked = Checked::new("orders_dlq", config).unwrap();
         assert_eq!(checked.dead_letters, None);
-        assert_eq!(checked.config.retry.max_attempts, u32::MAX);
+        assert!(checked.never_gives_up());
+
+        let mut config = checked.config;
+        config.retry = RetryPolicy::constant(Duration::from_secs(5));
+        assert!(Checked::new("orders_dlq", config).unwrap().never_gives_up());
     }
 }

@@ -86,13 +86,12 @@ mod names;
 mod observe;
 mod publisher;
 mod replay;
-mod short_ids;
 pub mod store;
 mod subscription;
 pub mod telemetry;
 
 pub use admin::{Letters, LogAdmin, MessageDetails, TopicStats};
-pub use config::{DeadLetterTopicConfig, RetryConfig, StartFrom, SubscriptionConfig};
+pub use config::{DeadLetterTopicConfig, StartFrom, SubscriptionConfig};
 pub use connect::{LogConnectFuture, LogEntry};
 pub use consumer::{Consumer, ConsumerBuilder, FromMessage, MessageContext, MessageService};
 pub use handle::Log;

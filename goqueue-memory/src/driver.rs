@@ -76,10 +76,6 @@ pub struct MemoryDriver {
     is_closed: Arc<AtomicBool>,
 }
 
-// No code of the program runs while the store is locked.
-impl std::panic::UnwindSafe for MemoryDriver {}
-impl std::panic::RefUnwindSafe for MemoryDriver {}
-
 /// A store that several connections may share.
 pub(crate) struct Shared {
     /// The store, and when its clock was last moved.
@@ -305,12 +301,6 @@ impl Driver for MemoryDriver {
         let mut store = self.change(leases.iter().map(|lease| &lease.queue))?;
         let extend = |lease: &Lease| store.queue(&lease.queue).extend(lease, by);
         Ok(leases.iter().map(extend).collect())
-    }
-
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        let mut store = self.change(leases.iter().map(|lease| &lease.queue))?;
-        let replace = |lease: &Lease| store.queue(&lease.queue).replace_token(lease);
-        Ok(leases.iter().map(replace).collect())
     }
 
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {

@@ -73,7 +73,6 @@ mod finished;
 mod groups;
 mod inspect;
 mod jobs;
-mod log;
 mod moving;
 mod queue;
 mod routing;
@@ -87,7 +86,5 @@ mod transfer;
 pub use config::{DEFAULT_CAPACITY, MAX_CAPACITY, MemoryConfig, check, connect};
 pub use dead_letters::MemoryDeadLetters;
 pub use driver::{MemoryDriver, MemoryDriverBuilder};
-#[allow(deprecated, reason = "exports former names")]
-pub use log::{MemoryLog, connect_log};
 #[doc(hidden)]
 pub use {queue::Queue, store::Store};

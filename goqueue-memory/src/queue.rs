@@ -21,9 +21,6 @@ use crate::{groups::Group, jobs::Jobs};
 /// with a `Duration` in their keys take twice as long.
 pub(crate) type Rank = (u64, u64);
 
-/// The number that is added to a token to replace it. The numbers of ranks stay far below this.
-const TOKEN_STEP: u64 = 1 << 48;
-
 /// The jobs and dead letters of one queue. Times count from the Unix epoch.
 #[derive(Debug)]
 pub struct Queue {
@@ -309,26 +306,6 @@ impl Queue {
         self.leases.insert(token, until);
         self.running.insert((until, token), job);
         LeaseOutcome::Done
-    }
-
-    /// Gives a lease another token if it is valid. Returns the new lease in any case.
-    pub(crate) fn replace_token(&mut self, lease: &Lease) -> Lease {
-        let Some(old) = lease.token.as_number() else {
-            return lease.clone();
-        };
-
-        let token = old.wrapping_add(TOKEN_STEP);
-        let rank = self.leased(lease);
-        if let Some(((until, _), job)) = rank.and_then(|rank| self.running.remove_entry(&rank)) {
-            self.leases.remove(&old);
-            self.leases.insert(token, until);
-            self.running.insert((until, token), job);
-        }
-
-        Lease {
-            token: token.into(),
-            ..lease.clone()
-        }
     }
 
     /// Gives a leased job another body, and counts this delivery as its first.

@@ -100,8 +100,7 @@ pub use deadline::{DeadlineLayer, ExpireExt, ExpiryHook};
 pub use logging::LogLayer;
 #[cfg(feature = "metrics")]
 #[doc(inline)]
-#[allow(deprecated, reason = "exports former names")]
-pub use metrics::{LogMetrics, MetricsHook, MetricsLayer, Sampler, with_metrics};
+pub use metrics::{MetricsHook, MetricsLayer, Sampler, with_metrics};
 #[cfg(feature = "rate-limit")]
 #[doc(inline)]
 pub use rate_limit::RateLimitLayer;

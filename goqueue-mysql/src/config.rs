@@ -11,7 +11,7 @@ use goqueue_sql::PoolLimits;
 use serde::Deserialize;
 use sqlx::mysql::MySqlConnectOptions;
 
-use crate::{MysqlDriver, diagnose, dial::Target, driver::NAME, migrate_schema, url};
+use crate::{MysqlDriver, diagnose, dial::Target, driver::NAME, migrate::migrate_schema, url};
 
 /// Longest prefix in bytes. Leaves room for table names within MySQL's limit of 64.
 const MAX_PREFIX: usize = 32;

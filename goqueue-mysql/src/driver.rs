@@ -237,10 +237,6 @@ impl Driver for MysqlDriver {
         self.0.call("extend", self.0.extend(&leases, by)).await
     }
 
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.0.call("extend", self.0.replace_tokens(&leases)).await
-    }
-
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         self.0.call("restart", self.0.restart(lease, &body)).await
     }

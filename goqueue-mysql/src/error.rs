@@ -66,6 +66,7 @@ mod code {
     pub(super) const LOCK_WAIT_TIMEOUT: u16 = 1205;
     pub(super) const DEADLOCK: u16 = 1213;
     pub(super) const LOCK_NOWAIT: u16 = 3572;
+    #[cfg(feature = "log")]
     pub(super) const DUPLICATE: u16 = 1062;
     pub(super) const TOO_MANY_USER_CONNECTIONS: u16 = 1203;
     pub(super) const READ_ONLY: u16 = 1290;
@@ -195,6 +196,7 @@ impl Fault {
     }
 
     /// Returns whether a row was rejected as a duplicate. Only its statement is undone.
+    #[cfg(feature = "log")]
     pub(crate) fn is_duplicate(&self) -> bool {
         self.number() == Some(code::DUPLICATE)
     }

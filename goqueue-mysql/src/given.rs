@@ -143,9 +143,8 @@ impl Shared {
         }
 
         let taken = match self.run_in(connection, message).await {
-            // The caller's user may lack access to this table, which earlier releases did not use
-            // in its transaction. Each key then counts as busy. A `SqlClient` reports no error
-            // codes.
+            // The caller's user may lack access to this table. Each key then counts as busy. A
+            // `SqlClient` reports no error codes.
             Err(error) if error.is_denial() || error.to_string().contains("command denied") => {
                 tracing::debug!(%error, "failed to take the locks of unique keys");
                 Vec::new()

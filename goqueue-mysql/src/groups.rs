@@ -341,8 +341,8 @@ impl Shared {
         )
     }
 
-    /// Frees some places of jobs that were deleted by hand or by an older program. Returns whether
-    /// there were any.
+    /// Frees some places of jobs that were deleted without leaving their group, as by hand.
+    /// Returns whether there were any.
     pub(crate) async fn free_lost_places(
         &self,
         session: &mut Session<'_>,

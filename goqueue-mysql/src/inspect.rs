@@ -34,8 +34,9 @@ use crate::{
 const CHUNK: usize = 500;
 /// The most items per page.
 const MAX_PAGE: usize = 1_000;
-/// How many jobs a listing skips per page at most. A search skips those without its text. A quick
-/// listing of running jobs skips scheduled ones, since both states share a range of the index.
+/// How many jobs a listing skips per page at most. A search skips those without its text. Without
+/// a text, a listing of running jobs skips scheduled ones, since both states share a range of
+/// the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -91,16 +92,6 @@ impl Inspect for MysqlDriver {
             .await
     }
 
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        let peek = self.shared().peek(queue, state, &page, Some(WINDOW));
-        self.shared().call("list jobs", peek).await
-    }
-
     async fn peek_containing(
         &self,
         queue: &QueueName,
@@ -108,6 +99,12 @@ impl Inspect for MysqlDriver {
         text: &str,
         page: PageRequest,
     ) -> Result<FilteredPage> {
+        if text.is_empty() {
+            let peek = self.shared().peek(queue, state, &page, Some(WINDOW));
+            let page = self.shared().call("list jobs", peek).await?;
+            return Ok(FilteredPage::new(page, 0));
+        }
+
         let peek = self
             .shared()
             .peek_containing(queue, state, text, &page, WINDOW);

@@ -3,8 +3,8 @@
 //! Programs use it through the facade crate `goqueue` with the feature `mysql` and a URL such as
 //! `mysql://user:password@host:3306/database`. It can enqueue in your own
 //! [transaction](goqueue_core::transaction); [`MysqlDriver::with_pool`] connects to the database of
-//! your pool; [`MysqlDeadLetters`] stores the dead letters of any driver. The module `log` stores
-//! the message log.
+//! your pool; [`MysqlDeadLetters`] stores the dead letters of any driver. With the feature `log`,
+//! the module `log` stores the message log.
 //!
 //! ```no_run
 //! # use goqueue_core::{Config, Queue, Result};
@@ -47,6 +47,7 @@ mod groups;
 mod holders;
 mod id_index;
 mod inspect;
+#[cfg(feature = "log")]
 pub mod log;
 mod log_index;
 mod maintain;
@@ -76,6 +77,5 @@ pub use config::{MysqlConfig, check, connect};
 pub use dead_letters::MysqlDeadLetters;
 pub use diagnose::diagnose;
 pub use driver::{MAX_PAYLOAD, MysqlDriver, capabilities};
-pub use migrate::{Migrated, migrate, migrate_schema};
+pub use migrate::migrate;
 pub use sqlx;
-pub use transaction::{EnqueueIn, EnqueueInTransaction};

@@ -64,21 +64,15 @@ const LOCK_WAIT: u32 = 60;
 const TABLE_WAIT: u32 = 1;
 const NO_SUCH_TABLE: u16 = 1146;
 
-/// The result of [`migrate`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Migrated {
-    /// The previous schema version; 0 if there were no tables.
-    pub from: u32,
-    /// The current schema version.
-    pub to: u32,
-}
-
 /// Properties of the server that the driver needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Server {
     pub(crate) max_packet: usize,
     /// Whether the index `pending` existed when the driver connected.
+    #[cfg_attr(
+        not(feature = "log"),
+        allow(dead_code, reason = "only the log reads it")
+    )]
     pub(crate) has_log_index: bool,
 }
 
@@ -88,7 +82,7 @@ pub(crate) struct Server {
 /// # Errors
 /// As for [`MysqlDriver::connect`](crate::MysqlDriver::connect). Needs the privileges to create and
 /// alter tables.
-pub async fn migrate(config: &Config) -> Result<Migrated> {
+pub async fn migrate(config: &Config) -> Result<SchemaChange> {
     let settings = MysqlConfig::of(config)?;
     let target = Target::of(config, &settings)?;
 
@@ -115,17 +109,13 @@ pub async fn migrate(config: &Config) -> Result<Migrated> {
         Ok(migrated)
     };
 
-    let migrated: Result<Migrated, Fault> = work.await;
+    let migrated: Result<SchemaChange, Fault> = work.await;
     migrated.map_err(|fault| fault.during("migrate"))
 }
 
 /// Runs [`migrate`] for a [`DriverEntry`](goqueue_core::driver::DriverEntry).
-#[must_use = "the tables are migrated when this is awaited"]
-pub fn migrate_schema(config: Config) -> MigrateFuture {
-    Box::pin(async move {
-        let Migrated { from, to } = migrate(&config).await?;
-        Ok(SchemaChange { from, to })
-    })
+pub(crate) fn migrate_schema(config: Config) -> MigrateFuture {
+    Box::pin(async move { migrate(&config).await })
 }
 
 /// Checks the server and the tables, and migrates them if enabled.
@@ -246,7 +236,7 @@ pub(crate) async fn take_turn(
 }
 
 /// Applies the missing migrations, one program at a time.
-async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
+async fn bring_up(connection: &mut MySqlConnection, prefix: &str) -> Result<SchemaChange, Fault> {
     // Named locks are global to the server and have at most 64 characters.
     let lock =
         format!("LEFT(CONCAT('goqueue-migrate-', SHA2(CONCAT(DATABASE(), '/{prefix}'), 256)), 64)");
@@ -311,7 +301,7 @@ impl Step {
     }
 }
 
-async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrated, Fault> {
+async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<SchemaChange, Fault> {
     change(connection, &table_of_versions(prefix)).await?;
     let state = state(connection, prefix).await?;
     refuse_newer(&state, prefix)?;
@@ -339,7 +329,7 @@ async fn apply(connection: &mut MySqlConnection, prefix: &str) -> Result<Migrate
         tracing::info!(version = step.version, prefix, "migration applied");
     }
 
-    Ok(Migrated {
+    Ok(SchemaChange {
         from,
         to: from.max(OURS),
     })

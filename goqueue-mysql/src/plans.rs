@@ -285,8 +285,6 @@ async fn every_statement_uses_its_index(variable: &str) {
         "PRIMARY",
     );
 
-    let replace = sql!("replace_tokens", PREFIX, leases = leases, step = 1);
-    uses(&tables.explain(replace).await, "PRIMARY");
     uses(
         &tables
             .explain(sql!("extend", PREFIX, leases = leases, lease = 1))

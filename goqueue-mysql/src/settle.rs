@@ -29,10 +29,6 @@ use crate::{
 /// Longest error text in bytes: the limit of a `TEXT` column.
 const MAX_ERROR: usize = 65_535;
 
-/// How much a replaced token grows. Each claim adds only one, so no later delivery gets the same
-/// token.
-const TOKEN_STEP: u32 = 1_000_003;
-
 /// The deliveries whose leases were valid, by row, number and job.
 type Valid = HashSet<(u64, u32, JobId)>;
 
@@ -359,35 +355,6 @@ impl Shared {
         let valid = self.transact(|| self.extend_once(&known, by)).await?;
         let outcomes = deliveries.into_iter().map(|one| outcome(one, &valid));
         Ok(outcomes.collect())
-    }
-
-    pub(crate) async fn replace_tokens(&self, old: &[Lease]) -> Result<Vec<Lease>, Fault> {
-        let known = Vec::from_iter(old.iter().filter_map(Delivery::of));
-        let replace = || async {
-            let prefix = &self.settings.prefix;
-            let leases = leases(&known);
-            let mut message = Message::new();
-            message.add(sql!(
-                "replace_tokens",
-                prefix,
-                leases = leases,
-                step = TOKEN_STEP
-            ));
-            self.pool.session().await?.finish(message).await
-        };
-        if !known.is_empty() {
-            self.transact(replace).await?;
-        }
-
-        let mut leases = old.to_vec();
-        for lease in &mut leases {
-            if let Some(old) = Delivery::of(lease) {
-                let number = old.number.wrapping_add(TOKEN_STEP);
-                lease.token = Delivery { number, ..old }.into();
-            }
-        }
-
-        Ok(leases)
     }
 
     async fn extend_once(&self, deliveries: &[Delivery], by: Duration) -> Result<Valid, Fault> {

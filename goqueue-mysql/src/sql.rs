@@ -131,17 +131,14 @@ pub(crate) struct Hex<'a>(pub(crate) &'a [u8]);
 
 impl Display for Hex<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-
         f.write_str("x'")?;
+
+        // A payload may have megabytes, so it is encoded in pieces and not into a second string.
         let mut digits = [0; 256];
         for bytes in self.0.chunks(digits.len() / 2) {
-            for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
-                pair[0] = DIGITS[usize::from(byte >> 4)];
-                pair[1] = DIGITS[usize::from(byte & 15)];
-            }
-            let text = std::str::from_utf8(&digits[..bytes.len() * 2]).map_err(|_| fmt::Error)?;
-            f.write_str(text)?;
+            let digits = &mut digits[..bytes.len() * 2];
+            hex::encode_to_slice(bytes, digits).map_err(|_| fmt::Error)?;
+            f.write_str(str::from_utf8(digits).map_err(|_| fmt::Error)?)?;
         }
 
         f.write_str("'")

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write, mem, sync::Arc};
 use goqueue_core::{
     JobId, QueueName,
     driver::{Lifetime, NewJob, PushOutcome, Record, RecordKey},
-    transaction::{Connection, Statement},
+    transaction::{Connection, Statement, StoreIn, Transaction},
 };
 use uuid::Uuid;
 
@@ -22,7 +22,21 @@ use crate::{
     unique,
 };
 
-goqueue_sql::enqueue_in!(MysqlDriver, sqlx::MySql, sqlx::MySqlConnection);
+impl Transaction<MysqlDriver> for sqlx::Transaction<'_, sqlx::MySql> {
+    fn connection(&mut self) -> Connection<'_> {
+        Connection::Native(&mut **self)
+    }
+}
+
+/// Marks the implementation of `StoreIn` for a bare connection of sqlx.
+#[derive(Debug)]
+pub enum Bare {}
+
+impl StoreIn<Bare> for sqlx::MySqlConnection {
+    fn connection_to_store_in(&mut self) -> Connection<'_> {
+        Connection::Native(self)
+    }
+}
 
 /// A unique key of a queue.
 pub(crate) type Key = (QueueName, Vec<u8>);

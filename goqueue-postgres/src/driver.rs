@@ -377,10 +377,6 @@ impl Driver for PostgresDriver {
         self.extend_leases(&leases, by).await
     }
 
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.replace_job_tokens(&leases).await
-    }
-
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         self.restart_job(lease, &body).await
     }

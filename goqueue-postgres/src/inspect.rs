@@ -23,8 +23,9 @@ use crate::{
 
 /// The maximum number of rows that one statement changes.
 const CHUNK: usize = 1_000;
-/// How many jobs a listing skips per page at most. A search skips those without its text. A quick
-/// listing of running jobs skips scheduled ones, since both states share a range of the index.
+/// How many jobs a listing skips per page at most. A search skips those without its text. Without
+/// a text, a listing of running jobs skips scheduled ones, since both states share a range of
+/// the index.
 const WINDOW: i64 = 10_000;
 /// Below all ids.
 const FIRST_ID: &str = "00000000-0000-0000-0000-000000000000";
@@ -87,15 +88,6 @@ impl Inspect for PostgresDriver {
         self.jobs_page(queue, state, &page, None).await
     }
 
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        self.jobs_page(queue, state, &page, Some(WINDOW)).await
-    }
-
     async fn peek_containing(
         &self,
         queue: &QueueName,
@@ -103,6 +95,11 @@ impl Inspect for PostgresDriver {
         text: &str,
         page: PageRequest,
     ) -> Result<FilteredPage> {
+        if text.is_empty() {
+            let page = self.jobs_page(queue, state, &page, Some(WINDOW)).await?;
+            return Ok(FilteredPage::new(page, 0));
+        }
+
         self.filtered_page(queue, state, text, &page, WINDOW).await
     }
 

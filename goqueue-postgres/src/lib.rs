@@ -72,4 +72,3 @@ pub use config::PostgresConfig;
 pub use dead_letters::PostgresDeadLetters;
 pub use driver::{CAPABILITIES, PostgresDriver};
 pub use sqlx;
-pub use transaction::{EnqueueIn, EnqueueInTransaction};

@@ -17,11 +17,6 @@ use crate::{
     sql,
 };
 
-/// The number that is added to a token to replace it. `end_leases.sql` tells jobs apart by
-/// `seq # token`. The jobs of a claim share their token, so a change of its low bits would give two
-/// of them the same number.
-const TOKEN_STEP: i64 = 1 << 32;
-
 impl PostgresDriver {
     pub(crate) async fn extend_leases(
         &self,
@@ -38,27 +33,6 @@ impl PostgresDriver {
 
         let rows = self.connections().rows("extend", extend).await?;
         outcomes(leases.iter(), &rows)
-    }
-
-    pub(crate) async fn replace_job_tokens(&self, leases: &[Lease]) -> Result<Vec<Lease>> {
-        let (seqs, tokens) = keys(leases.iter());
-        let replace = || {
-            sqlx::query(sql::REPLACE_TOKENS)
-                .bind(seqs.clone())
-                .bind(tokens.clone())
-                .bind(TOKEN_STEP)
-        };
-        self.connections().rows("extend", replace).await?;
-
-        let mut leases = leases.to_vec();
-        for lease in &mut leases {
-            if let Some(old) = Delivery::of(lease) {
-                let token = old.token + TOKEN_STEP;
-                lease.token = Delivery { token, ..*old }.into();
-            }
-        }
-
-        Ok(leases)
     }
 
     pub(crate) async fn restart_job(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {

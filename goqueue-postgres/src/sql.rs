@@ -115,7 +115,6 @@ const HELD_LEASES: &str = sql!("parts/held_leases");
 pub(crate) const ACK: &str = sql!("ack", held_leases = HELD_LEASES);
 pub(crate) const ACK_ORDERED: &str = sql!("ack_ordered", held_leases = HELD_LEASES);
 pub(crate) const EXTEND: &str = sql!("extend", held_leases = HELD_LEASES);
-pub(crate) const REPLACE_TOKENS: &str = sql!("replace_tokens", held_leases = HELD_LEASES);
 pub(crate) const RESTART: &str = sql!("restart", held_leases = HELD_LEASES);
 pub(crate) const SETTLE: &str = sql!(
     "settle",

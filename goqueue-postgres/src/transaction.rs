@@ -7,7 +7,7 @@ use std::slice;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{AttemptsById, Lifetime, NewJob, PushOutcome, Record, RecordKey, Removal},
-    transaction::{Connection, Statement, check_removable},
+    transaction::{Connection, Statement, StoreIn, Transaction, check_removable},
 };
 
 use crate::{
@@ -18,7 +18,21 @@ use crate::{
     sql,
 };
 
-goqueue_sql::enqueue_in!(PostgresDriver, sqlx::Postgres, sqlx::PgConnection);
+impl Transaction<PostgresDriver> for sqlx::Transaction<'_, sqlx::Postgres> {
+    fn connection(&mut self) -> Connection<'_> {
+        Connection::Native(&mut **self)
+    }
+}
+
+/// Marks the implementation of `StoreIn` for a bare connection of sqlx.
+#[derive(Debug)]
+pub enum Bare {}
+
+impl StoreIn<Bare> for sqlx::PgConnection {
+    fn connection_to_store_in(&mut self) -> Connection<'_> {
+        Connection::Native(self)
+    }
+}
 
 const LEVEL: &str = "SELECT current_setting('transaction_isolation') AS value";
 const SAVEPOINT: &str = "SAVEPOINT goqueue";

@@ -13,7 +13,6 @@ use uuid::Uuid;
 
 use crate::{
     driver::{BATCH, Inner},
-    layout::STEP,
     record::{Record, millis},
     scripts::CLAIM,
 };
@@ -48,26 +47,16 @@ impl Inner {
         let is_notified = !request.wait.is_zero() && self.hears(queue);
 
         let token = new_token();
-        let mut has_old = false;
-        let mut has_more_old = false;
-        let (next_due, has_more, records, newer): (Option<u64>, bool, Vec<Record>, u64) = loop {
-            let mut command = CLAIM.command(&self.prefix, queue);
-            command
-                .arg(most.min(if has_more_old { STEP } else { BATCH.jobs }))
-                .arg(millis(request.lease))
-                .arg(&token.to_be_bytes()[..6])
-                .arg(millis(self.notified_for()))
-                .arg(has_old)
-                .arg(request.max_bytes.unwrap_or(MOST_BYTES).min(MOST_BYTES))
-                .arg(request.priority.map(Priority::as_str));
-
-            match self.connection.run("claim", &CLAIM, &command).await? {
-                Some(reply) => break reply,
-                // The queue has jobs in layout 1 (see `layout.rs`). Move some of them, and claim
-                // again.
-                None => (has_old, has_more_old) = (true, self.move_some(queue).await?),
-            }
-        };
+        let mut command = CLAIM.command(&self.prefix, queue);
+        command
+            .arg(most.min(BATCH.jobs))
+            .arg(millis(request.lease))
+            .arg(&token.to_be_bytes()[..6])
+            .arg(millis(self.notified_for()))
+            .arg(request.max_bytes.unwrap_or(MOST_BYTES).min(MOST_BYTES))
+            .arg(request.priority.map(Priority::as_str));
+        let (next_due, has_more, records, newer): (Option<u64>, bool, Vec<Record>, u64) =
+            self.connection.run("claim", &CLAIM, &command).await?;
 
         if newer > 0 {
             self.warn_of_newer(queue);
@@ -76,8 +65,7 @@ impl Inner {
             self.renewals.note(queue);
         }
 
-        // Programs that write layout 1 notify on another channel.
-        let poll_interval = self.poll_pause(is_notified && !has_old);
+        let poll_interval = self.poll_pause(is_notified);
         let next_due = next_due.map_or(Duration::MAX, Duration::from_millis);
 
         // As in `claim.lua`, each token ends in twice the job's position. The lowest bit is left
@@ -96,7 +84,7 @@ impl Inner {
         let has_joined = !without_place.is_empty() && self.join_groups(queue, &without_place).await;
         Ok(Claim {
             jobs,
-            has_more: has_more || has_more_old || has_joined,
+            has_more: has_more || has_joined,
             next: Some(next_due.min(poll_interval)),
         })
     }

@@ -1,8 +1,8 @@
 //! Checks that the server runs all commands that a worker needs.
 //!
 //! A script that meets a forbidden or renamed command stops halfway, and keeps its earlier writes.
-//! So a worker does not start if a command is missing. Other programs may need fewer, and are not
-//! checked.
+//! So a worker does not start if a command is missing. Other programs may need fewer, and are only
+//! checked before they convert a queue (`layout.rs`).
 
 use std::sync::atomic::Ordering;
 
@@ -52,17 +52,9 @@ impl Inner {
         }
     }
 
-    /// Tries each command in the slot of a queue. Leaves nothing behind.
+    /// Checks that the user may run each command that a worker needs.
     pub(crate) async fn check_commands(&self, queue: &QueueName) -> Result<()> {
-        let mut script = cmd("EVAL");
-        script.arg(include_str!("lua/commands.lua")).arg(1);
-        script.arg(key(&self.prefix, queue, "probe"));
-        script.arg(Vec::from_iter(CALLS.split(", ")));
-
-        let errors = self.connection.send("run a script", &script).await;
-        let errors: Vec<(String, String)> = errors.map_err(refusal)?;
-        let denied = errors.iter().filter(|(_, error)| is_denial(error));
-        let missing = Vec::from_iter(denied.map(|(name, _)| name.as_str()));
+        let missing = self.missing_commands(queue, &[]).await?;
         if missing.is_empty() {
             return Ok(());
         }
@@ -73,6 +65,24 @@ impl Inner {
             missing.join("`, `")
         );
         Err(ConfigError::new("driver", problem).into())
+    }
+
+    /// Tries the commands of a worker and some further calls in the slot of a queue, and returns
+    /// the names of those that are denied. Leaves nothing behind.
+    pub(crate) async fn missing_commands(
+        &self,
+        queue: &QueueName,
+        further: &[&str],
+    ) -> Result<Vec<String>> {
+        let mut script = cmd("EVAL");
+        script.arg(include_str!("lua/commands.lua")).arg(1);
+        script.arg(key(&self.prefix, queue, "probe"));
+        script.arg(Vec::from_iter(CALLS.split(", "))).arg(further);
+
+        let errors = self.connection.send("run a script", &script).await;
+        let errors: Vec<(String, String)> = errors.map_err(refusal)?;
+        let denied = errors.into_iter().filter(|(_, error)| is_denial(error));
+        Ok(denied.map(|(name, _)| name).collect())
     }
 }
 

@@ -23,7 +23,7 @@ use goqueue_core::{
 };
 use parking_lot::Mutex;
 use redis::cmd;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::{
     announcements::Channel,
@@ -31,7 +31,6 @@ use crate::{
     connection::Connection,
     eviction::{CHECK_INTERVAL, Eviction},
     info::check_server,
-    layout::check_readable,
     listener::Listener,
     lookup::Lookups,
     poll::Renewals,
@@ -88,6 +87,8 @@ pub(crate) struct Inner {
     pub(crate) has_shards: AtomicBool,
     /// Whether the commands that a worker needs have been checked.
     pub(crate) has_commands: AtomicBool,
+    /// Whether the check of the layout has to be repeated, because a server was unavailable.
+    pub(crate) is_layout_unknown: AtomicBool,
     pub(crate) eviction: Eviction,
     pub(crate) lookups: Lookups,
     pub(crate) next_sweep: Mutex<Instant>,
@@ -96,6 +97,7 @@ pub(crate) struct Inner {
     /// How long dead letters are kept.
     pub(crate) retention: Duration,
     pub(crate) poll_interval: Duration,
+    pub(crate) connect_timeout: Duration,
     pub(crate) warned_of_newer: Mutex<Option<Instant>>,
     eviction_policy: Option<String>,
     servers: String,
@@ -120,25 +122,27 @@ impl RedisDriver {
     /// `redis-cluster://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]`,
     /// `redis-sentinel://[USER[:PASSWORD]@]HOST[:PORT][,HOST[:PORT]…]/NAME[/DATABASE]`, each with a second `s` after `redis` for TLS, and `redis+unix:///PATH[?db=DATABASE][&user=USER][&pass=PASSWORD]`. Reads the table `[redis]` ([`RedisConfig`](crate::RedisConfig)) and `dead_letter.retention`.
     ///
+    /// Converts all data in layout 1 before it returns. It is safe to drop the call meanwhile: the
+    /// next one continues.
+    ///
     /// # Errors
     /// Returns [`Error::Config`](goqueue_core::Error::Config) for an invalid URL or setting, for
-    /// data that needs a newer version of goqueue, and for a server that deletes jobs when it is
-    /// full. When the server cannot be reached, rejects the login or is a writable replica, the
-    /// error names the server.
+    /// data that needs a newer version of goqueue or a conversion that this user may not run, and
+    /// for a server that deletes jobs when it is full. When the server cannot be reached, rejects
+    /// the login or is a writable replica, the error names the server.
     pub async fn connect(config: &Config) -> Result<Self> {
+        let driver = Self::open(config).await?;
+        driver.check_layout().await?;
+        keep_config(&driver, config).await?;
+        Ok(driver)
+    }
+
+    /// Connects, and checks the server but not its data.
+    pub(crate) async fn open(config: &Config) -> Result<Self> {
         let mut settings = Settings::of(config)?;
         let connection = Connection::log_in(config, &mut settings).await?;
         let eviction_policy = check_server(&connection, &settings).await?;
-
-        let readable = check_readable(&connection, &settings.prefix);
-        // One silent node must not keep a program from starting.
-        timeout(settings.connect_timeout, readable)
-            .await
-            .unwrap_or(Ok(()))?;
-
-        let driver = Self::new(connection, settings, eviction_policy);
-        keep_config(&driver, config).await?;
-        Ok(driver)
+        Ok(Self::new(connection, settings, eviction_policy))
     }
 
     /// Returns the server's `maxmemory-policy` at the time of connecting, or `None` if the server
@@ -173,11 +177,13 @@ impl RedisDriver {
             is_cluster: settings.servers.is_cluster,
             has_shards: AtomicBool::new(false),
             has_commands: AtomicBool::new(false),
+            is_layout_unknown: AtomicBool::new(false),
             eviction,
             lookups: Lookups::new(),
             next_sweep: Mutex::new(Instant::now() + first_sweep),
             retention: settings.retention,
             poll_interval: settings.poll_interval,
+            connect_timeout: settings.connect_timeout,
             warned_of_newer: Mutex::default(),
             eviction_policy,
         }))
@@ -243,10 +249,6 @@ impl Driver for RedisDriver {
         self.0.extend(&leases, by).await
     }
 
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.0.replace_tokens(&leases).await
-    }
-
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         self.0.restart(lease, &body).await
     }
@@ -257,6 +259,9 @@ impl Driver for RedisDriver {
 
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
         let mut done = self.0.maintain(queues).await?;
+        if self.0.is_layout_unknown.load(Ordering::Relaxed) {
+            self.check_layout().await?;
+        }
         if self.sweep().await {
             done.next = Duration::ZERO;
         }

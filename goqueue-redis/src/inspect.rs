@@ -19,7 +19,6 @@ use crate::{
     RedisDriver,
     driver::Inner,
     id::StoredId,
-    layout::old_key,
     lookup::{Action, SEARCHES},
     record::Record,
     scripts::{DEAD_DELETE, DEAD_READ, DEAD_REQUEUE, FIND, PEEK, PURGE, STATS, Script, key},
@@ -177,7 +176,6 @@ impl Inspect for RedisDriver {
     }
 
     async fn purge(&self, queue: &QueueName) -> Result<u64> {
-        self.0.move_all(queue).await?;
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
 
@@ -200,7 +198,7 @@ impl Inspect for RedisDriver {
 impl Inner {
     /// Runs maintenance until there is nothing left to do.
     pub(crate) async fn catch_up(&self, queue: &QueueName) -> Result<()> {
-        while self.maintain_queue(queue).await?.0.next.is_zero() {}
+        while self.maintain_queue(queue).await?.next.is_zero() {}
         Ok(())
     }
 
@@ -259,24 +257,11 @@ impl Inner {
             None => first.into(),
         };
 
-        let mut ids: Vec<StoredId> = Vec::new();
-        // Layout 1 first, since dead letters move from there meanwhile.
-        for key in [
-            old_key(&self.prefix, queue, "dead_ids"),
-            key(&self.prefix, queue, "dead_ids"),
-        ] {
-            let mut range = cmd(range);
-            range.arg(key).arg(&start).arg(last);
-            range.arg("LIMIT").arg(0).arg(limit);
-            ids.append(&mut self.connection.send("list dead letters", &range).await?);
-        }
-
-        ids.sort_unstable();
-        ids.dedup();
-        if is_newest_first {
-            ids.reverse();
-        }
-        Ok(ids.into_iter().take(limit).map(JobId::from).collect())
+        let mut range = cmd(range);
+        range.arg(key(&self.prefix, queue, "dead_ids"));
+        range.arg(start).arg(last).arg("LIMIT").arg(0).arg(limit);
+        let ids: Vec<StoredId> = self.connection.send("list dead letters", &range).await?;
+        Ok(ids.into_iter().map(JobId::from).collect())
     }
 
     async fn dead_records(&self, queue: &QueueName, ids: &[JobId]) -> Result<Vec<DeadLetterInfo>> {
@@ -314,7 +299,6 @@ impl Inner {
                 .await
         };
 
-        self.move_all(queue).await?;
         let mut number = 0;
         match which {
             Selection::Ids(ids) => {

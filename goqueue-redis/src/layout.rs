@@ -1,24 +1,46 @@
 //! Data that other versions of goqueue have stored. A *layout* is a version of the keys and their
-//! format. This module moves data from layout 1, and recognizes newer data.
+//! format. This module converts data from layout 1, and recognizes newer data.
+//!
+//! No other code reads layout 1, so a driver converts all queues before it is used. Each step is
+//! one call of `migrate.lua`, and all progress is in the keys themselves. So a killed process
+//! leaves nothing half done, and any number of processes can convert at once without a lock.
+//!
+//! The key `min_layout` is the *marker*: once it exists, connecting does not search the queues
+//! anymore. Only a search that finds nothing sets it, and not the conversion itself. In a cluster
+//! the marker may be on another node than a queue, and a failover could keep it while losing the
+//! last steps. `goqueue doctor` and `goqueue migrate` ignore the marker.
+//!
+//! The search takes the names from the set of all queues. `SCAN` would make the first start as slow
+//! as the server is large, even if none of its keys are ours.
 
+use std::{fmt::Display, sync::atomic::Ordering};
+
+use futures_util::future::try_join_all;
 use goqueue_core::{
-    Config, QueueName, Result,
+    Config, Error, QueueName, Result,
     config::ConfigError,
     driver::{Finding, Inspect, MigrateFuture, SchemaChange},
 };
 use redis::cmd;
+use tokio::time::timeout;
 
 use crate::{
     RedisDriver,
-    connection::Connection,
-    driver::Inner,
-    scripts::{FORMATS, MIGRATE},
+    driver::{Inner, NAME},
+    scripts::{FORMATS, MIGRATE, keys_of},
 };
 
 /// The version of the layout of the keys, which is part of their names.
-pub(crate) const LAYOUT: u32 = 2;
+const LAYOUT: u32 = 2;
 /// The maximum number of items that one call moves.
-pub(crate) const STEP: usize = 200;
+const STEP: usize = 200;
+/// How many queues are searched at the same time.
+const AT_ONCE: usize = 100;
+/// A queue needs a conversion as long as one of these keys exists.
+const OLD_KEYS: &str =
+    "old_ready, old_scheduled, old_leases, old_unique_held, old_dead_times, moving";
+/// The commands that only `migrate.lua` needs, in the form of `commands.rs`.
+const CALLS: [&str; 2] = ["LMOVE K K LEFT LEFT", "LPOP K"];
 
 const CHECK: &str = "stored format";
 
@@ -36,59 +58,79 @@ pub(crate) fn old_key(prefix: &str, queue: &QueueName, name: &str) -> String {
     format!("{prefix}:{{{queue}}}:{name}")
 }
 
-/// Moves the data of all queues from layout 1 to the present one, for the driver's
-/// [`DriverEntry`](goqueue_core::driver::DriverEntry). Workers do the same for their queues.
+/// Converts the data of all queues from layout 1 to the present one, for the driver's
+/// [`DriverEntry`](goqueue_core::driver::DriverEntry). Connecting does the same, but only until it
+/// has once found nothing to convert.
 ///
-/// It may be interrupted and repeated. Jobs under a valid lease stay, with the jobs that they
-/// block, and a warning names their queue. Also protects the records of earlier versions from a
-/// `volatile-*` policy.
+/// It may be interrupted and repeated. Also moves the expiries of records into their values, if a
+/// `volatile-*` policy could evict them.
 #[must_use = "the migration runs when this is awaited"]
 pub fn migrate(config: Config) -> MigrateFuture {
     Box::pin(async move {
-        let driver = RedisDriver::connect(&config.without_other_backends()).await?;
+        let driver = RedisDriver::open(&config).await?;
+        driver.0.check_readable(driver.0.read_marker().await?)?;
 
-        let mut from = LAYOUT;
-        for queue in driver.queues().await? {
-            if !driver.0.formats(&queue).await?.has_old() {
-                continue;
-            }
-
-            from = 1;
-            driver.0.move_all(&queue).await?;
-
-            let left = driver.0.formats(&queue).await?;
-            if left.has_old() {
-                tracing::warn!(
-                    %queue, running = left.running, waiting = left.waiting,
-                    "jobs in use by an older goqueue stay in layout 1; workers move them later"
-                );
-            }
+        let old = driver.0.old_queues(&driver.queues().await?).await?;
+        for queue in &old {
+            driver.0.convert_queue(queue).await?;
         }
 
         driver.0.protect_records().await?;
+        let from = if old.is_empty() { LAYOUT } else { 1 };
         Ok(SchemaChange { from, to: LAYOUT })
     })
 }
 
-/// Refuses data that a later version has marked as unreadable for this one.
-pub(crate) async fn check_readable(connection: &Connection, prefix: &str) -> Result<()> {
-    let key = format!("{prefix}:min_layout");
-    let mut get = cmd("GET");
-    get.arg(&key);
+impl RedisDriver {
+    /// Refuses data of a newer layout, and converts that of layout 1.
+    pub(crate) async fn check_layout(&self) -> Result<()> {
+        let inner = &self.0;
+        let old = match inner.in_time(inner.read_marker()).await {
+            Ok(marker @ Some(_)) => {
+                inner.check_readable(marker)?;
+                Ok(Vec::new())
+            }
+            Err(error) if error.is_transient() => Err(error),
+            // A user whose permissions name single keys may not read the marker.
+            Ok(None) | Err(_) => self.search().await,
+        };
 
-    // An error is no reason to refuse: the node with this key may be down while others work.
-    match connection
-        .send::<Option<u32>>("read the layout", &get)
-        .await
-    {
-        Ok(Some(needed)) if needed > LAYOUT => {
-            let problem = format!(
-                "the data was stored by a newer goqueue: expected at most layout {LAYOUT}, got \
-                 {needed} in `{key}`; upgrade this program"
-            );
-            Err(ConfigError::new("driver", problem).into())
+        // A failed search is no reason to refuse. One node may be down while others work, and then
+        // maintenance tries again. Or the user may only enqueue, and then a worker converts.
+        let is_unknown = old.as_ref().is_err_and(Error::is_transient);
+        match old {
+            Ok(queues) => {
+                for queue in &queues {
+                    inner.convert_queue(queue).await?;
+                }
+            }
+            Err(error) => tracing::debug!(%error, "failed to check the layout of the keys"),
         }
-        _ => Ok(()),
+
+        inner.is_layout_unknown.store(is_unknown, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Returns the queues with data in layout 1, and sets the marker if there are none.
+    async fn search(&self) -> Result<Vec<QueueName>> {
+        let inner = &self.0;
+        let queues = inner.in_time(self.queues()).await?;
+        let old = inner.old_queues(&queues).await?;
+
+        // Without queues the search costs nothing, and a backup may still be restored here.
+        if old.is_empty() && !queues.is_empty() && !inner.connection.is_to_replica() {
+            // `NX`, since a newer version may have raised the marker meanwhile.
+            let mut set = cmd("SET");
+            set.arg(inner.marker_key()).arg(LAYOUT).arg("NX");
+            let set = inner.connection.send::<()>("mark the layout", &set);
+
+            // A full server or a user who only reads leaves it to a later connection.
+            if let Err(error) = inner.in_time(set).await {
+                tracing::debug!(%error, "failed to mark the layout of the keys");
+            }
+        }
+
+        Ok(old)
     }
 }
 
@@ -108,18 +150,97 @@ impl Formats {
 }
 
 impl Inner {
-    /// Moves a bounded part of a queue from layout 1, atomically. Returns whether there may be
-    /// more.
-    pub(crate) async fn move_some(&self, queue: &QueueName) -> Result<bool> {
-        let mut command = MIGRATE.command(&self.prefix, queue);
-        command.arg(STEP);
-        self.connection.run("migrate", &MIGRATE, &command).await
+    fn marker_key(&self) -> String {
+        format!("{}:min_layout", self.prefix)
     }
 
-    /// Moves all of a queue from layout 1, except for running jobs and those that they block.
-    pub(crate) async fn move_all(&self, queue: &QueueName) -> Result<()> {
-        while self.move_some(queue).await? {}
-        Ok(())
+    async fn read_marker(&self) -> Result<Option<u32>> {
+        let mut get = cmd("GET");
+        get.arg(self.marker_key());
+        self.connection.send("read the layout", &get).await
+    }
+
+    /// Refuses data that a later version has marked as unreadable for this one.
+    fn check_readable(&self, marker: Option<u32>) -> Result<()> {
+        let needed = marker.unwrap_or(LAYOUT);
+        if needed <= LAYOUT {
+            return Ok(());
+        }
+
+        let problem = format!(
+            "the data was stored by a newer goqueue: expected at most layout {LAYOUT}, got \
+             {needed} in `{}`; upgrade this program",
+            self.marker_key()
+        );
+        Err(ConfigError::new("driver", problem).into())
+    }
+
+    /// Limits a call to `connect_timeout`, so that one silent node does not keep a program from
+    /// starting.
+    async fn in_time<T>(&self, call: impl Future<Output = Result<T>>) -> Result<T> {
+        match timeout(self.connect_timeout, call).await {
+            Ok(result) => result,
+            Err(elapsed) => Err(Error::Backend {
+                driver: NAME,
+                operation: "read the layout",
+                transient: true,
+                source: elapsed.into(),
+            }),
+        }
+    }
+
+    /// Returns those of the queues that have data in layout 1.
+    async fn old_queues(&self, queues: &[QueueName]) -> Result<Vec<QueueName>> {
+        let mut old = Vec::new();
+        for queues in queues.chunks(AT_ONCE) {
+            let calls = Vec::from_iter(queues.iter().map(|queue| self.has_old_keys(queue)));
+            let found = self.in_time(try_join_all(calls)).await?;
+            for (queue, has_old_keys) in queues.iter().zip(found) {
+                if has_old_keys {
+                    old.push(queue.clone());
+                }
+            }
+        }
+
+        Ok(old)
+    }
+
+    async fn has_old_keys(&self, queue: &QueueName) -> Result<bool> {
+        let mut exists = cmd("EXISTS");
+        exists.arg(Vec::from_iter(keys_of(OLD_KEYS, &self.prefix, queue)));
+        let keys: u32 = self.connection.send("read the layout", &exists).await?;
+        Ok(keys > 0)
+    }
+
+    /// Moves all of a queue from layout 1, in bounded steps.
+    ///
+    /// A program that cannot do so is refused, since it would take the queue for empty.
+    async fn convert_queue(&self, queue: &QueueName) -> Result<()> {
+        if self.connection.is_to_replica() {
+            return Err(unconverted(queue, "this server is a replica"));
+        }
+
+        // A script that meets a denied command keeps its earlier writes, and would copy jobs.
+        let missing = match self.missing_commands(queue, &CALLS).await {
+            Err(error) if !error.is_transient() => return Err(unconverted(queue, error)),
+            missing => missing?,
+        };
+        if !missing.is_empty() {
+            let reason = format!("the user may not run `{}`", missing.join("`, `"));
+            return Err(unconverted(queue, reason));
+        }
+
+        tracing::info!(%queue, "converting the queue from layout 1");
+        let mut step = MIGRATE.command(&self.prefix, queue);
+        step.arg(STEP);
+        loop {
+            match self.connection.run("migrate", &MIGRATE, &step).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(()),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(error) => return Err(unconverted(queue, error)),
+            }
+        }
     }
 
     async fn formats(&self, queue: &QueueName) -> Result<Formats> {
@@ -137,12 +258,22 @@ impl Inner {
     }
 }
 
+fn unconverted(queue: &QueueName, reason: impl Display) -> Error {
+    let problem = format!(
+        "failed to convert queue `{queue}` from layout 1: {reason}; run `goqueue migrate` on the \
+         primary, as a user with the permissions of a worker"
+    );
+    ConfigError::new("driver", problem).into()
+}
+
 /// Reports each queue with data in another format. Changes nothing.
 pub(crate) async fn diagnose(driver: &RedisDriver) -> Vec<Finding> {
     const UPGRADE: &str = "upgrade goqueue; this version leaves the data unchanged";
 
     let unknown = |found| Finding::unknown(CHECK, found, "fix the cause, and check again");
-    if let Err(error) = check_readable(&driver.0.connection, &driver.0.prefix).await {
+    // The node with the marker may be down while others work.
+    let marker = driver.0.read_marker().await.unwrap_or_default();
+    if let Err(error) = driver.0.check_readable(marker) {
         return vec![Finding::problem(CHECK, error.to_string(), UPGRADE)];
     }
 
@@ -176,9 +307,9 @@ pub(crate) async fn diagnose(driver: &RedisDriver) -> Vec<Finding> {
                  `unique_for`",
                 formats.waiting, formats.running, formats.dead, formats.held_keys
             );
-            let fix = "start a worker for the queue or run `goqueue migrate`, and upgrade the \
-                       programs that still write layout 1";
-            findings.push(Finding::warning(CHECK, found, fix));
+            let fix = "stop the programs that write layout 1, and run `goqueue migrate`";
+            // Further checks would connect, and so convert the data under those programs.
+            findings.push(Finding::warning(CHECK, found, fix).before_migration());
         }
     }
 

@@ -40,19 +40,13 @@ const PATIENCE: Duration = Duration::from_millis(100);
 const LONGEST_WAIT: Duration = Duration::from_secs(7);
 /// Callers that have made no call for this long are no longer waited for.
 const STANDSTILL: Duration = Duration::from_secs(1);
-/// How often one lookup moves the queue from layout 1. Once is enough, unless an older program
-/// stores the job there again.
-const MOVES: usize = 3;
 
 /// The replies of `find.lua` that ask for something to be done first.
-const NEEDS_MOVE: i8 = -1;
-const NEEDS_INDEX: i8 = -2;
-const NEEDS_TURN: i8 = -3;
+const NEEDS_INDEX: i8 = -1;
+const NEEDS_TURN: i8 = -2;
 
 const NO_INDEX: &str = "too many lookups have to read a long queue, which has no index of ids, mostly \
                         for lack of memory; raise `maxmemory`, or look up fewer jobs at a time";
-const OLD_LAYOUT: &str =
-    "the job stays in the layout of an older goqueue; upgrade the older programs";
 
 /// What `find.lua` does with a job that is not running.
 #[derive(Clone, Copy)]
@@ -142,7 +136,6 @@ impl Inner {
         let mut may_read = turn.is_some();
         let mut place = START;
         let mut has_built = false;
-        let mut moves = 0;
         let mut job = None;
 
         loop {
@@ -179,12 +172,6 @@ impl Inner {
                     let waited = timeout(PATIENCE, turns.acquire()).await;
                     turn = waited.ok().and_then(Result::ok);
                     may_read = turn.is_some();
-                }
-                NEEDS_MOVE if moves == MOVES => return Err(failure(OLD_LAYOUT)),
-                NEEDS_MOVE => {
-                    self.move_all(queue).await?;
-                    moves += 1;
-                    place = START;
                 }
                 NEEDS_INDEX => place = START,
                 _ => place = (part, cursor),

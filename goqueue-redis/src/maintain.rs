@@ -14,8 +14,7 @@ use crate::{
 /// The pause between passes. Claims promote and recover jobs as well.
 const INTERVAL: Duration = Duration::from_secs(30);
 /// A queue without these keys needs no pass.
-const KEYS: &str = "scheduled, leases, unique_held, dead_times, ids, moving, old_ready, \
-                    old_scheduled, old_leases, old_unique_held, old_dead_times";
+const KEYS: &str = "scheduled, leases, unique_held, dead_times, ids";
 
 impl Inner {
     pub(crate) async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance> {
@@ -28,9 +27,7 @@ impl Inner {
         };
 
         let in_use = self.in_use(queues).await?;
-        let passes = in_use
-            .into_iter()
-            .map(|queue| self.maintain_and_move(queue));
+        let passes = in_use.into_iter().map(|queue| self.maintain_queue(queue));
         for pass in join_all(passes).await {
             let pass = pass?;
             all.promoted += pass.promoted;
@@ -61,27 +58,18 @@ impl Inner {
         Ok(in_use)
     }
 
-    async fn maintain_and_move(&self, queue: &QueueName) -> Result<Maintenance> {
-        let (mut pass, has_old) = self.maintain_queue(queue).await?;
-        if has_old && self.move_some(queue).await? {
-            pass.next = Duration::ZERO;
-        }
-        Ok(pass)
-    }
-
-    /// Makes one pass. Also returns whether the queue has data in layout 1.
-    pub(crate) async fn maintain_queue(&self, queue: &QueueName) -> Result<(Maintenance, bool)> {
+    /// Makes one pass.
+    pub(crate) async fn maintain_queue(&self, queue: &QueueName) -> Result<Maintenance> {
         let mut command = MAINTAIN.command(&self.prefix, queue);
         command.arg(millis(self.retention));
         let reply = self.connection.run("maintain", &MAINTAIN, &command).await?;
 
-        let (promoted, recovered, purged, has_more, has_old) = reply;
-        let pass = Maintenance {
+        let (promoted, recovered, purged, has_more) = reply;
+        Ok(Maintenance {
             promoted,
             recovered,
             purged,
             next: if has_more { Duration::ZERO } else { INTERVAL },
-        };
-        Ok((pass, has_old))
+        })
     }
 }

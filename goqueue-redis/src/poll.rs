@@ -18,7 +18,7 @@ use crate::{
 
 /// The keys of `poll.lua`. Jobs that are passed directly to a worker get a lease without a
 /// notification.
-const KEYS: &str = "waiting, ready, leases, moving, old_ready, old_scheduled, old_leases";
+const KEYS: &str = "waiting, ready, leases";
 /// The most queues in one call of a script.
 const MAX_QUEUES: usize = 64;
 /// The poll interval while notifications do not arrive.

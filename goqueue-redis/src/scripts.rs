@@ -16,7 +16,7 @@ pub(crate) struct Script {
 }
 
 /// Defines scripts from their keys, which become local variables, and the files in `lua` that make
-/// up the source. Keys that begin with `old_` are those of layout 1.
+/// up the source. Keys that begin with `old_` are those of layout 1, which only `layout.rs` uses.
 macro_rules! scripts {
     ($($name:ident: $keys:literal, $($file:literal)+;)+) => {
         $(
@@ -40,14 +40,12 @@ scripts! {
     PUSH: "ready, waiting, ids", "push";
     PUSH_LEASED: "ready, running, leases, waiting, ids", "push_leased";
     PUSH_ANY:
-        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, \
-         old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, ids",
-        "record" "route" "priority" "keys" "old_keys" "push_any";
+        "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, ids",
+        "record" "route" "priority" "keys" "push_any";
     CLAIM:
-        "ready, scheduled, running, leases, waiting, moving, old_ready, old_scheduled, old_leases, ids",
+        "ready, scheduled, running, leases, waiting, ids",
         "record" "route" "priority" "due" "claim";
     EXTEND: "leases, waiting", "extend";
-    REPLACE_TOKENS: "running, leases, waiting, ids", "replace_tokens";
     RESTART: "running, leases, waiting", "record" "restart";
     ACK: "running, leases, waiting, ids", "ack";
     SETTLE:
@@ -56,45 +54,32 @@ scripts! {
         "record" "route" "priority" "keys" "dead" "settle";
     MAINTAIN:
         "ready, scheduled, running, leases, waiting, unique, unique_held, dead, dead_ids, \
-         dead_times, moving, old_ready, old_scheduled, old_leases, old_unique_held, \
-         old_dead_times, blocked, ordering, ids",
+         dead_times, blocked, ordering, ids",
         "record" "route" "priority" "due" "dead" "locate" "maintain";
-    STATS:
-        "ready, scheduled, leases, blocked, blocked_due, dead_ids, old_ready, old_scheduled, \
-         old_leases, old_blocked, old_blocked_due, old_dead_ids",
-        "stats";
-    PEEK:
-        "ready, scheduled, running, leases, blocked, blocked_due, old_ready, old_scheduled, \
-         old_running, old_leases, old_blocked, old_blocked_due",
-        "record" "old_record" "peek";
+    STATS: "ready, scheduled, leases, blocked, blocked_due, dead_ids", "stats";
+    PEEK: "ready, scheduled, running, leases, blocked, blocked_due", "record" "peek";
     FIND:
         "ready, scheduled, running, leases, waiting, ordering, blocked, blocked_due, unique, \
-         unique_held, old_ready, old_scheduled, old_running, old_leases, old_blocked, \
-         old_blocked_due, old_unique, ids",
-        "record" "old_record" "route" "priority" "keys" "old_keys" "locate" "find";
+         unique_held, ids",
+        "record" "route" "priority" "keys" "locate" "find";
     FRONT: "ready, scheduled, waiting, ids", "record" "route" "priority" "front";
-    INDEX:
-        "ready, scheduled, leases, waiting, ordering, blocked, ids, old_ready, old_scheduled, \
-         old_leases, old_blocked",
-        "record" "locate" "index";
+    INDEX: "ready, scheduled, leases, waiting, ordering, blocked, ids", "record" "locate" "index";
     PURGE:
-        "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held, old_blocked, \
-         old_blocked_due, old_unique, waiting, ids",
-        "record" "old_record" "route" "priority" "keys" "old_keys" "purge";
-    DEAD_READ: "dead, old_dead", "record" "old_record" "dead_read";
+        "ready, scheduled, ordering, blocked, blocked_due, unique, unique_held, waiting, ids",
+        "record" "route" "priority" "keys" "purge";
+    DEAD_READ: "dead", "record" "dead_read";
     DEAD_STORE: "dead, dead_ids, dead_times", "record" "dead" "dead_store";
     DEAD_DELETE: "dead, dead_ids, dead_times", "dead" "dead_delete";
     DEAD_REQUEUE:
         "ready, scheduled, waiting, ordering, blocked, blocked_due, unique, unique_held, dead, \
-         dead_ids, dead_times, old_ordering, old_blocked, old_blocked_due, old_unique, \
-         old_unique_held, ids",
-        "record" "route" "priority" "keys" "old_keys" "dead" "dead_requeue";
+         dead_ids, dead_times, ids",
+        "record" "route" "priority" "keys" "dead" "dead_requeue";
     MIGRATE:
         "ready, scheduled, waiting, moving, ordering, blocked, blocked_due, unique, unique_held, \
          dead, dead_ids, dead_times, old_ready, old_scheduled, old_running, old_leases, \
          old_ordering, old_blocked, old_blocked_due, old_unique, old_unique_held, old_dead, \
          old_dead_ids, old_dead_times, ids",
-        "record" "old_record" "route" "priority" "keys" "old_keys" "dead" "migrate";
+        "record" "old_record" "route" "priority" "keys" "dead" "migrate";
     FORMATS:
         "ready, scheduled, old_ready, old_scheduled, old_leases, old_blocked, old_unique_held, \
          old_dead_times",
@@ -109,12 +94,9 @@ scripts! {
     READY_PRIORITIES:
         "ready, scheduled, running, leases, waiting, ids",
         "record" "route" "priority" "due" "ready_priorities";
-    UNIQUE_KEY:
-        "unique, unique_held, old_unique, old_unique_held",
-        "record" "route" "priority" "keys" "old_keys" "unique_key";
+    UNIQUE_KEY: "unique, unique_held", "record" "route" "priority" "keys" "unique_key";
     READY_COUNTS:
-        "ready, scheduled, running, leases, blocked, blocked_due, old_ready, old_scheduled, \
-         old_leases, old_blocked, old_blocked_due",
+        "ready, scheduled, running, leases, blocked, blocked_due",
         "groups" "ready_counts";
     GROUP_IDS: "ordering, blocked", "groups" "group_ids";
     GROUP_COUNTS: "ordering, blocked", "group_counts";
@@ -143,7 +125,7 @@ scripts! {
 
 macro_rules! keys_of_a_move {
     () => {
-        "ready, scheduled, leases, waiting, ordering, blocked, blocked_due, unique, unique_held, old_ordering, old_unique, ids"
+        "ready, scheduled, leases, waiting, ordering, blocked, blocked_due, unique, unique_held, ids"
     };
 }
 
@@ -214,7 +196,12 @@ impl Script {
     }
 }
 
-fn keys_of(names: &str, prefix: &str, queue: &QueueName) -> impl Iterator<Item = String> {
+/// Returns the keys of a queue with these names.
+pub(crate) fn keys_of(
+    names: &str,
+    prefix: &str,
+    queue: &QueueName,
+) -> impl Iterator<Item = String> {
     names
         .split(", ")
         .map(move |name| match name.strip_prefix("old_") {

@@ -10,7 +10,7 @@ use goqueue_core::{
 use crate::{
     driver::Inner,
     record::{dead_error, millis, truncated},
-    scripts::{ACK, EXTEND, REPLACE_TOKENS, RESTART, SETTLE, call_per_group},
+    scripts::{ACK, EXTEND, RESTART, SETTLE, call_per_group},
 };
 
 impl Inner {
@@ -38,30 +38,6 @@ impl Inner {
 
         let lost = self.connection.run("extend", &EXTEND, &command).await?;
         Ok(outcomes(leases.len(), lost))
-    }
-
-    /// Replaces tokens with one call per queue.
-    pub(crate) async fn replace_tokens(&self, leases: &[Lease]) -> Result<Vec<Lease>> {
-        call_per_group(
-            leases,
-            |lease| &lease.queue,
-            |queue, leases| self.replace_tokens_in(queue, leases),
-        )
-        .await
-    }
-
-    async fn replace_tokens_in(&self, queue: &QueueName, old: Vec<&Lease>) -> Result<Vec<Lease>> {
-        let mut command = REPLACE_TOKENS.command(&self.prefix, queue);
-        let leases = Vec::from_iter(old.iter().copied().map(with_next_token));
-        for (old, new) in old.iter().zip(&leases) {
-            command.arg(&stored(old)).arg(&stored(new));
-        }
-
-        let () = self
-            .connection
-            .run("extend", &REPLACE_TOKENS, &command)
-            .await?;
-        Ok(leases)
     }
 
     pub(crate) async fn restart(&self, lease: &Lease, body: &[u8]) -> Result<LeaseOutcome> {
@@ -114,9 +90,6 @@ fn verdict_args(lease: &Lease, verdict: &Verdict) -> (&'static str, Duration, St
     match verdict {
         Verdict::Ack => ("ack", Duration::ZERO, String::new()),
         Verdict::Retry { delay, error } => ("retry", *delay, truncated(error).into()),
-        Verdict::Release { delay } if lease.is_without_place() && !delay.is_zero() => {
-            ("snooze", *delay, String::new())
-        }
         Verdict::Release { delay } if lease.is_with_place() && !delay.is_zero() => {
             ("wait", *delay, String::new())
         }
@@ -133,15 +106,6 @@ pub(crate) fn stored(lease: &Lease) -> [u8; 24] {
     stored[..16].copy_from_slice(lease.id.as_uuid().as_bytes());
     stored[16..].copy_from_slice(&token.to_be_bytes());
     stored
-}
-
-/// Counts up the random part of a token, and leaves its last two bytes. See `claim.lua`.
-fn with_next_token(lease: &Lease) -> Lease {
-    let token = lease.token.as_number().unwrap_or_default();
-    Lease {
-        token: token.wrapping_add(1 << 16).into(),
-        ..lease.clone()
-    }
 }
 
 /// Returns whether the job has an ordering key or a unique key. See `claim.lua`.

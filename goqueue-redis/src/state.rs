@@ -5,8 +5,7 @@
 //!
 //! Usually the server lets a record expire. If it may also evict such keys (`eviction.rs`), the
 //! expiry is *hidden*: the key has none, and the header has that time plus 2^47 in place of the
-//! time to wake. Earlier releases take it for a time in the far future. A record that is to last
-//! five years or more has no expiry of either kind.
+//! time to wake. A record that is to last five years or more has no expiry of either kind.
 
 use std::{
     sync::atomic::Ordering,

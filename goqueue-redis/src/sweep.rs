@@ -2,7 +2,7 @@
 //! expiries.
 //!
 //! A *pass* scans all records. It deletes those whose hidden expiry has passed, and hides the
-//! expiries that earlier releases have set. A pass consists of short *steps*. Workers take turns
+//! expiries that the server still has. A pass consists of short *steps*. Workers take turns
 //! running them, and a record stores the position of the pass. Passes take about a twentieth of the
 //! time, or more while they find much to do.
 
@@ -127,8 +127,8 @@ impl Inner {
     /// Reports the records that the server may evict. Changes nothing.
     pub(crate) async fn diagnose_expiries(&self) -> Finding {
         const CHECK: &str = "evictable records";
-        const FIX: &str = "run `goqueue migrate` or a worker, and upgrade all programs: earlier \
-                           versions store records that this maxmemory-policy evicts";
+        const FIX: &str = "run `goqueue migrate` or a worker, since this maxmemory-policy evicts \
+                           records that have an expiry";
 
         match self.sweep_pages(Sweep::Count, None, STEP * 8).await {
             Err(error) => Finding::unknown(CHECK, error.to_string(), "allow the command `SCAN`"),

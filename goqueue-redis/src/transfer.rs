@@ -31,7 +31,6 @@ type Listed = (i64, Bytes, Record, bool);
 #[async_trait]
 impl Transfer for RedisDriver {
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
-        self.0.move_all(queue).await?;
         // Jobs whose lease has expired are not running anymore.
         self.0.catch_up(queue).await?;
 

@@ -107,8 +107,8 @@ fn content_with(queue: Option<&Queue>, body: &[u8]) -> Content {
     }
 }
 
-/// Returns the batch or workflow of a stored job. For a job of a fan-out that is the workflow,
-/// unless an earlier release has stored the job.
+/// Returns the batch or workflow of a stored job. For a job of a fan-out that is the workflow, if
+/// its envelope names one.
 pub fn batch_of(body: &[u8]) -> Option<BatchId> {
     #[derive(Deserialize)]
     struct Member {

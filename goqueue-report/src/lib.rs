@@ -38,11 +38,6 @@ pub fn can_page(queue: &Queue) -> bool {
     queue.capabilities().inspect == InspectCapability::Full
 }
 
-/// Returns whether the backend of a queue also has a message log.
-pub fn has_log(queue: &Queue) -> bool {
-    queue.capabilities().driver == "mysql"
-}
-
 /// Returns the counts of each queue.
 pub async fn counts(queue: &Queue, names: &[QueueName]) -> Result<Vec<QueueLine>> {
     let inspect = queue.inspect()?;

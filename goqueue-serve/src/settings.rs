@@ -9,7 +9,7 @@ use std::{
 
 use goqueue_core::{
     Config, Result,
-    config::{ConfigError, unexpanded},
+    config::{ConfigError, decode_text, unexpanded},
 };
 use goqueue_web::credential::is_placeholder;
 use serde::Deserialize;
@@ -167,7 +167,7 @@ impl TokenFiles {
 
 /// Returns the lines of a file of tokens or keys, without empty lines and comments.
 pub(crate) fn secret_lines(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let lines = text.lines().map(str::trim);
     lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
@@ -186,18 +186,20 @@ fn read_tokens(path: &Path) -> io::Result<Vec<String>> {
     }
 
     let mut file = File::open(path)?.take(LARGEST_FILE + 1);
-    let mut text = String::new();
-    file.read_to_string(&mut text)?;
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 {
+        return refuse("it is larger than 64 KiB");
+    }
 
+    let text = decode_text(&bytes)?;
     let lines = Vec::from_iter(secret_lines(&text));
     let joined = wrapped(&lines)
         .filter(|parts| parts.len() > 1)
         .map(<[_]>::concat);
     let tokens = Vec::from_iter(lines.iter().map(|line| (*line).to_owned()).chain(joined));
 
-    if file.limit() == 0 {
-        refuse("it is larger than 64 KiB")
-    } else if tokens.is_empty() {
+    if tokens.is_empty() {
         refuse("it is empty, or has only comments")
     } else if tokens.iter().any(|token| is_placeholder(token)) {
         refuse("a line is a placeholder such as `null`")

@@ -2,7 +2,6 @@
 //! drivers of goqueue share. Programs do not use this crate directly.
 
 mod credentials;
-mod enqueue_in;
 mod key_permits;
 mod own_pool;
 mod pool;

@@ -112,7 +112,7 @@ fn schema(connection: &Connection) -> rusqlite::Result<Finding> {
     } else if (1..3).contains(&version) && has_invalid_id(connection)? {
         Finding::problem(
             "schema",
-            "the id of a job does not have 16 bytes, which stops workers of older versions",
+            "the id of a job does not have 16 bytes",
             "make the job a dead letter: goqueue migrate",
         )
         .before_migration()

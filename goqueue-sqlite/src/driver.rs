@@ -214,12 +214,6 @@ impl Driver for SqliteDriver {
             .await
     }
 
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.writer()
-            .run("extend", move |tx| settle::replace_tokens(tx, &leases))
-            .await
-    }
-
     async fn restart(&self, lease: &Lease, body: Bytes) -> Result<LeaseOutcome> {
         let lease = lease.clone();
         self.writer()

@@ -23,8 +23,9 @@ use crate::{
 
 /// The maximum number of jobs that one transaction changes.
 const CHUNK: usize = 1_000;
-/// How many jobs a listing skips per page at most. A search skips those without its text. A quick
-/// listing of running jobs skips scheduled ones, since both states share a range of the index.
+/// How many jobs a listing skips per page at most. A search skips those without its text. Without
+/// a text, a listing of running jobs skips scheduled ones, since both states share a range of
+/// the index.
 const WINDOW: i64 = 10_000;
 
 #[async_trait]
@@ -61,15 +62,6 @@ impl Inspect for SqliteDriver {
         self.jobs_page(queue, state, &page, None).await
     }
 
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        self.jobs_page(queue, state, &page, Some(WINDOW)).await
-    }
-
     async fn peek_containing(
         &self,
         queue: &QueueName,
@@ -77,6 +69,11 @@ impl Inspect for SqliteDriver {
         text: &str,
         page: PageRequest,
     ) -> Result<FilteredPage> {
+        if text.is_empty() {
+            let page = self.jobs_page(queue, state, &page, Some(WINDOW)).await?;
+            return Ok(FilteredPage::new(page, 0));
+        }
+
         self.filtered_page(queue, state, text, &page, WINDOW).await
     }
 

@@ -3,7 +3,7 @@
 //! Several processes of a machine can use the same file.
 //!
 //! Programs use it through the facade crate `goqueue` with the feature `sqlite` and a URL such as
-//! `sqlite://jobs.db`. [`EnqueueIn`] enqueues jobs in your own transaction; [`SqliteDeadLetters`]
+//! `sqlite://jobs.db`. [`store_in`] enqueues jobs in your own transaction; [`SqliteDeadLetters`]
 //! stores the dead letters of any driver.
 //!
 //! ```no_run
@@ -70,4 +70,4 @@ pub use config::{SqliteConfig, Synchronous};
 pub use dead_letters::SqliteDeadLetters;
 pub use driver::{CAPABILITIES, SqliteDriver};
 pub use rusqlite;
-pub use transaction::{EnqueueIn, EnqueueInTransaction};
+pub use transaction::store_in;

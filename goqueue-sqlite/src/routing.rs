@@ -1,8 +1,8 @@
 //! Priorities, and the calls for debouncing.
 //!
 //! While a job with high or low priority is ready, it is stored with a time far in the past. So
-//! each priority has its own range of the index. Keys, counts and older workers see an ordinary
-//! ready job, and the plain claim serves a queue until two priorities compete.
+//! each priority has its own range of the index. Keys and counts see an ordinary ready job, and the
+//! plain claim serves a queue until two priorities compete.
 
 use async_trait::async_trait;
 use goqueue_core::{

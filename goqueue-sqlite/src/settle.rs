@@ -26,24 +26,6 @@ pub(crate) fn extend(
     leases.iter().map(extend).collect()
 }
 
-pub(crate) fn replace_tokens(tx: &mut Tx<'_>, leases: &[Lease]) -> rusqlite::Result<Vec<Lease>> {
-    let mut leases = leases.to_vec();
-    for lease in &mut leases {
-        if let Some(old) = Delivery::of(lease) {
-            // Tokens are random, so no other delivery has the next higher number.
-            let token = old.token + 1;
-            let id = lease.id.as_uuid().into_bytes();
-            tx.execute(
-                sql!("replace_token"),
-                params![old.seq, id, old.token, token],
-            )?;
-            lease.token = Delivery { token, ..*old }.into();
-        }
-    }
-
-    Ok(leases)
-}
-
 pub(crate) fn restart(
     tx: &mut Tx<'_>,
     lease: &Lease,

@@ -1,8 +1,6 @@
 //! Group and deduplication ids. SQS accepts 1 to 128 visible ASCII characters, while a key of
 //! goqueue has up to 256 bytes of any text.
 
-use std::fmt::Write;
-
 use goqueue_core::{JobId, driver::NewJob};
 use sha2::{Digest, Sha256};
 
@@ -19,12 +17,7 @@ pub(crate) fn fitted(key: &str) -> String {
         return key.to_owned();
     }
 
-    let mut text = HASHED.to_owned();
-    for byte in Sha256::digest(key.as_bytes()) {
-        // Writing to a `String` cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    format!("{HASHED}{}", hex::encode(Sha256::digest(key.as_bytes())))
 }
 
 /// Returns the group of a job: its ordering key, or the job's id, so that jobs without a key do not

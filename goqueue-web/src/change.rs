@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::{followed, groups, log, steps},
+    pages::{followed, groups, steps},
     report::{advice, human::counted},
     selection,
 };
@@ -32,8 +32,9 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
 
     match action {
         "stop-run" => return stop_runs(cx, form, by).await,
+        #[cfg(feature = "log")]
         "requeue-message" | "requeue-messages" | "delete-message" => {
-            return log::letters::change(cx, form, action, by).await;
+            return crate::pages::log::letters::change(cx, form, action, by).await;
         }
         "signal" => return steps::send_signal(cx, form, by).await,
         "hold-group" | "resume-group" => return groups::change(cx, form, action, by).await,

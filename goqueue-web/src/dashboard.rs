@@ -6,8 +6,7 @@ use std::{
     time::Duration,
 };
 
-use goqueue_core::{Config, Error, Queue, Result, driver::Finding};
-use goqueue_log::Log;
+use goqueue_core::{Config, Error, Queue, driver::Finding};
 use maud::Markup;
 use serde::Serialize;
 use tokio::{
@@ -24,7 +23,7 @@ use crate::{
         self,
         human::now,
         job::Deployed,
-        problems::{self, Problems},
+        problems::{LogSource, Problems},
     },
     sampler::{self, Sample, Sampler},
 };
@@ -35,8 +34,7 @@ pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) access: Access,
     pub(crate) hides_payloads: bool,
-    /// Given by the program, or connected when its page is first shown.
-    pub(crate) log: OnceCell<Log>,
+    pub(crate) log: LogSource,
     pub(crate) sampler: Arc<Sampler>,
     /// Starts the periodic samples with the first request.
     start: Once,
@@ -68,7 +66,7 @@ impl Shared {
             queue,
             access,
             hides_payloads: false,
-            log: OnceCell::new(),
+            log: LogSource::default(),
             start: Once::new(),
             causes: Mutex::default(),
             findings: Mutex::default(),
@@ -145,21 +143,8 @@ impl Shared {
 
     /// Returns whether there is a message log to show.
     pub(crate) fn has_log(&self) -> bool {
-        self.log.initialized() || report::has_log(&self.queue)
-    }
-
-    /// Returns the message log, and connects to it the first time.
-    pub(crate) async fn log(&self) -> Result<&Log> {
-        if !self.has_log() {
-            return Err(Error::Unsupported {
-                driver: self.queue.capabilities().driver,
-                capability: "the message log",
-            });
-        }
-
-        self.log
-            .get_or_try_init(|| Log::of_queue(&self.queue))
-            .await
+        // Another crate may have turned the feature on for the reports alone.
+        cfg!(feature = "log") && self.log.exists(&self.queue)
     }
 
     /// Returns the problems of the log, if there is one. The result is cached for twenty times as
@@ -175,8 +160,7 @@ impl Shared {
         }
 
         let started = Instant::now();
-        let check = async { problems::log::check(&self.queue, self.log().await).await };
-        let found = timeout(READ_TIMEOUT, check).await;
+        let found = timeout(READ_TIMEOUT, self.log.problems(&self.queue)).await;
         let found = Arc::new(found.unwrap_or_else(|_| Problems {
             unchecked: vec![format!(
                 "timed out reading the message log after {READ_TIMEOUT:?}"

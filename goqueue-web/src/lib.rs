@@ -32,12 +32,9 @@ mod secrets;
 mod selection;
 mod service;
 
-use goqueue_report::causes;
+use goqueue_report::{self as report, causes, select};
 
+#[doc(hidden)]
+pub use access::is_own_form;
 pub use access::{Access, Right, has_known_host, has_password};
 pub use service::Dashboard;
-#[doc(hidden)]
-pub use {
-    access::is_own_form,
-    goqueue_report::{self as report, select},
-};

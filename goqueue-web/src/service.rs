@@ -122,10 +122,12 @@ impl Dashboard {
     }
 
     /// Shows this message log on the page Log. Without this call, the page shows the log in the
-    /// queue's database, if the queue was connected to MySQL by a URL.
+    /// queue's database, if the queue was connected to MySQL by a URL. Needs the Cargo feature
+    /// `log`.
+    #[cfg(feature = "log")]
     #[must_use]
     pub fn with_log(self, log: &goqueue_log::Log) -> Self {
-        self.changed(|shared| shared.log = log.clone().into())
+        self.changed(|shared| shared.log = crate::report::problems::LogSource::given(log))
     }
 
     fn changed(&self, change: impl FnOnce(&mut Shared)) -> Self {

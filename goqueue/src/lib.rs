@@ -74,7 +74,7 @@
 //! | `job-logs` | `JobLogs`, which keeps what a handler logs with its finished job |
 //! | `anyhow` | `?` converts a [`JobError`] into an `anyhow::Error` |
 //! | `eyre` | `?` converts a [`JobError`] into an `eyre::Report` |
-//! | `log` | nothing: the message log is always included |
+//! | `log` | the module `log`: the message log, in memory or with `mysql`; also its page in the dashboard, its problems and its traces |
 //!
 //! TLS uses rustls with aws-lc. For ring instead, build with `RUSTFLAGS="--cfg goqueue_ring"`.
 //!
@@ -106,7 +106,10 @@
     feature = "serve",
     doc = "- [`serve`]: the HTTP API, handlers in other languages, and probes."
 )]
-//! - [`log`]: the message log, with partitions and consumer groups.
+#![cfg_attr(
+    feature = "log",
+    doc = "- [`log`]: the message log, with partitions and consumer groups."
+)]
 //!
 //! The search also knows names from Sidekiq, Celery, Oban and BullMQ, such as `perform_in`,
 //! `countdown`, `insert_all` and `addBulk`.
@@ -191,8 +194,10 @@ pub use goqueue_core::{Erased, finished};
 #[doc(inline)]
 pub use goqueue_core::{codec, key_usage};
 
-/// The message log: publish and subscribe with partitions and consumer groups.
+/// The message log: publish and subscribe with partitions and consumer groups. Needs the Cargo
+/// feature `log`.
 ///
+#[cfg(feature = "log")]
 #[doc(inline)]
 pub use goqueue_log as log;
 

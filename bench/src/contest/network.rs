@@ -195,11 +195,7 @@ impl Contender {
         let jobs = began.elapsed().as_secs_f64() * f64::from(SINGLES_RATE);
 
         let p99 = running.answer().await?;
-        let median = match running.answer().await {
-            // Builds before 0.1.8 exit without reporting a median.
-            Err(_) if self.column == OTHER_BUILD => f64::NAN,
-            median => median?,
-        };
+        let median = running.answer().await?;
 
         running.child.kill().await?;
         Ok(vec![time.as_secs_f64() * 1e3 / jobs, median, p99])

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{postgres::EnqueueIn, prelude::*};
+use goqueue::prelude::*;
 use serde::{Deserialize, Serialize};
 use sqlx::{PgPool, postgres::PgPoolOptions};
 

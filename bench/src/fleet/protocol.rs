@@ -97,7 +97,9 @@ fn count(bytes: &[u8], text: &str) -> usize {
 /// Scripts are recognized by their keys.
 fn of_redis(command: &[u8]) -> Request {
     let has = |text| count(&command[..command.len().min(1_024)], text) > 0;
-    if has(":2:running") && has(":2:moving") && !has(":2:dead") {
+    let has_keys_of_claim = has(":2:scheduled") && has(":2:running") && !has(":2:blocked");
+    // The script that lists the ready priorities has the same six keys, but no arguments.
+    if has_keys_of_claim && !command.starts_with(b"*9\r\n") {
         Request::Claim(1)
     } else if has(":state:") {
         Request::State

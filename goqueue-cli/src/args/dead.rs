@@ -1,7 +1,8 @@
 //! `goqueue dead …`
 
 use clap::{Args, Subcommand};
-use goqueue::{JobId, QueueName, dead_letter::DeadReason, web::select::Selector};
+use goqueue::{JobId, QueueName, dead_letter::DeadReason};
+use goqueue_report::select::Selector;
 
 use crate::failure::{Failure, Result};
 

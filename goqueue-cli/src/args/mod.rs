@@ -263,8 +263,8 @@ pub(crate) struct PageArgs {
 
 /// Enqueue a job
 ///
-/// The input is UTF-8, with or without a byte-order mark. With --lines, it may have any length, and
-/// empty lines are skipped.
+/// The input is UTF-8, with or without a byte-order mark, or UTF-16 with one. With --lines, it has
+/// to be UTF-8, may have any length, and empty lines are skipped.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue enqueue mail.welcome '{\"user_id\": 1}' --queue mail

@@ -6,8 +6,8 @@ use clap::Args;
 use goqueue::{
     QueueName,
     select::{PayloadValue, State},
-    web::select::Selector,
 };
+use goqueue_report::select::Selector;
 
 use super::values::{duration, expected, queue_name, some_text};
 

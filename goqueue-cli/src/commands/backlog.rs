@@ -1,9 +1,7 @@
 //! `goqueue backlog`
 
-use goqueue::{
-    QueueName, backlog,
-    web::report::backlog::{Backlogs, blocked, ready},
-};
+use goqueue::{QueueName, backlog};
+use goqueue_report::backlog::{Backlogs, blocked, ready};
 
 use crate::{
     args::group::Backlog,

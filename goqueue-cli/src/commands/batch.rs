@@ -1,14 +1,10 @@
 //! `goqueue batch …` and `goqueue workflow …`
 
-use goqueue::{
-    BatchId, BatchStatus, Queue,
-    batch::FanOut,
-    driver::PageRequest,
-    web::report::{
-        batch::{Status, batch_json, filter, workflow_json},
-        secrets::hide_text,
-        undone,
-    },
+use goqueue::{BatchId, BatchStatus, Queue, batch::FanOut, driver::PageRequest};
+use goqueue_report::{
+    batch::{Status, batch_json, filter, workflow_json},
+    secrets::hide_text,
+    undone,
 };
 use serde::Serialize;
 use serde_json::{json, value::RawValue};

@@ -3,8 +3,8 @@
 use goqueue::{
     Config, Queue,
     driver::{Finding, FindingStatus},
-    web::report::findings,
 };
+use goqueue_report::findings;
 
 use crate::{
     args::{Global, Output},

@@ -1,6 +1,6 @@
 //! `goqueue erase`
 
-use goqueue::web::report::finished::erased_json;
+use goqueue_report::finished::erased_json;
 
 use crate::{
     args::finished::Erase,

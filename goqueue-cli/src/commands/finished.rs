@@ -1,6 +1,6 @@
 //! `goqueue finished list` and `show`.
 
-use goqueue::web::report::{
+use goqueue_report::{
     finished::{Finished, FinishedPage},
     timeline::Timeline,
 };

@@ -25,7 +25,7 @@ async fn check(queue: &Queue) -> goqueue::Result<Option<Finding>> {
         return Ok(None);
     };
 
-    let workers = queue.workers().await?;
+    let workers = queue.fleet().await?.workers;
     let processes = BTreeSet::from_iter(workers.iter().map(|one| (&one.host, one.process)));
     let driver = queue.capabilities().driver;
     Ok((!processes.is_empty()).then(|| compare(driver, processes.len() as u64, limits)))

@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use goqueue::{
-    QueueName,
-    config::MAX_HOLD,
-    web::report::backlog::{GroupLine, GroupLines},
-};
+use goqueue::{QueueName, config::MAX_HOLD};
+use goqueue_report::backlog::{GroupLine, GroupLines};
 
 use super::backlog::chosen;
 use crate::{

@@ -1,10 +1,7 @@
 //! `goqueue history`
 
-use goqueue::{
-    QueueName,
-    history::Runs,
-    web::report::runs::{self, OTHER, spans},
-};
+use goqueue::{QueueName, history::Runs};
+use goqueue_report::runs::{self, OTHER, spans};
 
 use crate::{
     args::history::History,

@@ -2,12 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use goqueue::{
-    Queue, QueueName,
-    config::MAX_HOLD,
-    driver::Finding,
-    web::report::{can_page, limits::Limits, quick_counts},
-};
+use goqueue::{Queue, QueueName, config::MAX_HOLD, driver::Finding};
+use goqueue_report::{can_page, limits::Limits, quick_counts};
 
 use crate::{
     args::{
@@ -221,8 +217,9 @@ async fn set(queue: &Queue, args: Set) -> Result {
 /// Returns the queues that have held a job, or that a running worker serves.
 async fn known_queues(queue: &Queue) -> goqueue::Result<BTreeSet<String>> {
     let served = queue
-        .workers()
+        .fleet()
         .await?
+        .workers
         .into_iter()
         .flat_map(|worker| worker.queues);
     let used = queue.inspect()?.queues().await?;

@@ -212,7 +212,7 @@ async fn note_state(
         return Ok(());
     }
 
-    let workers = source.workers().await?;
+    let workers = source.fleet().await?.workers;
     for queue in queues {
         if source.paused(queue.as_str()).await?.is_some() {
             if target.state_store().is_none() || target.paused(queue.as_str()).await?.is_none() {

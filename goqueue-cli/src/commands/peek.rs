@@ -1,10 +1,7 @@
 //! `goqueue peek`, and the helpers for paging that other lists share with it.
 
-use goqueue::{
-    driver::PageRequest,
-    select::State,
-    web::{report::human::run_text, select::quoted},
-};
+use goqueue::{driver::PageRequest, select::State};
+use goqueue_report::{human::run_text, select::quoted};
 
 use super::select;
 use crate::{

@@ -1,6 +1,7 @@
 //! Finds the problems of the jobs and of the log, for `goqueue doctor`.
 
-use goqueue::{Queue, driver::Finding, web::report::problems::Overview};
+use goqueue::{Queue, driver::Finding};
+use goqueue_report::problems::{LogSource, Overview};
 
 const CHECK: &str = "jobs";
 
@@ -8,7 +9,7 @@ const CHECK: &str = "jobs";
 /// configuration.
 pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
     let failed = |error: &String| Finding::unknown(CHECK, error, "run this again");
-    let found = match Overview::read_quickly(queue, None, None).await {
+    let found = match Overview::read_quickly(queue, None, &LogSource::default()).await {
         Ok(overview) => overview.found,
         Err(error) => return vec![failed(&error.to_string())],
     };

@@ -1,11 +1,7 @@
 //! `goqueue queues`, and the table that `goqueue stats` shares with it.
 
-use goqueue::{
-    QueueName,
-    backlog::Backlog,
-    state::PauseInfo,
-    web::report::{self, problems::Overview},
-};
+use goqueue::{QueueName, backlog::Backlog, state::PauseInfo};
+use goqueue_report::problems::Overview;
 
 use crate::{
     args::Output,
@@ -79,7 +75,7 @@ pub(super) async fn all_counts(backend: &Backend, output: Output) -> Result<Vec<
 pub(super) async fn counts(backend: &Backend, names: &[QueueName]) -> Result<Vec<QueueLine>> {
     // Fails with advice if the backend cannot be inspected.
     backend.inspect()?;
-    Ok(report::counts(backend.queue(), names).await?)
+    Ok(goqueue_report::counts(backend.queue(), names).await?)
 }
 
 /// Prints only the counts, which takes no list of jobs.

@@ -47,12 +47,13 @@ pub(super) async fn run(backend: &Backend, args: &Reassign) -> Result {
 /// Prints a note if no worker would run the jobs in their new queue.
 async fn note_unserved(backend: &Backend, queue: &QueueName) {
     // Without a state store, the workers are unknown.
-    let Ok(workers) = backend.queue().workers().await else {
+    let Ok(fleet) = backend.queue().fleet().await else {
         return;
     };
 
     let served = Vec::from_iter(
-        workers
+        fleet
+            .workers
             .iter()
             .flat_map(|worker| &worker.queues)
             .map(QueueName::as_str),

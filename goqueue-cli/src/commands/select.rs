@@ -1,10 +1,8 @@
 //! Lists and changes the jobs that conditions select, step by step, so that an interrupt loses
 //! nothing.
 
-use goqueue::{
-    select::{Action, Change, SelectedJob, State, Summary},
-    web::select::{Outcome, Selector, noun},
-};
+use goqueue::select::{Action, Change, SelectedJob, State, Summary};
+use goqueue_report::select::{Outcome, Selector, noun};
 
 use crate::{
     args::{Output, PageArgs, select::Queues},

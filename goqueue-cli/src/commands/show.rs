@@ -1,12 +1,10 @@
 //! `goqueue show`
 
-use goqueue::{
-    JobStatus,
-    web::report::{
-        finished::Finished,
-        human::run_text,
-        timeline::{Timeline, attempts},
-    },
+use goqueue::JobStatus;
+use goqueue_report::{
+    finished::Finished,
+    human::run_text,
+    timeline::{Timeline, attempts},
 };
 
 use super::{dead::followed, timeline, waits};

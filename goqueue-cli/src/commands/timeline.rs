@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::web::report::{
+use goqueue_report::{
     finished::Attempt,
     timeline::{Event, Timeline},
 };

@@ -4,13 +4,11 @@ use goqueue::{
     JobId,
     job::reserved,
     wait::{DEFAULT_KEEP, WaitingJob},
-    web::{
-        report::{advice, steps::Step},
-        select::Outcome,
-    },
 };
+use goqueue_report::{advice, select::Outcome, steps::Step};
 use serde::Serialize;
 use serde_json::{json, value::RawValue};
+use unicode_width::UnicodeWidthStr;
 
 use super::{dead::followed, timeline::cut};
 use crate::{
@@ -216,18 +214,16 @@ pub(super) async fn steps(backend: &Backend, job: JobId) -> Result<Vec<Step>> {
 }
 
 fn lines(steps: &[Step]) -> String {
-    let width = steps.iter().map(|step| step.name.chars().count()).max();
+    let width = steps.iter().map(|step| plain(&step.name).width()).max();
     let width = width.unwrap_or_default();
 
     let mut text = String::new();
     for step in steps {
         let detail = cut(step.detail());
-        text += &format!(
-            "  {:width$}  {:9}  {}\n",
-            plain(&step.name),
-            step.state,
-            plain(&detail)
-        );
+        let name = plain(&step.name);
+        // `format!` pads by characters, and a wide one takes two columns.
+        let padding = " ".repeat(width - name.width());
+        text += &format!("  {name}{padding}  {:9}  {}\n", step.state, plain(&detail));
     }
     text
 }

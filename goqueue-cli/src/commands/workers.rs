@@ -15,7 +15,7 @@ use crate::{
 };
 
 pub(super) async fn run(backend: &Backend, output: Output) -> Result {
-    let workers = backend.queue().workers().await?;
+    let workers = backend.queue().fleet().await?.workers;
     if output.json {
         return output::json(&json::Workers { workers });
     }
@@ -38,7 +38,8 @@ pub(super) async fn run(backend: &Backend, output: Output) -> Result {
     for worker in &workers {
         let up = worker.reported_at.saturating_sub(worker.started_at);
         let queues: Vec<&str> = worker.queues.iter().map(|queue| queue.as_str()).collect();
-        let (with_slot, others) = worker.jobs_with_and_without_slot();
+        let with_slot = worker.slots_in_use;
+        let others = worker.running.saturating_sub(with_slot);
         table.plain_row(&[
             &worker.host,
             &worker.process.to_string(),

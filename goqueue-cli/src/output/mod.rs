@@ -7,7 +7,7 @@ pub(crate) mod table;
 
 use std::io::{self, Write};
 
-pub(crate) use goqueue::web::report::{human, job, json};
+pub(crate) use goqueue_report::{human, job, json};
 use serde::Serialize;
 
 use crate::failure::Result;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use comfy_table::{
     Attribute, Cell, CellAlignment, ColumnConstraint, ContentArrangement, Row, Width, presets,
 };
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::{human::plain, style};
 
@@ -74,7 +75,7 @@ impl Table {
     fn lines(&self, width: Option<usize>) -> String {
         let last = self.names.len() - 1;
         let widest = |at: usize| {
-            let cells = self.rows.iter().map(|row| row.cells[at].0.chars().count());
+            let cells = self.rows.iter().map(|row| row.cells[at].0.width());
             cells
                 .chain([self.names[at].trim_start_matches('>').len()])
                 .max()
@@ -170,13 +171,22 @@ impl Table {
     }
 }
 
-/// Cuts the text to `most` characters, with an ellipsis as the last one.
-fn shortened(text: &str, most: usize) -> Cow<'_, str> {
-    if text.chars().nth(most).is_none() {
-        return text.into();
+/// Cuts the text to `most` columns of a terminal, with an ellipsis in the last one. Reads no
+/// further than that, since a payload may have megabytes.
+pub(crate) fn shortened(text: &str, most: usize) -> Cow<'_, str> {
+    let mut columns = 0;
+    let mut kept = 0;
+    for (at, c) in text.char_indices() {
+        columns += c.width().unwrap_or(0);
+        if columns > most {
+            return format!("{}…", &text[..kept]).into();
+        }
+        if columns < most {
+            kept = at + c.len_utf8();
+        }
     }
-    let kept: String = text.chars().take(most.saturating_sub(1)).collect();
-    (kept + "…").into()
+
+    text.into()
 }
 
 #[cfg(test)]
@@ -209,6 +219,20 @@ a-longer-name      3  x y
         );
         assert!(text.contains("1,200  no route to the"), "{text}");
         assert_eq!(text.lines().count(), 3, "{text}");
+    }
+
+    #[test]
+    fn wide_characters_take_two_columns() {
+        let mut table = Table::new(&["GROUP", "ERROR"]);
+        table.plain_row(&["東京支店", "接続が拒否されました"]);
+        table.plain_row(&["cafe\u{301}", "refused"]);
+
+        let expected = "GROUP     ERROR\n東京支店  接続が拒否…\ncafe\u{301}      refused\n";
+        assert_eq!(table.lines(Some(22)), expected);
+
+        assert_eq!(shortened("東京支店", 8), "東京支店");
+        assert_eq!(shortened("東京支店", 7), "東京支…");
+        assert_eq!(shortened("東京支店", 6), "東京…");
     }
 
     #[test]

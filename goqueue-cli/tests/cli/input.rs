@@ -68,12 +68,18 @@ async fn byte_order_marks_and_line_ends_do_not_matter() {
             .refused(1)
             .contains("use `--lines`")
     );
-    assert!(
-        enqueue(&place, "-", b"\xff\xfe1\0")
-            .refused(1)
-            .contains("got UTF-16")
-    );
-    assert_eq!(payloads(&place), json!([[1], 2, "é"]));
+    enqueue(&place, "-", b"\xff\xfe3\0\n\0").out();
+    for (how, bad, expected) in [
+        ("-", &b"\"\xe9\""[..], "got invalid UTF-8"),
+        ("-", b"\xff\xfe4", "got invalid UTF-16LE"),
+    ] {
+        let said = enqueue(&place, how, bad).refused(1);
+        assert!(said.contains(expected), "{said}");
+    }
+    let lines = enqueue(&place, "--lines", b"\xfe\xff\x004\0\n");
+    assert_eq!(lines.code, Some(1));
+    assert!(lines.stderr.contains("line 1: expected UTF-8"), "{lines:?}");
+    assert_eq!(payloads(&place), json!([[1], 2, "é", 3]));
     place.leave().await;
 }
 

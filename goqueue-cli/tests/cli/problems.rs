@@ -68,13 +68,13 @@ fn warning(place: &Place, check: &str) -> String {
     found.unwrap_or_else(|| panic!("{answer:#}")).to_string()
 }
 
-/// Stores the report of a worker of 0.1.5 for the queue `mail`, which has run these jobs for 13
-/// minutes.
+/// Stores the report of a worker for the queue `mail`, which has run these jobs for 13 minutes.
+/// The report has no `slots_in_use`.
 async fn report_worker(queue: &Queue, jobs: &[JobId], running: u64) {
     let now = queue.fleet().await.unwrap().read_at;
     let info = json!({
         "v": 1, "id": "w", "host": "web-1", "process": 7, "queues": ["mail"], "concurrency": 32, "running": running,
-        "saturation": 1.0, "finished": 0, "failed": 0, "started_at": 0, "reported_at": now + 600_000,
+        "slots_in_use": running.min(32), "saturation": 1.0, "finished": 0, "failed": 0, "started_at": 0, "reported_at": now + 600_000,
         "jobs": Vec::from_iter(jobs.iter().map(|id| json!([id, 1, 600_000 + 780_000]))),
     });
     let record = Some(Record::new(info.to_string()));

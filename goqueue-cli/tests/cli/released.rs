@@ -1,50 +1,28 @@
-//! The commands, flags and JSON fields of every release still exist. `cargo xtask fixtures` lists
-//! them.
-
-use std::{collections::BTreeSet, fs};
+//! The commands, flags and JSON fields in the docs of the last release still exist.
+//! `cargo xtask fixtures` lists them.
 
 use crate::{
     program::{goqueue, run},
     references::json_fields,
 };
 
-/// Returns the lines of a fixture of all releases.
-fn released(file: &str) -> BTreeSet<String> {
-    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/../rigs/compat/fixtures");
-    let paths = fs::read_dir(fixtures)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let text: String = paths
-        .filter(|path| path.is_dir())
-        .map(|release| fs::read_to_string(release.join(file)).unwrap())
-        .collect();
-    assert!(!text.is_empty());
-    text.lines().map(String::from).collect()
-}
+const FLAGS: &str = include_str!("../../../rigs/compat/fixtures/interface/flags.txt");
+const FIELDS: &str = include_str!("../../../rigs/compat/fixtures/interface/json.txt");
 
 #[test]
 fn every_released_flag_is_accepted() {
-    for line in released("flags.txt") {
+    for line in FLAGS.lines() {
         let (command, flags) = line.split_once(':').unwrap();
-        let with = |args: &[&str]| run(goqueue().args(command.split(' ').skip(1)).args(args));
-        let help = with(&["-h"]).out();
+        let help = run(goqueue().args(command.split(' ').skip(1)).arg("-h")).out();
         let options = help
             .lines()
             .filter(|line| line.trim_start().starts_with('-'));
         let options = options.filter_map(|line| line.trim_start().split("  ").next());
         let listed: Vec<_> = options
-            .flat_map(|option| option.split([' ', ',']))
+            .flat_map(|option| option.split([' ', ',', '[']))
             .collect();
-        // A deprecated flag may be hidden.
-        for flag in flags
-            .split_whitespace()
-            .filter(|flag| !listed.contains(flag))
-        {
-            let error = with(&[flag, "--help"]).stderr;
-            assert!(
-                error.is_empty() || error.contains("a value is required"),
-                "{command} {flag}: {error}"
-            );
+        for flag in flags.split_whitespace() {
+            assert!(listed.contains(&flag), "{command} {flag}");
         }
     }
 }
@@ -53,7 +31,12 @@ fn every_released_flag_is_accepted() {
 #[test]
 fn every_released_json_field_keeps_its_name_and_type() {
     let fields = json_fields();
-    for line in released("json.txt") {
-        assert!(fields.lines().any(|field| field == line), "{line}");
+    for line in FIELDS.lines() {
+        // A field that is no longer null breaks no reader.
+        let allowed = [line, line.trim_end_matches(" or null")];
+        assert!(
+            fields.lines().any(|field| allowed.contains(&field)),
+            "{line}"
+        );
     }
 }

@@ -198,7 +198,7 @@ async fn a_script_is_told_of_the_steps_after_a_failure_and_retries_all(kind: Kin
     let saga = sagas_die(&place).await;
     let listed = format!(
         "  default {saga}: after `charge` had failed, it ran `release`\n    \
-         to start over: goqueue dead retry default {saga} --from-step 'hold'\n"
+         to start over: goqueue dead retry default {saga} --from-step hold\n"
     );
     for (args, said) in [
         (&["--all", "--dry-run"][..], "would retry 2 dead letters"),

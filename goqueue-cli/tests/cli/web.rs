@@ -175,7 +175,7 @@ async fn running_workers_are_listed(kind: Kind) {
     let worker = Worker::builder(&queue).build().unwrap();
     let handle = worker.handle();
     let running = tokio::spawn(worker.run());
-    while queue.workers().await.unwrap().is_empty() {
+    while queue.fleet().await.unwrap().workers.is_empty() {
         sleep(Duration::from_millis(100)).await;
     }
     let listed = place.run(&["workers", "--json"]).json();
@@ -185,7 +185,7 @@ async fn running_workers_are_listed(kind: Kind) {
     assert!(table.contains("0 of "), "{table}");
     handle.shutdown();
     running.await.unwrap().unwrap();
-    assert!(queue.workers().await.unwrap().is_empty());
+    assert!(queue.fleet().await.unwrap().workers.is_empty());
     place.leave().await;
 }
 
@@ -292,7 +292,7 @@ async fn jobs_are_shown_with_the_options_of_the_deployed_type() {
     worker().build().unwrap().drain().await.unwrap();
     let _worker = tokio::spawn(worker().build().unwrap().run());
     let until = Instant::now() + PATIENCE;
-    while queue.workers().await.unwrap().is_empty() {
+    while queue.fleet().await.unwrap().workers.is_empty() {
         assert!(Instant::now() < until, "the worker has not reported itself");
         sleep(Duration::from_millis(100)).await;
     }

@@ -54,8 +54,9 @@ pub(crate) async fn pages_list_each_job_once_in_its_state(h: &dyn Harness) {
         let mut found = Vec::new();
         for _ in 0..20 {
             let page = inspect
-                .quick_peek(&client.queue, state, request.clone())
-                .await;
+                .peek_containing(&client.queue, state, "", request.clone())
+                .await
+                .map(|found| found.page);
             let page = page.unwrap_or_else(|error| panic!("listing jobs failed: {error}"));
             found.extend(page.items.iter().map(|job| job.id));
             request.after = page.next;
@@ -109,14 +110,11 @@ pub(crate) async fn a_search_for_a_text_leaves_out_no_job_that_has_it(h: &dyn Ha
         let mut found = Vec::new();
         let mut checked = 0;
         for turn in 0..20 {
-            // A selection changes between the two calls.
-            let page = if turn == 1 {
-                let page = inspect.quick_peek(&client.queue, state, request.clone());
-                page.await.map(|page| FilteredPage::new(page, 0))
-            } else {
-                let page = inspect.peek_containing(&client.queue, state, "a_%", request.clone());
-                page.await
-            };
+            // A selection changes its text between two pages.
+            let text = if turn == 1 { "" } else { "a_%" };
+            let page = inspect
+                .peek_containing(&client.queue, state, text, request.clone())
+                .await;
             let FilteredPage { page, skipped, .. } =
                 page.unwrap_or_else(|error| panic!("listing jobs failed: {error}"));
 

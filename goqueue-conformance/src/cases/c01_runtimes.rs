@@ -16,6 +16,8 @@ use crate::{
 };
 
 const THREADS: usize = 6;
+/// Enough to use up any pool several times, if a runtime that ends kept a connection.
+const RUNTIMES: usize = 48;
 
 /// A runtime like that of `#[tokio::test]`. Its tasks only run during [`run`](Self::run).
 struct Test(Runtime);
@@ -61,7 +63,7 @@ pub(crate) async fn one_queue_serves_runtimes_that_come_and_go(h: &dyn Harness) 
     block_in_place(|| {
         let queue = &Test::new().connect(b);
         let tests = |first| {
-            for number in (first..b.many(120)).step_by(THREADS) {
+            for number in (first..b.many(RUNTIMES)).step_by(THREADS) {
                 Test::new().use_queue(b, queue, &format!("q{number}"));
             }
         };

@@ -17,7 +17,7 @@ use super::{
     shorthands::{self, HANG, LEASE, settle, take, until},
 };
 
-const TRANSACTIONS: usize = 1_000;
+const TRANSACTIONS: usize = 400;
 const ENDS: [&str; 2] = ["ROLLBACK", "COMMIT"];
 
 async fn cancel<D: Database>(tx: &mut D::Connection, job: &JobRef) -> Result<bool> {

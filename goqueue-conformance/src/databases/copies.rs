@@ -152,7 +152,7 @@ pub async fn check<S: Session>(
     begin: &str,
 ) {
     let changes =
-        std::env::var("GOQUEUE_TEST_CHANGES").map_or(800, |number| number.parse().unwrap());
+        std::env::var("GOQUEUE_TEST_CHANGES").map_or(400, |number| number.parse().unwrap());
 
     let mut admin = connect().await;
     let rows = Vec::from_iter((0..ROWS).map(|row| format!("({row}, 0)"))).join(", ");

@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
+use goqueue_core::RetryPolicy;
 use goqueue_log::{
     Delivery, GroupName, Log, LogBackend, Message, NewMessage, PartitionKey, Published,
     SubscriberName, Subscription, SubscriptionConfig, TopicName,
     store::{
-        Delivered, Fetch, FetchRequest, GroupPartition, LeaseRequest, PartitionOffsets, Receipt,
-        Settled, Settlement, SubscriberId, Verdict,
+        Delivered, GroupPartition, LeaseRequest, OpenMessage, PartitionOffsets, PrefetchRequest,
+        Receipt, Settled, Settlement, SubscriberId, Verdict,
     },
 };
 use tokio::time::{Instant, timeout};
@@ -160,8 +161,7 @@ impl<'h> Bench<'h> {
         config.visibility_timeout = self.long();
         config.lease_duration = self.long();
         config.lease_renewal_interval = lease / 4;
-        config.retry.initial_backoff = lease / 10;
-        config.retry.max_backoff = lease;
+        config.retry = RetryPolicy::exponential(lease / 10).max_delay(lease);
         config
     }
 
@@ -389,32 +389,42 @@ impl Hand {
         released.unwrap_or_else(|error| panic!("release failed: {error}"));
     }
 
-    /// Fetches messages; `None` without the lease.
+    /// Fetches messages and confirms them, so that their attempts count; `None` without the lease.
     pub(super) async fn fetch(&self, max: usize) -> Option<Vec<InHand>> {
         self.fetch_as(max, false).await
     }
 
     pub(super) async fn fetch_as(&self, max: usize, is_serial: bool) -> Option<Vec<InHand>> {
-        let request = FetchRequest {
-            at: self.at.clone(),
-            subscriber: self.subscriber.clone(),
-            max,
-            visibility: self.visibility,
-            is_serial,
-            receipt: Receipt(fresh()),
-        };
+        let Self { at, subscriber, .. } = self;
+        let receipt = Receipt(fresh());
+        let mut request =
+            PrefetchRequest::of_partition(at, subscriber, max, self.visibility, receipt);
+        request.is_serial = is_serial;
 
-        let fetched = self.backend.transactions().fetch(&request).await;
-        match fetched.unwrap_or_else(|error| panic!("fetch failed: {error}")) {
-            Fetch::LeaseLost => None,
-            Fetch::Taken(taken) => {
-                let in_hand = taken.into_iter().map(|delivered| InHand {
-                    delivered,
-                    receipt: request.receipt,
-                });
-                Some(in_hand.collect())
-            }
+        let transactions = self.backend.transactions();
+        let results = transactions.prefetch(&request).await;
+        let mut results = results.unwrap_or_else(|error| panic!("fetch failed: {error}"));
+        let fetched = results.pop().unwrap_or_default();
+        if fetched.is_lease_lost {
+            return None;
         }
+
+        let open = Vec::from_iter(fetched.messages.iter().map(|delivered| OpenMessage {
+            partition: at.partition.clone(),
+            offset: delivered.message.offset,
+            receipt,
+        }));
+        if !open.is_empty() {
+            let confirmed = transactions.confirm(&at.topic, &at.group, &open).await;
+            confirmed.unwrap_or_else(|error| panic!("confirm failed: {error}"));
+        }
+
+        let messages = fetched.messages.into_iter();
+        Some(
+            messages
+                .map(|delivered| InHand { delivered, receipt })
+                .collect(),
+        )
     }
 
     /// Fetches messages; panics without the lease.

@@ -265,6 +265,10 @@ impl StateStore for Mutated {
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         self.records().list(kind, page).await
     }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.records().scan(page).await
+    }
 }
 
 #[async_trait]

@@ -47,21 +47,12 @@ pub const ROUTING_MUTANTS: &[Mutant] = &[
             C13,
             "a_snoozed_job_gives_up_its_place_in_a_group_with_a_rate",
         )],
-        fault: |memory, step| match step {
-            Claimed(claims) => {
-                for job in claims.iter().flat_map(|claim| &claim.jobs) {
-                    memory.leases.insert(job.lease.id, job.lease.clone());
-                }
-            }
-            // The lease as it was claimed does not say that the job gives up its place.
-            Settle(all) => {
+        fault: |_, step| {
+            if let Settle(all) = step {
                 for one in all {
-                    if let Some(claimed) = memory.leases.remove(&one.lease.id) {
-                        one.lease = claimed;
-                    }
+                    one.lease = one.lease.clone().with_place();
                 }
             }
-            _ => {}
         },
     },
     Mutant {

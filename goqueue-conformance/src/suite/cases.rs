@@ -55,9 +55,6 @@ macro_rules! for_each_case {
                 a_stale_dead_letter_changes_nothing,
                 a_stale_extension_changes_nothing,
                 a_stale_lease_next_to_the_current_one_is_lost,
-                a_replaced_token_is_stale,
-                replacing_a_stale_token_changes_nothing,
-                jobs_with_replaced_tokens_get_their_own_verdicts,
                 a_settled_lease_is_lost,
                 an_unknown_lease_is_lost,
                 an_expired_lease_returns_what_happened_to_the_job,
@@ -390,9 +387,7 @@ macro_rules! for_each_case {
                 retrying_a_parent_takes_up_its_dead_child,
             }
             State c27_endings {
-                every_cause_reaches_every_listener_in_an_idle_queue,
-                every_cause_reaches_every_listener_behind_a_backlog,
-                every_cause_reaches_every_listener_in_a_paused_queue,
+                every_cause_reaches_every_listener,
                 every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call,
                 every_way_to_end_a_job_has_one_result_for_every_kind,
                 erasing_leaves_no_data_of_jobs_however_they_ended,

@@ -112,12 +112,6 @@ impl Driver for FaultyDriver {
             .await
     }
 
-    #[allow(deprecated, reason = "wrappers still pass it on")]
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.through(Op::Extend, self.inner.replace_tokens(leases))
-            .await
-    }
-
     async fn push_past_limit(
         &self,
         jobs: Vec<NewJob>,

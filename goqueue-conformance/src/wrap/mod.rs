@@ -63,12 +63,6 @@ pub trait Around: fmt::Debug + Send + Sync + 'static {
         self.inner().extend(leases, by).await
     }
 
-    /// [`Driver::replace_tokens`]
-    #[allow(deprecated, reason = "wrappers still pass it on")]
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.inner().replace_tokens(leases).await
-    }
-
     /// [`Driver::settle`]
     async fn settle(&self, settlements: Vec<Settlement>) -> Result<Vec<LeaseOutcome>> {
         self.inner().settle(settlements).await
@@ -139,10 +133,6 @@ impl<A: Around> Driver for Wrapped<A> {
 
     async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
         self.0.claim(request).await
-    }
-
-    async fn replace_tokens(&self, leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        self.0.replace_tokens(leases).await
     }
 
     async fn restart(&self, lease: &Lease, body: bytes::Bytes) -> Result<LeaseOutcome> {

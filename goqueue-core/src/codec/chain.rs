@@ -28,11 +28,6 @@ pub(crate) type EncodeError = BoxError;
 #[derive(Clone, Default)]
 pub(crate) struct Codecs(Arc<[Arc<dyn PayloadCodec>]>);
 
-// `Config` has these traits in all releases. The list itself never changes, so a panic cannot leave
-// it broken.
-impl std::panic::UnwindSafe for Codecs {}
-impl std::panic::RefUnwindSafe for Codecs {}
-
 impl fmt::Debug for Codecs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Codecs({})", self.0.len())

@@ -47,10 +47,7 @@ impl RawEncryption {
 #[cfg(feature = "encryption")]
 impl RawEncryption {
     pub(super) fn read(self) -> Result<Encryption, ConfigError> {
-        use crate::{
-            codec::{KEY_NAME, Keys, is_key_name},
-            sorted::Order,
-        };
+        use crate::codec::{KEY_NAME, Keys, is_key_name};
 
         /// The value of `write` that stores new values as they are.
         const NONE: &str = "none";
@@ -79,7 +76,7 @@ impl RawEncryption {
 
         let write = self.write.unwrap_or_default();
         // The key named by `write` goes first, since the first key encrypts.
-        keys.order_by_key(|(name, _)| **name != write);
+        keys.sort_by_key(|(name, _)| **name != write);
         let Some(((first, key), others)) = keys.split_first() else {
             let problem =
                 "expected at least one key, such as `{ \"2026-12\" = \"/run/secrets/key\" }`";

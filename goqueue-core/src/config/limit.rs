@@ -7,9 +7,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::rate::Rate;
 use crate::{
-    error::config::ConfigError, job::QueueName, sorted::set_of, telemetry::warn_if_misspelt,
+    error::config::ConfigError,
+    job::{QueueName, rate::Rate},
+    telemetry::warn_if_misspelt,
 };
 
 /// The longest window of [`Limit::units`]. Handlers wait for units in their slots.
@@ -182,7 +183,7 @@ pub(crate) fn check_all(limits: &BTreeMap<String, Limit>) -> Result<(), ConfigEr
     }
 
     for (name, limit) in limits.iter().rev() {
-        let queues = set_of(&limit.queues);
+        let queues = BTreeSet::from_iter(&limit.queues);
         let windows = limit.rate.map(|rate| Some(rate.window()));
         for window in limit.concurrency.map(|_| None).into_iter().chain(windows) {
             let (other_name, other) = *known

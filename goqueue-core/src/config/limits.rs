@@ -7,8 +7,8 @@ use serde::Deserialize;
 use super::{
     ConfigError, bare,
     limit::{Limit, check_all},
-    rate::Rate,
 };
+use crate::job::rate::Rate;
 
 #[derive(Deserialize)]
 #[serde(

@@ -19,7 +19,8 @@ use serde_json::{Number, Value};
 use serde_path_to_error::Segment;
 
 use super::{
-    Config, ConfigError, DEFAULT_FILE, DriverTables, FILE_VARIABLE, bare, duration_warning,
+    Config, ConfigError, DEFAULT_FILE, DriverTables, FILE_VARIABLE, bare, decode_text,
+    duration_warning,
     limits::RawLimit,
     parse_flag,
     raw::RawConfig,
@@ -27,7 +28,7 @@ use super::{
     settings::{Sources, leaves},
     unexpanded,
 };
-use crate::{driver::tables as driver_tables, error::Result, sorted::map_of};
+use crate::{driver::tables as driver_tables, error::Result};
 use names::take_respelt;
 use queue_lists::{QueueList, take_lists};
 
@@ -130,7 +131,7 @@ pub(super) fn from_environment(
             .iter()
             .map(|one| (one.path.join("."), &one.variable)),
     );
-    let variables = map_of(lists.iter().flat_map(QueueList::keys).chain(keys));
+    let variables = BTreeMap::from_iter(lists.iter().flat_map(QueueList::keys).chain(keys));
 
     layers = layers.add_source(
         Environment::with_prefix("GOQUEUE")
@@ -222,11 +223,8 @@ fn read_text(path: &Path) -> io::Result<String> {
     if file.limit() == 0 {
         return Err(io::Error::other(format!("expected at most {LARGEST} MiB")));
     }
-    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = *bytes {
-        return Err(io::Error::other("expected UTF-8, got UTF-16"));
-    }
 
-    String::from_utf8(bytes).map_err(io::Error::other)
+    decode_text(&bytes)
 }
 
 /// Returns the settings of all sources as one value.

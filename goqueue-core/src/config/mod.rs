@@ -26,7 +26,6 @@ pub(crate) mod limit;
 mod limits;
 mod load;
 mod password;
-pub(crate) mod rate;
 mod raw;
 mod settings;
 mod text;
@@ -41,7 +40,7 @@ use crate::{
     dead_letter::DeadLetterMode,
     driver::DriverUrl,
     error::{Error, Result, secrets},
-    job::{QueueName, duration},
+    job::{QueueName, duration, rate},
     retry::RetryPolicy,
 };
 
@@ -56,7 +55,7 @@ pub use password::{Login, Password, PasswordError};
 pub use secrets::redact;
 pub use settings::Setting;
 pub(crate) use text::bare;
-pub use text::{parse_flag, unexpanded};
+pub use text::{decode_text, parse_flag, unexpanded};
 
 /// The file that [`Config::load`] reads unless `GOQUEUE_CONFIG` names another one.
 pub const DEFAULT_FILE: &str = "goqueue.toml";

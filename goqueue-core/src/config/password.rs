@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::{FutureExt, future::BoxFuture};
 
-use super::{Config, ConfigError, redact, unexpanded};
+use super::{Config, ConfigError, decode_text, redact, unexpanded};
 use crate::{driver::DriverUrl, error::BoxError};
 
 /// The maximum size of a password file, in KiB. Access tokens take a few KiB.
@@ -89,7 +89,7 @@ type Callback = dyn Fn() -> BoxFuture<'static, Result<Login, BoxError>> + Send +
 #[derive(Clone)]
 enum Source {
     File { key: String, path: PathBuf },
-    Callback(Arc<AssertUnwindSafe<Box<Callback>>>),
+    Callback(Arc<Callback>),
 }
 
 impl Password {
@@ -128,7 +128,7 @@ impl Password {
                 read.map_err(|error| error.to_string())
             }
             Source::Callback(callback) => {
-                let call = AssertUnwindSafe(async { (callback.0)().await });
+                let call = AssertUnwindSafe(async { callback().await });
                 match call.catch_unwind().await {
                     Ok(login) => login.map_err(|error| redact(&error.to_string()).into_owned()),
                     Err(_) => Err("it panicked".into()),
@@ -149,16 +149,16 @@ impl Password {
 }
 
 fn read(path: &Path) -> io::Result<Login> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let mut file = fs::File::open(path)?.take((LARGEST << 10) + 1);
-    file.read_to_string(&mut text)?;
+    file.read_to_end(&mut bytes)?;
     if file.limit() == 0 {
         return Err(io::Error::other(format!("expected at most {LARGEST} KiB")));
     }
 
+    let text = decode_text(&bytes)?;
     // Spaces and quotes may be part of a password.
-    let line = text.trim_start_matches('\u{feff}');
-    let line = line.trim_end_matches(['\r', '\n']);
+    let line = text.trim_end_matches(['\r', '\n']);
     if line.contains('\n') {
         return Err(io::Error::other(
             "expected one line, with only the password",
@@ -262,7 +262,7 @@ impl Config {
             Box::pin(async move { login.await.map(Into::into) })
         });
 
-        let password = Password(Source::Callback(Arc::new(AssertUnwindSafe(callback))));
+        let password = Password(Source::Callback(Arc::from(callback)));
         self.passwords.add(url.into(), password);
         self
     }

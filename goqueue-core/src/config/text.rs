@@ -1,6 +1,25 @@
 //! Values as people type them, and as `.env` files pass them on.
 
-use std::path::Path;
+use std::{io, path::Path};
+
+/// Decodes the content of a text file. It is UTF-8, unless a byte-order mark says UTF-16, which is
+/// what Windows PowerShell writes. For the other crates of goqueue; not part of the public API.
+///
+/// # Errors
+/// If a byte sequence is invalid. The error does not quote it, since the text may be a secret.
+#[doc(hidden)]
+pub fn decode_text(bytes: &[u8]) -> io::Result<String> {
+    let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let problem = format!(
+            "expected UTF-8, or UTF-16 with a byte-order mark, got invalid {}",
+            encoding.name()
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+    }
+
+    Ok(text.into_owned())
+}
 
 /// Removes white space, a byte-order mark and a pair of quotes around a value.
 /// `docker run --env-file` keeps quotes.

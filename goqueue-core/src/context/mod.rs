@@ -189,13 +189,6 @@ impl JobContext {
         self.0.envelope.id
     }
 
-    /// Returns `true`: a job without a handler reaches no layer.
-    #[deprecated(note = "always true, since a job without a handler does not run")]
-    #[must_use]
-    pub fn has_handler(&self) -> bool {
-        true
-    }
-
     /// Returns the name of the job type.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -54,10 +54,6 @@ pub struct Dispatcher {
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
 }
 
-// This auto trait is part of the released API, but the fields do not imply it. No code of the
-// program runs while a field is locked.
-impl std::panic::UnwindSafe for Dispatcher {}
-
 impl Dispatcher {
     /// Creates a dispatcher without reservations.
     #[must_use]

@@ -5,12 +5,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Dispatcher;
 use crate::{
-    concurrent,
     driver::{Claim, ClaimRequest, Driver, Feature, QueueShare, Routing},
     error::Result,
     job::{Priority, QueueName, Route},
@@ -143,7 +143,7 @@ impl dyn Driver {
                 polls.push(all.poll(routing, queue));
             }
         }
-        let mut polls = concurrent::join_all(polls).await;
+        let mut polls = join_all(polls).await;
 
         // One queue that fails must not stop the others.
         if polls.len() == request.queues.len() && polls.iter().all(Result::is_err) {
@@ -155,7 +155,7 @@ impl dyn Driver {
                 .queues
                 .iter()
                 .map(|from| self.claim_split(from, &request, is_rapid));
-            return Claim::all(concurrent::join_all(Vec::from_iter(each)).await);
+            return Claim::all(join_all(each).await);
         }
         self.claim_and_note(request).await
     }
@@ -181,8 +181,7 @@ impl dyn Driver {
             });
             Ok(claims.await?.pop().unwrap_or_default())
         });
-        let mut claims =
-            Claim::all(concurrent::join_all(Vec::from_iter(claims)).await)?.into_iter();
+        let mut claims = Claim::all(join_all(claims).await)?.into_iter();
 
         let mut first = claims.next().unwrap_or_default();
         first.jobs.extend(claims.flat_map(|claim| claim.jobs));

@@ -10,7 +10,6 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use crate::{
     driver::{QueueShare, Reserved},
     job::QueueName,
-    sorted::Order,
 };
 
 /// The most credit that a queue saves up while it runs as many jobs as it may. Without savings, a
@@ -46,7 +45,7 @@ impl Weights {
             room: usize::MAX,
         }));
         if strict {
-            queues.order_by_key(|queue| Reverse(queue.weight));
+            queues.sort_by_key(|queue| Reverse(queue.weight));
         }
 
         let names = queues.iter().map(|queue| queue.name.clone());
@@ -77,7 +76,7 @@ impl Weights {
 
         let is_open = |queue: &&Entry| queue.room > 0 && is_served(&queue.name);
         let mut open = Vec::from_iter(self.queues.iter().filter(is_open));
-        open.order_by(|one, other| other.credit.total_cmp(&one.credit));
+        open.sort_by(|one, other| other.credit.total_cmp(&one.credit));
 
         let empty_share = |queue: &Entry| QueueShare::new(queue.name.clone(), 0);
         let mut shares = Vec::from_iter(open.into_iter().map(empty_share));
@@ -168,7 +167,7 @@ impl Weights {
 
         let turns = jobs.drain(..).map(|job| (turn(&job).unwrap_or(0.0), job));
         let mut turns = Vec::from_iter(turns);
-        turns.order_by(|(a, _), (b, _)| a.total_cmp(b));
+        turns.sort_by(|(a, _), (b, _)| a.total_cmp(b));
         jobs.extend(turns.into_iter().map(|(_, job)| job));
     }
 

@@ -43,20 +43,12 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<Page<JobInfo>>;
 
-    /// Like [`peek`](Inspect::peek), but skips only a bounded number of jobs in other states. So a
-    /// page may be short or empty although there is a next one. The default calls `peek`.
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        self.peek(queue, state, page).await
-    }
-
-    /// Like [`peek`](Inspect::peek), but may leave out a bounded number of jobs whose stored bytes
-    /// do not contain `text`. So a page may be short or empty although there is a next one. This
-    /// method and `quick_peek` accept each other's cursors. The default calls `quick_peek`.
+    /// Like [`peek`](Inspect::peek), but skips only a bounded number of jobs, so a page may be
+    /// short or empty although there is a next one. It may leave out the jobs whose stored bytes do
+    /// not contain `text`.
+    ///
+    /// With an empty text it lists all jobs of the state, for callers that must not keep the
+    /// backend busy. A cursor is valid with any text. The default calls `peek`.
     async fn peek_containing(
         &self,
         queue: &QueueName,
@@ -65,7 +57,7 @@ pub trait Inspect: Send + Sync {
         page: PageRequest,
     ) -> Result<FilteredPage> {
         let _ = text;
-        let page = self.quick_peek(queue, state, page).await?;
+        let page = self.peek(queue, state, page).await?;
         Ok(FilteredPage::new(page, 0))
     }
 

@@ -38,60 +38,64 @@ pub struct Lease {
 }
 
 /// A fencing token. Only the driver that created it can interpret it.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct LeaseToken(Token, Place);
+#[derive(Clone)]
+pub struct LeaseToken {
+    value: Token,
+    /// Not part of the identity of a delivery, so comparisons and hashes ignore it. It is here
+    /// because drivers construct `Lease` and destructure `Verdict::Release` field by field.
+    place: Option<Place>,
+}
 
-/// Whether a job that is released with a delay keeps its place in its group. Comparisons and hashes
-/// of tokens ignore it.
-#[derive(Clone, Default)]
+/// What a worker asks for when it releases a job.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
-    #[default]
-    KeptWithRate,
     Kept,
     GivenUp,
 }
 
-impl PartialEq for Place {
-    fn eq(&self, _: &Self) -> bool {
-        true
+impl PartialEq for LeaseToken {
+    fn eq(&self, other: &Self) -> bool {
+        self.value == other.value
     }
 }
 
-impl Eq for Place {}
+impl Eq for LeaseToken {}
 
-impl Hash for Place {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
+impl Hash for LeaseToken {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.value.hash(state);
+    }
 }
 
 impl Lease {
-    /// Returns an equal lease, under which a job that is released with a delay loses its place in
-    /// its group, even if the group has a rate. Workers use it for every job that does not wait for
-    /// its group.
+    /// Returns an equal lease whose job needs no place when it is released: neither in its group,
+    /// nor in its queue. So a driver without
+    /// [`release_without_attempt`](super::Capabilities::release_without_attempt) may give the
+    /// attempt back by storing the job again.
     #[must_use]
     pub fn without_place(mut self) -> Self {
-        self.token.1 = Place::GivenUp;
+        self.token.place = Some(Place::GivenUp);
         self
     }
 
     /// Returns whether the lease comes from [`without_place`](Self::without_place).
     #[must_use]
     pub fn is_without_place(&self) -> bool {
-        matches!(self.token.1, Place::GivenUp)
+        self.token.place == Some(Place::GivenUp)
     }
 
     /// Returns an equal lease, under which a job that is released with a delay keeps its place in
-    /// its group, even if the group has no rate. Workers use it for jobs that wait for the rate or
-    /// the hold of their group.
+    /// its group. Workers use it for jobs that wait for the rate or the hold of their group.
     #[must_use]
     pub fn with_place(mut self) -> Self {
-        self.token.1 = Place::Kept;
+        self.token.place = Some(Place::Kept);
         self
     }
 
     /// Returns whether the lease comes from [`with_place`](Self::with_place).
     #[must_use]
     pub fn is_with_place(&self) -> bool {
-        matches!(self.token.1, Place::Kept)
+        self.token.place == Some(Place::Kept)
     }
 }
 
@@ -106,25 +110,29 @@ enum Token {
 struct InPlace;
 
 impl LeaseToken {
+    fn new(value: Token) -> Self {
+        Self { value, place: None }
+    }
+
     pub(crate) fn in_place() -> Self {
         Self::shared(Arc::new(InPlace))
     }
 
     pub(crate) fn is_in_place(&self) -> bool {
-        matches!(&self.0, Token::Shared(value) if value.is::<InPlace>())
+        matches!(&self.value, Token::Shared(value) if value.is::<InPlace>())
     }
 
     /// Creates a token from a driver-specific value, for data about a delivery that the backend
     /// does not store. It is equal to its clones and to no other token.
     #[must_use]
     pub fn shared<T: Any + Send + Sync>(value: Arc<T>) -> Self {
-        Self(Token::Shared(value), Place::default())
+        Self::new(Token::Shared(value))
     }
 
     /// Returns the value the token was created from, if it has this type.
     #[must_use]
     pub fn as_shared<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        match &self.0 {
+        match &self.value {
             Token::Shared(value) => Arc::clone(value).downcast().ok(),
             Token::Number(_) | Token::Text(_) => None,
         }
@@ -133,7 +141,7 @@ impl LeaseToken {
     /// Returns the number the token was created from, if any.
     #[must_use]
     pub fn as_number(&self) -> Option<u64> {
-        match self.0 {
+        match self.value {
             Token::Number(number) => Some(number),
             Token::Text(_) | Token::Shared(_) => None,
         }
@@ -142,7 +150,7 @@ impl LeaseToken {
     /// Returns the text the token was created from, if any.
     #[must_use]
     pub fn as_text(&self) -> Option<&str> {
-        match &self.0 {
+        match &self.value {
             Token::Text(text) => Some(text),
             Token::Number(_) | Token::Shared(_) => None,
         }
@@ -179,25 +187,25 @@ impl Hash for Token {
 
 impl From<u64> for LeaseToken {
     fn from(number: u64) -> Self {
-        Self(Token::Number(number), Place::default())
+        Self::new(Token::Number(number))
     }
 }
 
 impl From<&str> for LeaseToken {
     fn from(text: &str) -> Self {
-        Self(Token::Text(text.into()), Place::default())
+        Self::new(Token::Text(text.into()))
     }
 }
 
 impl From<String> for LeaseToken {
     fn from(text: String) -> Self {
-        Self(Token::Text(text.into()), Place::default())
+        Self::new(Token::Text(text.into()))
     }
 }
 
 impl fmt::Debug for LeaseToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
+        match &self.value {
             Token::Number(number) => number.fmt(f),
             Token::Text(text) => f.write_str(text),
             Token::Shared(value) => write!(f, "{:#x}", address(value)),

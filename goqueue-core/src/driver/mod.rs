@@ -231,24 +231,6 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// If the call failed as a whole.
     async fn extend(&self, leases: Vec<Lease>, by: Duration) -> Result<Vec<LeaseOutcome>>;
 
-    /// Gives each valid lease another token, so that calls with the old one have no effect, however
-    /// late they arrive. Nothing else about its job changes.
-    ///
-    /// Returns one new lease for each old one. The new lease is valid if the old one was, or if an
-    /// earlier call has replaced it. So the new token has to follow from the old one, and must
-    /// differ from those of other deliveries.
-    ///
-    /// # Errors
-    /// If the call failed as a whole. Repeating it is safe. The default returns
-    /// [`Unsupported`](crate::Error::Unsupported).
-    #[deprecated(since = "0.1.6", note = "workers no longer call it")]
-    async fn replace_tokens(&self, _leases: Vec<Lease>) -> Result<Vec<Lease>> {
-        Err(crate::error::Error::Unsupported {
-            driver: self.capabilities().driver,
-            capability: "replacing lease tokens",
-        })
-    }
-
     /// Replaces the body of a leased job with one that has the same id, keys and route, and counts
     /// this delivery as its first, with no lost ones. The lease stays valid. The change may wait
     /// until the job is released.
@@ -346,10 +328,8 @@ pub trait LongPoll: Send + Sync {
 
     /// Returns how many jobs a waiting reservation may claim before it calls
     /// [`wait_for_jobs`](Self::wait_for_jobs). A driver that cannot put jobs back for free keeps
-    /// room for those that its earlier polls may still receive.
-    fn room(&self, request: &ReserveRequest) -> usize {
-        request.max
-    }
+    /// room for those that its earlier polls may still receive. Any other returns `request.max`.
+    fn room(&self, request: &ReserveRequest) -> usize;
 
     /// Waits until the backend can no longer deliver jobs to cancelled requests, and jobs delivered
     /// that way have been released. A worker calls it after its last reservation. Must return in

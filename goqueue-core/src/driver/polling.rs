@@ -34,9 +34,7 @@ pub trait Polling: Send + Sync {
     /// reports [`Claim::next`](super::Claim::next), and the next job is notified. If `next` is
     /// zero, the caller claims again. Otherwise it saves the empty claim. A driver that is never
     /// notified may always return true, since each of its reservations begins with a poll.
-    fn last_claim_finds_empty(&self) -> bool {
-        false
-    }
+    fn last_claim_finds_empty(&self) -> bool;
 
     /// Sends a text of up to 6,000 bytes to [`Dispatcher::receive`](super::Dispatcher::receive) of
     /// all processes that use the same queues, including this one. It should arrive in order with

@@ -185,18 +185,10 @@ impl ReadyPriorities {
 
 impl GroupRoute {
     /// Returns whether a job keeps its place in the group after a settlement: if it is ready again
-    /// at once, or waits for the rate or a hold, as the next job would.
+    /// at once, or is released under a lease [with its place](Lease::with_place).
     #[must_use]
     pub fn keeps_place_under(&self, lease: &Lease, verdict: &Verdict) -> bool {
-        let has_rate = lease.is_with_place() || (self.has_rate && !lease.is_without_place());
-        Self { has_rate, ..*self }.keeps_place(verdict)
-    }
-
-    /// Like [`keeps_place_under`](Self::keeps_place_under), but treats every delay in a group with
-    /// a rate as a wait for that rate, even a snooze.
-    #[must_use]
-    pub fn keeps_place(&self, verdict: &Verdict) -> bool {
-        matches!(verdict, Verdict::Release { delay } if self.has_rate || delay.is_zero())
+        matches!(verdict, Verdict::Release { delay } if delay.is_zero() || lease.is_with_place())
     }
 }
 

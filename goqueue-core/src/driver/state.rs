@@ -37,17 +37,10 @@ pub trait StateStore: Send + Sync {
     /// Lists the records of a kind that never expire, sorted by id.
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>>;
 
-    /// Lists the records of all kinds, in any order, for a [`Mover`](crate::mover::Mover). Each is
-    /// returned as the write that creates it, with the times that are left. A record may be listed
-    /// twice, and a page may be empty although there is a next one. The default returns
-    /// [`Error::Unsupported`].
-    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
-        let _ = page;
-        Err(Error::Unsupported {
-            driver: std::any::type_name::<Self>(),
-            capability: "listing all records",
-        })
-    }
+    /// Lists the records of all kinds, in any order, for erasing and for moves. Each is returned
+    /// as the write that creates it, with the times that are left. A record may be listed twice,
+    /// and a page may be empty although there is a next one.
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>>;
 
     /// Stores a record in the program's open transaction unless there is one with its key, and
     /// returns whether it did. Waits for another transaction that has stored the key. A record that

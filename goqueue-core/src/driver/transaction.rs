@@ -88,7 +88,7 @@ fn failed(driver: &'static str, source: BoxError) -> Error {
     message = "goqueue cannot enqueue in `{Self}`",
     note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
     note = "for another client than sqlx 0.9, wrap the transaction in a type that implements `goqueue::transaction::SqlClient`",
-    note = "for rusqlite, import `goqueue::sqlite::EnqueueIn`"
+    note = "for rusqlite, call `goqueue::sqlite::store_in(&tx, queue.enqueue(job))`"
 )]
 pub trait Transaction<Kind> {
     /// Returns the connection on which the transaction is open.
@@ -119,7 +119,7 @@ impl<T: DerefMut<Target: Transaction<Kind>>, Kind> Transaction<Pointer<Kind>> fo
     message = "goqueue cannot enqueue in `{Self}`",
     note = "for a pool, begin a transaction: `let mut tx = pool.begin().await?;`, and pass `&mut tx`",
     note = "for another client than sqlx 0.9, wrap the transaction in a type that implements `goqueue::transaction::SqlClient`",
-    note = "for rusqlite, import `goqueue::sqlite::EnqueueIn`"
+    note = "for rusqlite, call `goqueue::sqlite::store_in(&tx, queue.enqueue(job))`"
 )]
 pub trait StoreIn<Kind> {
     #[doc(hidden)]

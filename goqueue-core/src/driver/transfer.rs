@@ -25,14 +25,8 @@ pub trait Transfer: Send + Sync {
     /// with their earlier deliveries, in the same step.
     ///
     /// # Errors
-    /// As for `push`. The default returns [`Error::Unsupported`].
-    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
-        let _ = (jobs, attempts);
-        Err(Error::Unsupported {
-            driver: std::any::type_name::<Self>(),
-            capability: "storing a job with its attempts",
-        })
-    }
+    /// As for `push`.
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>>;
 
     /// Returns a sink that stores dead letters in this backend.
     fn sink(&self) -> Box<dyn DeadLetters>;

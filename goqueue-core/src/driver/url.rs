@@ -12,7 +12,6 @@ use super::{DiagnoseFuture, Driver, MigrateFuture};
 use crate::{
     config::{Config, bare},
     error::{Error, Result},
-    sorted::{Order, set_of},
 };
 
 /// The URL of a backend. `Debug` and `Display` redact user, password and query.
@@ -93,7 +92,7 @@ impl DriverUrl {
         // A driver may be registered both as disabled and as compiled in. The compiled entry goes
         // first.
         let mut found: Vec<_> = entries().filter(has_scheme).collect();
-        found.order_by_key(|entry| entry.missing_feature.is_some());
+        found.sort_by_key(|entry| entry.missing_feature.is_some());
 
         match found.first() {
             None => Err(Error::UnknownDriver {
@@ -124,12 +123,12 @@ fn entries() -> impl Iterator<Item = &'static DriverEntry> {
 /// Returns the names of the drivers' tables in the configuration.
 pub(crate) fn tables() -> BTreeSet<&'static str> {
     let names = entries().filter_map(|entry| entry.schemes.first());
-    set_of(names.copied())
+    BTreeSet::from_iter(names.copied())
 }
 
 /// Lists schemes in order, each followed by `end`.
 fn list(schemes: impl Iterator<Item = &'static &'static str>, end: &str) -> String {
-    let schemes = set_of(schemes);
+    let schemes = BTreeSet::from_iter(schemes);
     if schemes.is_empty() {
         return "none".into();
     }

@@ -4,10 +4,10 @@
 use std::{mem, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{Cause, Ends, Ties};
 use crate::{
-    concurrent,
     driver::{Export, MAX_RECORD, RecordKey, Removal},
     error::Result,
     job::JobId,
@@ -137,7 +137,10 @@ impl Intention {
             }
         };
         let removals = Vec::from_iter(ids.iter().map(remove));
-        let removals = concurrent::try_buffered(AT_ONCE, removals).await?;
+        let removals = stream::iter(removals)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
 
         let mut each = removals.iter();
         self.ends
@@ -203,7 +206,10 @@ impl Intention {
                 Result::<_>::Ok((!exists.await?).then_some(job))
             };
             let jobs = Vec::from_iter(mem::take(&mut self.ends.jobs).into_iter().map(if_gone));
-            let gone = concurrent::try_buffered(AT_ONCE, jobs).await?;
+            let gone = stream::iter(jobs)
+                .buffered(AT_ONCE)
+                .try_collect::<Vec<_>>()
+                .await?;
             self.ends.jobs = Vec::from_iter(gone.into_iter().flatten());
         }
 

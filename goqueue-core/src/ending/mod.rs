@@ -60,7 +60,6 @@ use crate::{
         parent::Parent,
     },
     queue::Queue,
-    sorted::set_of,
     store::millis,
     system::now_millis,
 };
@@ -300,7 +299,9 @@ impl Queue {
         }
 
         let remove = self.driver_inspect()?.remove_many(name, ids);
-        Ok(set_of(self.within_deadline(REMOVE, remove).await?))
+        Ok(BTreeSet::from_iter(
+            self.within_deadline(REMOVE, remove).await?,
+        ))
     }
 
     /// Returns whether a job is live or a dead letter, in this queue or in one to which it has

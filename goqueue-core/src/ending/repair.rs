@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use super::{
     Cause, Ends, Intention,
     intention::{self, KIND, TAKE_OVER},
 };
 use crate::{
-    concurrent,
     driver::{PageRequest, RecordKey},
     error::Result,
     job::JobId,
@@ -34,11 +35,7 @@ pub(crate) async fn finish_due(queue: &Queue) -> Result<Option<Duration>> {
             .timers
             .into_iter()
             .map(|(key, ends)| finish(queue, key, ends.value));
-        for error in concurrent::join_all(Vec::from_iter(all))
-            .await
-            .into_iter()
-            .filter_map(Result::err)
-        {
+        for error in join_all(all).await.into_iter().filter_map(Result::err) {
             tracing::warn!(%error, "failed to record the end of removed jobs; retrying");
         }
     }

@@ -140,18 +140,11 @@ pub(crate) const GROUP: &str = "group";
 /// The word for a job that another one has called.
 pub(crate) const CHILD: &str = "child";
 
-/// The word for a packed job for which a parent or a workflow waits. A worker that does not know it
-/// would report a success as soon as it has unpacked the job.
-pub(crate) const AWAITED_BATCH: &str = "awaited_batch";
-
 /// The word for a job whose payload a codec has encoded.
 pub(crate) const CODEC: &str = "codec";
 
 /// The word for a job that frees its unique key when it starts.
 pub(crate) const UNTIL_STARTED: &str = "until_started";
-
-/// The word for a job that has started afresh.
-pub(crate) const RESTARTED: &str = "restarted";
 
 /// What a job with a requirement needs in the state store. A move has to take that along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,12 +165,13 @@ const UNDERSTOOD: [(&str, Records); 9] = [
     (TRACKED, Records::Outcome),
     (BATCH, Records::Batch),
     (BATCH_KEY, Records::Batch),
-    (AWAITED_BATCH, Records::Batch),
     (GROUP, Records::None),
     (CHILD, Records::Parent),
     (CODEC, Records::None),
     (UNTIL_STARTED, Records::None),
-    (RESTARTED, Records::None),
+    // No longer written, but stored jobs have them.
+    ("awaited_batch", Records::Batch),
+    ("restarted", Records::None),
 ];
 
 impl Records {

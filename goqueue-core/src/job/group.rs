@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{JobOptions, check_key};
+use super::{JobOptions, check_key, rate::Rate};
 use crate::error::{Error, Result};
 
 /// The concurrency of a group that sets none.
 pub const DEFAULT_GROUP_CONCURRENCY: u32 = 100;
 /// The highest concurrency of a group.
 pub const MAX_GROUP_CONCURRENCY: u32 = 1_000;
+/// The longest window of the rate of a group.
+const LONGEST_GROUP_WINDOW: Duration = Duration::from_secs(7 * 86_400);
 
 /// The group of a job, such as its tenant. The groups of a queue take turns.
 ///
@@ -77,21 +79,10 @@ impl Group {
     }
 }
 
-/// Returns the number of starts and the time of a rate. The derive macro has the same rules.
-pub(crate) fn parse_group_rate(text: &str) -> Result<(u32, Duration)> {
-    let parts = text.split_once('/').and_then(|(starts, time)| {
-        let time = time.trim();
-        let one = if time.starts_with(char::is_alphabetic) {
-            "1"
-        } else {
-            ""
-        };
-        let time = super::duration::parse(&format!("{one}{time}"))?;
-        Some((starts.trim().parse().ok()?, time))
-    });
-
-    let times = Duration::from_millis(1)..=Duration::from_secs(7 * 86_400);
-    let rate = parts.filter(|(starts, time)| *starts > 0 && times.contains(time));
+/// Parses the rate of a group. The derive macro has the same rules.
+pub(crate) fn parse_group_rate(text: &str) -> Result<Rate> {
+    let rate = text.parse::<Rate>().ok();
+    let rate = rate.filter(|rate| rate.window() <= LONGEST_GROUP_WINDOW);
     rate.ok_or_else(|| Error::InvalidSetting {
         setting: "group_rate",
         given: format!("`{text}`"),

@@ -45,6 +45,7 @@ mod output;
 pub(crate) mod parent;
 mod payload;
 mod priority;
+pub(crate) mod rate;
 #[doc(hidden)]
 pub mod reserved;
 mod route;
@@ -60,8 +61,7 @@ use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
 pub(crate) use envelope::{
-    AWAITED_BATCH, BATCH, BATCH_KEY, CHILD, CODEC, GROUP, RESTARTED, Records, Remains, TRACKED,
-    UNTIL_STARTED, is_zero,
+    BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Records, Remains, TRACKED, UNTIL_STARTED, is_zero,
 };
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};

@@ -48,6 +48,7 @@ pub type OutputOf<J> = <J as HasOutput>::Output;
             `#[job(register = false)]` in a program that only enqueues it"
 )]
 pub trait OutputHandler: HasOutput {
-    /// Runs the job. Its value is stored as by [`JobContext::output`].
+    /// Runs the job. Its value may have up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) bytes as
+    /// JSON, and a larger one fails the job for good.
     fn run(self, cx: JobContext) -> impl Future<Output = Result<Self::Output, JobError>> + Send;
 }

@@ -35,7 +35,6 @@ pub struct GroupRoute {
     pub id: GroupId,
     /// The job gets a place while fewer jobs of the group have one. At least 1.
     pub concurrency: u32,
-    pub(crate) has_rate: bool,
 }
 
 /// The hash of a group's key. Displayed as in a [`Route`].
@@ -143,7 +142,6 @@ impl GroupRoute {
         Some(Self {
             id: GroupId(u128::from_str_radix(&text[5..], 16).ok()?),
             concurrency: text[1..5].parse::<u32>().ok()?.max(1),
-            has_rate: text.starts_with('r'),
         })
     }
 }

@@ -21,10 +21,6 @@ use crate::{error::BoxError, job::JobError, registry::Registry};
 #[derive(Clone)]
 pub struct JobService(Inner);
 
-// A worker catches panics of layers and handlers, and keeps using the service.
-impl std::panic::UnwindSafe for JobService {}
-impl std::panic::RefUnwindSafe for JobService {}
-
 #[derive(Clone)]
 enum Inner {
     Handlers(Arc<Registry>),

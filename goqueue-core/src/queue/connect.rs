@@ -51,6 +51,7 @@ impl Queue {
     }
 
     /// Like [`new`](Queue::new), for a shared driver.
+    #[doc(hidden)]
     #[must_use]
     pub fn from_shared(driver: Arc<dyn Driver>) -> Self {
         let setup = Setup::of(&*driver);
@@ -58,7 +59,7 @@ impl Queue {
     }
 
     fn with_setup(driver: Arc<dyn Driver>, setup: &Setup) -> Self {
-        Self::of(Arc::new(Inner {
+        Self(Arc::new(Inner {
             driver,
             state: setup.state.clone(),
             finished: Arc::new(FinishedBackend::new(setup)),
@@ -109,7 +110,7 @@ async fn has_record(
         let page = match store.scan(request.clone()).await {
             Ok(page) => page,
             Err(error) if error.is_transient() => return Err(error),
-            // Not every store can scan, and a program needs no permission for it.
+            // A program needs no permission to scan.
             Err(_) => return Ok(None),
         };
 

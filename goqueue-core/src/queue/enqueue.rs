@@ -180,114 +180,6 @@ pub(crate) use setters;
 
 setters!(Enqueue);
 
-/// The options of `enqueue_in`, for the builders of the SQL drivers. Their method `map` changes the
-/// [`Enqueue`] that they contain.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! enqueue_in_setters {
-    () => {
-        /// Sets the queue, instead of the default of the job type.
-        pub fn queue(self, name: impl Into<String>) -> Self {
-            self.map(|enqueue| enqueue.queue(name))
-        }
-
-        /// Delays the job by this long from now, not from the commit.
-        pub fn delay(self, delay: ::std::time::Duration) -> Self {
-            self.map(|enqueue| enqueue.delay(delay))
-        }
-
-        /// Delays the job until this time, which is converted to a delay by the clock of this
-        /// process.
-        pub fn at(self, time: impl Into<::std::time::SystemTime>) -> Self {
-            self.map(|enqueue| enqueue.at(time))
-        }
-
-        /// Allows only one waiting or running job of this type with this value in the queue.
-        pub fn unique_by(self, value: impl ::std::fmt::Display) -> Self {
-            self.map(|enqueue| enqueue.unique_by(value))
-        }
-
-        /// Sets the unique key. The job is not stored while another one of the queue with this key
-        /// is waiting or running.
-        pub fn unique_key(self, key: impl Into<String>) -> Self {
-            self.map(|enqueue| enqueue.unique_key(key))
-        }
-
-        /// Sets the minimum time for which the unique key stays taken, even if the job is done.
-        pub fn unique_for(self, hold: ::std::time::Duration) -> Self {
-            self.map(|enqueue| enqueue.unique_for(hold))
-        }
-
-        /// Frees the unique key when the job starts, not when it ends. So a run starts after the
-        /// commit, and two never run at once. The call waits for no other transaction; it stores an
-        /// extra job instead.
-        pub fn unique_until_started(self) -> Self {
-            self.map(|enqueue| enqueue.unique_until_started())
-        }
-
-        /// Sets the ordering key. Jobs of a queue with the same key run one at a time, in the order
-        /// they were enqueued. A job whose transaction commits late may run after one that was
-        /// enqueued later.
-        pub fn ordering_key(self, key: impl Into<String>) -> Self {
-            self.map(|enqueue| enqueue.ordering_key(key))
-        }
-
-        /// Sets the maximum number of attempts, including the first run.
-        pub fn max_attempts(self, attempts: u32) -> Self {
-            self.map(|enqueue| enqueue.max_attempts(attempts))
-        }
-
-        /// Sets the priority within the queue.
-        pub fn priority(self, priority: $crate::job::Priority) -> Self {
-            self.map(|enqueue| enqueue.priority(priority))
-        }
-
-        /// Sets the group, such as a tenant. The groups of a queue take turns.
-        pub fn group(self, key: impl ::std::fmt::Display) -> Self {
-            self.map(|enqueue| enqueue.group(key))
-        }
-
-        /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The
-        /// default is 100.
-        pub fn group_concurrency(self, jobs: u32) -> Self {
-            self.map(|enqueue| enqueue.group_concurrency(jobs))
-        }
-
-        /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or
-        /// `90/10m`.
-        pub fn group_rate(self, rate: impl Into<String>) -> Self {
-            self.map(|enqueue| enqueue.group_rate(rate))
-        }
-
-        /// Sets the timeout of one run.
-        pub fn timeout(self, timeout: ::std::time::Duration) -> Self {
-            self.map(|enqueue| enqueue.timeout(timeout))
-        }
-
-        /// Adds a header, which is stored with the payload.
-        pub fn header(self, name: impl Into<String>, value: impl Into<String>) -> Self {
-            self.map(|enqueue| enqueue.header(name, value))
-        }
-
-        /// Keeps the outcome of the job for this long after its end, with the output of its
-        /// handler, and its progress while it runs.
-        pub fn tracked(self, keep: ::std::time::Duration) -> Self {
-            self.map(|enqueue| enqueue.tracked(keep))
-        }
-
-        /// Adds a tag, such as `order:4711`, by which the job is found and erased. A job has up to
-        /// 8 tags of 128 bytes.
-        pub fn tag(self, tag: impl ::std::fmt::Display) -> Self {
-            self.map(|enqueue| enqueue.tag(tag))
-        }
-
-        /// Sets the retry policy.
-        pub fn retry(self, policy: $crate::retry::RetryPolicy) -> Self {
-            self.map(|enqueue| enqueue.retry(policy))
-        }
-    };
-}
-
 impl Enqueue {
     /// Allows only one waiting or running job of this type with this value in the queue. Sets the
     /// unique key to `NAME#VALUE`. The value may be any text; a long one is stored as a hash.
@@ -340,6 +232,7 @@ impl Enqueue {
     ///
     /// # Errors
     /// The validation errors that awaiting the builder would return.
+    #[doc(hidden)]
     pub fn into_new_job(self) -> Result<NewJob> {
         Ok(self.prepare()?.job)
     }

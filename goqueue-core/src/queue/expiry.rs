@@ -2,8 +2,7 @@
 //! pushed later.
 //!
 //! Hooks run when such a job is defined, and the worker that pushes it may have none. So a second
-//! header tells the worker to postpone the expiry. Workers of earlier releases ignore that header,
-//! and keep the expiry that was computed at the definition.
+//! header tells the worker to postpone the expiry.
 
 use std::time::SystemTime;
 

@@ -54,6 +54,7 @@ impl FinishedBackend {
 impl Queue {
     /// Returns a handle to the same backend that keeps finished jobs in another one, as
     /// `finished.url` does.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_finished(&self, driver: Arc<dyn Driver>) -> Self {
         let finished = FinishedBackend {
@@ -64,8 +65,7 @@ impl Queue {
     }
 
     /// Returns whether there is a store for finished jobs, whether or not `finished.keep` is set.
-    ///
-    /// This is for tools such as the dashboard, which leave out what a backend lacks.
+    #[doc(hidden)]
     #[must_use]
     pub fn has_finished_store(&self) -> bool {
         match self.0.finished.other.get() {

@@ -34,7 +34,7 @@ impl Enqueue {
     }
 
     /// Returns the forms that this job may have had in an earlier build: those of its type among
-    /// `noted`, and its own under each alias. Releases before 0.1.8 have noted no forms.
+    /// `noted`, and its own under each alias.
     pub(crate) fn former_forms<'a>(&self, noted: impl IntoIterator<Item = &'a Form>) -> Vec<Form> {
         let own = self.form();
         let aliases = aliases::others(&own.name);

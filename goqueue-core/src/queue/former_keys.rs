@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use tokio::time::timeout;
 
 use super::Queue;
 use crate::{
-    concurrent,
     driver::{Feature, NewJob, Routing, transaction::Connection},
     error::Result,
     job::{Envelope, aliases, reserved::ordering_key_of, shorten_key},
@@ -40,7 +39,10 @@ impl Queue {
                 }
             }
 
-            concurrent::unordered(AT_ONCE, checks).await;
+            stream::iter(checks)
+                .buffer_unordered(AT_ONCE)
+                .collect::<()>()
+                .await;
         })
     }
 
@@ -111,8 +113,7 @@ impl NewJob {
     /// Returns the unique keys that this job would have under the
     /// [other names](crate::Job::ALIASES) of its type.
     ///
-    /// The queue checks them before it calls the driver. Only a driver that stores the result of
-    /// [`into_new_job`](super::Enqueue::into_new_job) has to do that itself.
+    /// The queue checks them before it calls the driver.
     #[must_use]
     pub fn former_keys(&self) -> Vec<String> {
         let unique = self.unique.as_ref();

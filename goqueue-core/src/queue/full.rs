@@ -7,7 +7,7 @@
 //! A *successor* is a job that a running job enqueues. The bytes that are stored beyond the
 //! backend's limit are the *debt*, which `Overdraft` counts.
 
-use std::{iter, sync::Arc};
+use std::{collections::BTreeSet, iter, sync::Arc};
 
 use futures_util::future::BoxFuture;
 
@@ -17,7 +17,6 @@ use crate::{
     driver::{NewJob, Position, PushOutcome},
     error::{Error, Result},
     job::QueueName,
-    sorted::set_of,
 };
 
 impl Queue {
@@ -174,7 +173,7 @@ impl Queue {
         };
         let largest = jobs.iter().map(|job| job.body.len()).max().unwrap_or(0);
 
-        for queue in set_of(jobs.iter().map(|job| &job.queue)) {
+        for queue in BTreeSet::from_iter(jobs.iter().map(|job| &job.queue)) {
             let Ok(stats) = inspect.stats(queue).await else {
                 return false;
             };

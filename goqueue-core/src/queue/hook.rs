@@ -33,8 +33,7 @@ pub trait EnqueueHook: Send + Sync + 'static {
 
     /// Called with the result after a job was sent to the backend, and for the remaining jobs of an
     /// [`EnqueueAll`](super::EnqueueAll) that failed. Not called for a job that was rejected
-    /// before, for one returned by [`into_new_job`](super::Enqueue::into_new_job), or if the
-    /// enqueuing future is dropped.
+    /// before, or if the enqueuing future is dropped.
     ///
     /// A job that is enqueued in a transaction is reported before the commit, and so also if the
     /// transaction is then rolled back.

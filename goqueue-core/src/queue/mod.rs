@@ -27,7 +27,6 @@ mod finished;
 mod form;
 mod former_keys;
 mod full;
-pub(crate) mod handle;
 mod health;
 mod hook;
 mod members;
@@ -103,7 +102,7 @@ pub(crate) use watch::Watched;
 ///   the keys that drop duplicates or keep an order, the priority and the tags.
 /// - Many jobs with few calls, also of mixed types: [`enqueue_all`](Self::enqueue_all).
 /// - A job that commits with your SQL transaction:
-///   [`enqueue_in`](crate::transaction::Transactional::enqueue_in).
+///   [`enqueue_in`](Self::enqueue_in).
 /// - A job whose Rust type you do not have: [`enqueue_raw`](Self::enqueue_raw) and
 ///   [`enqueue_all_raw`](Self::enqueue_all_raw).
 /// - Many jobs, with a callback at their end: [`batch`](Self::batch).
@@ -155,9 +154,7 @@ pub(crate) use watch::Watched;
 /// The other methods are variants of these, or serve layers, drivers and tools.
 #[derive(Clone, Debug)]
 #[doc(alias("client", "producer", "broker"))]
-pub struct Queue {
-    handle: handle::Transactional,
-}
+pub struct Queue(pub(crate) Arc<Inner>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Inner {
@@ -193,9 +190,8 @@ impl Queue {
     }
 
     /// Returns a handle to the same backend with an additional hook. The hook sees every job
-    /// enqueued through this handle and its clones, including [`EnqueueAll`] and
-    /// [`into_new_job`](Enqueue::into_new_job). Existing handles are not affected. A worker built
-    /// with the handle passes it to its handlers.
+    /// enqueued through this handle and its clones, including [`EnqueueAll`]. Existing handles are
+    /// not affected. A worker built with the handle passes it to its handlers.
     #[doc(alias("client_middleware"))]
     #[must_use]
     pub fn with_hook(&self, hook: impl EnqueueHook) -> Self {
@@ -214,7 +210,7 @@ impl Queue {
     fn changed(&self, change: impl FnOnce(&mut Inner)) -> Self {
         let mut inner = Inner::clone(&self.0);
         change(&mut inner);
-        Self::of(Arc::new(inner))
+        Self(Arc::new(inner))
     }
 
     /// Enqueues a job. Await the returned builder:
@@ -307,6 +303,7 @@ impl Queue {
     }
 
     /// Returns a handle to the same backend that keeps shared state in another one.
+    #[doc(hidden)]
     #[must_use]
     pub fn with_state(&self, driver: Arc<dyn Driver>) -> Self {
         self.0.driver.share_state_through(Arc::clone(&driver));

@@ -9,10 +9,9 @@ use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result, capability},
     job::{
-        AWAITED_BATCH, BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job,
-        JobId, JobOptions, QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name,
-        check_key, check_whole_millis, membership::Role, note_instance, note_shared_key,
-        shorten_key, to_json,
+        BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
+        QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
+        check_whole_millis, membership::Role, note_instance, note_shared_key, shorten_key, to_json,
     },
     system::unix_millis,
 };
@@ -244,14 +243,6 @@ fn encode(
             .extend(of.has_key.then(|| BATCH_KEY.into()));
     }
     envelope.batch = options.batch;
-    if envelope.is_packed()
-        && envelope
-            .batch
-            .as_ref()
-            .is_some_and(|of| of.role != Role::Start)
-    {
-        envelope.requires.push(AWAITED_BATCH.into());
-    }
 
     // The jobs inside a `BatchStart` are encoded already, and any worker may unpack them.
     if over.is_encoded {

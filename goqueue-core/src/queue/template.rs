@@ -21,7 +21,7 @@ impl Enqueue {
         inner.hooks = Hooks::default();
 
         let name = self.draft.name.clone();
-        let job = prepare(&Queue::of(Arc::new(inner)), self.draft, &self.over)?.job;
+        let job = prepare(&Queue(Arc::new(inner)), self.draft, &self.over)?.job;
 
         let mut template: Envelope =
             serde_json::from_slice(&job.body).map_err(|source| Error::Encode { name, source })?;

@@ -50,7 +50,6 @@ use crate::{
         into_job_error, note_instance, note_shared_key,
     },
     schedule::Declared,
-    sorted::set_of,
 };
 
 pub use raw::RawHandler;
@@ -278,7 +277,7 @@ impl Registry {
             note_shared_key(of.queue, of.name);
         }
 
-        for name in set_of([&[of.name], of.aliases, of.variants].concat()) {
+        for name in BTreeSet::from_iter([&[of.name], of.aliases, of.variants].concat()) {
             check_job_name(name)?;
             match self.0.get(name) {
                 Some(known) if (known.of.type_id)() != (of.type_id)() => {
@@ -367,7 +366,7 @@ impl Registry {
 
     /// Returns one name for each job type, without aliases and variants.
     pub(crate) fn type_names(&self) -> BTreeSet<&'static str> {
-        set_of(self.0.values().map(|known| known.of.name))
+        BTreeSet::from_iter(self.0.values().map(|known| known.of.name))
     }
 
     /// Returns the names of all job types and the patterns, sorted.

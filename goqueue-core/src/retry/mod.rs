@@ -150,8 +150,10 @@ impl RetryPolicy {
         self
     }
 
-    /// Rejects a multiplier that could not be stored, or would make delays shrink.
-    pub(crate) fn check(&self) -> Result<()> {
+    /// Rejects a multiplier that could not be stored, or would make delays shrink. For the message
+    /// log; not part of the public API.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<()> {
         if self.multiplier >= 1.0 && self.multiplier.is_finite() {
             return Ok(());
         }

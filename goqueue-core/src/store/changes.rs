@@ -1,8 +1,8 @@
 //! Wakes callers that poll a record when it has changed.
 //!
 //! A writer announces a short hash of the key, and each process with a waiting caller receives all
-//! announcements. They only shorten a pause. The poll finds what was lost, what an earlier release
-//! has written, and all changes on a store without announcements.
+//! announcements. They only shorten a pause. The poll finds what was lost, and all changes on a
+//! store without announcements.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 

@@ -14,7 +14,6 @@ use super::{Combiner, READ, Reading, Store, WRITE};
 use crate::{
     driver::{Record, RecordKey, RecordWrite},
     error::{Error, Result},
-    sorted::Order,
 };
 
 type Reads<const CALLS: usize> = Combiner<Arc<[RecordKey]>, Vec<Option<Record>>, CALLS>;
@@ -220,7 +219,7 @@ fn serve_writes(
                     .map(|(at, write)| ((request, at), write)),
             );
         }
-        rest.order_by_key(|(_, write)| &write.key);
+        rest.sort_by_key(|(_, write)| &write.key);
 
         // A second write of a key waits for another call.
         while !rest.is_empty() {

@@ -30,16 +30,6 @@ pub mod span {
     pub const BATCH: &str = "goqueue.batch";
     /// Creating a workflow. The parent of the spans of its jobs.
     pub const WORKFLOW: &str = "goqueue.workflow";
-
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::span::PUBLISH`")]
-    pub const LOG_PUBLISH: &str = "goqueue.log.publish";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::span::PROCESS`")]
-    pub const LOG_PROCESS: &str = "goqueue.log.process";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::span::STORE`")]
-    pub const LOG_STORE: &str = "goqueue.log.store";
 }
 
 /// Names of tracing fields. They follow the OpenTelemetry semantic conventions for messaging where
@@ -139,50 +129,4 @@ pub mod metric {
     pub const OUTCOME_LABEL: &str = "outcome";
     /// Label: `ready`, `scheduled`, `running` or `dead`.
     pub const STATE_LABEL: &str = "state";
-
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::STORE_DURATION`")]
-    pub const LOG_STORE_DURATION: &str = "goqueue_log_store_seconds";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::MESSAGES`")]
-    pub const LOG_MESSAGES: &str = "goqueue_log_messages_total";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::LAG`")]
-    pub const LOG_LAG: &str = "goqueue_log_lag";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::AGE`")]
-    pub const LOG_AGE: &str = "goqueue_log_age_seconds";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::TOPIC_LABEL`")]
-    pub const TOPIC_LABEL: &str = "topic";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::GROUP_LABEL`")]
-    pub const GROUP_LABEL: &str = "group";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::PARTITION_LABEL`")]
-    pub const PARTITION_LABEL: &str = "partition";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::EVENT_LABEL`")]
-    pub const EVENT_LABEL: &str = "event";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::STORE_LABEL`")]
-    pub const STORE_LABEL: &str = "store";
-    /// Belongs to the message log.
-    #[deprecated(note = "use `goqueue::log::telemetry::metric::OPERATION_LABEL`")]
-    pub const OPERATION_LABEL: &str = "operation";
-}
-
-/// Tracing targets of the message log.
-#[deprecated(note = "use `goqueue::log::telemetry::target`")]
-#[allow(missing_docs, reason = "documented at their new place")]
-pub mod log_target {
-    pub const LOG: &str = "goqueue::log";
-    pub const PUBLISHER: &str = "goqueue::log::publisher";
-    pub const SUBSCRIBER: &str = "goqueue::log::subscriber";
-    pub const MESSAGE_STORE: &str = "goqueue::log::message_store";
-    pub const DELIVERY_STATE_STORE: &str = "goqueue::log::delivery_state_store";
-    pub const OFFSET_STORE: &str = "goqueue::log::offset_store";
-    pub const PARTITION_LEASE_STORE: &str = "goqueue::log::partition_lease_store";
-    pub const SUBSCRIBER_HEARTBEAT_STORE: &str = "goqueue::log::subscriber_heartbeat_store";
-    pub const TRANSACTIONS: &str = "goqueue::log::transactions";
 }

@@ -24,31 +24,31 @@
 //! Transactions that enqueue the same unique keys with several calls can deadlock if their order
 //! differs.
 //!
-//! `enqueue_in` takes your own [`SqlClient`] too, but not while the trait `EnqueueIn` of a driver
-//! is in scope. The prelude imports that trait if MySQL is your only SQL driver. `store_in` always
-//! works.
-//!
 //! A driver that wraps an SQL driver has to forward `Driver::push_in` and `remove_in`. Otherwise
 //! these calls return `Error::Unsupported`.
 
 mod commit;
 
-use std::future::IntoFuture;
+use std::{
+    fmt::Display,
+    future::IntoFuture,
+    time::{Duration, SystemTime},
+};
 
 use futures_util::future::BoxFuture;
 
 pub use crate::driver::transaction::{
     Connection, Pointer, SqlClient, Statement, StoreIn, Transaction, check_removable,
 };
-pub use crate::queue::handle::Transactional;
 use crate::{
     driver::{Feature, NewJob, PushOutcome},
     error::Result,
-    job::Job,
+    job::{Job, Priority},
     queue::{Enqueue, EnqueueAll, Enqueued, Prepared, Queue, answer},
+    retry::RetryPolicy,
 };
 
-impl Transactional {
+impl Queue {
     /// Enqueues a job in `tx`, which must use the queue's database. Set the same options as for
     /// [`Queue::enqueue`], then await it. See [`transaction`](crate::transaction) for an example.
     ///
@@ -66,12 +66,12 @@ impl Transactional {
         tx: &'a mut impl StoreIn<Kind>,
         job: J,
     ) -> EnqueueInTransaction<'a> {
-        self.to_queue().enqueue(job).store_in(tx)
+        self.enqueue(job).store_in(tx)
     }
 }
 
 impl Enqueue {
-    /// Stores the job in `tx` when awaited, as [`enqueue_in`](Transactional::enqueue_in) does.
+    /// Stores the job in `tx` when awaited, as [`enqueue_in`](Queue::enqueue_in) does.
     // The compiler shows the first line of the signature to a caller that passes `&pool`.
     #[rustfmt::skip]
     pub fn store_in<Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
@@ -84,26 +84,20 @@ impl Enqueue {
         }
     }
 
-    /// Stores the job with a blocking function, and tells the hooks. For the `EnqueueIn` of rusqlite.
+    /// Stores the job with a blocking function, and tells the hooks. For rusqlite.
     #[doc(hidden)]
-    pub fn store_with(self, push: impl FnOnce(NewJob) -> Result<PushOutcome>) -> Result<Enqueued> {
+    pub fn store_with(
+        self,
+        push: impl FnOnce(&Queue, NewJob) -> Result<PushOutcome>,
+    ) -> Result<Enqueued> {
         let queue = self.handle().clone();
         let (job, noted) = self.prepare()?.into_parts();
         note_keys_soon(&queue, std::slice::from_ref(&job));
 
         let id = job.id;
-        let result = push(job).and_then(|outcome| answer(id, outcome));
+        let result = push(&queue, job).and_then(|outcome| answer(id, outcome));
         queue.report_noted(noted.as_ref(), &result);
         result
-    }
-
-    /// Stores the job on a connection, for the `EnqueueIn` traits of the drivers.
-    #[doc(hidden)]
-    pub fn store_on(self, connection: Connection<'_>) -> BoxFuture<'_, Result<Enqueued>> {
-        Box::pin(async move {
-            let queue = self.handle().clone();
-            Ok(store(&queue, connection, vec![self.prepare()?]).await?[0])
-        })
     }
 }
 
@@ -111,7 +105,7 @@ impl EnqueueAll {
     /// Stores the jobs in `tx` when awaited, in order, and returns the result of each.
     ///
     /// # Errors
-    /// As for [`enqueue_in`](Transactional::enqueue_in). If one job is invalid, none is stored.
+    /// As for [`enqueue_in`](Queue::enqueue_in). If one job is invalid, none is stored.
     #[must_use = "the jobs are enqueued when this is awaited"]
     #[rustfmt::skip]
     pub fn store_in<Kind>( // Takes `&mut tx` from `pool.begin()`, not a pool.
@@ -140,7 +134,105 @@ impl EnqueueInTransaction<'_> {
         self
     }
 
-    crate::enqueue_in_setters!();
+    /// Sets the queue, instead of the default of the job type.
+    pub fn queue(self, name: impl Into<String>) -> Self {
+        self.map(|enqueue| enqueue.queue(name))
+    }
+
+    /// Delays the job by this long from now, not from the commit.
+    pub fn delay(self, delay: Duration) -> Self {
+        self.map(|enqueue| enqueue.delay(delay))
+    }
+
+    /// Delays the job until this time, which is converted to a delay by the clock of this
+    /// process.
+    pub fn at(self, time: impl Into<SystemTime>) -> Self {
+        self.map(|enqueue| enqueue.at(time))
+    }
+
+    /// Allows only one waiting or running job of this type with this value in the queue.
+    pub fn unique_by(self, value: impl Display) -> Self {
+        self.map(|enqueue| enqueue.unique_by(value))
+    }
+
+    /// Sets the unique key. The job is not stored while another one of the queue with this key
+    /// is waiting or running.
+    pub fn unique_key(self, key: impl Into<String>) -> Self {
+        self.map(|enqueue| enqueue.unique_key(key))
+    }
+
+    /// Sets the minimum time for which the unique key stays taken, even if the job is done.
+    pub fn unique_for(self, hold: Duration) -> Self {
+        self.map(|enqueue| enqueue.unique_for(hold))
+    }
+
+    /// Frees the unique key when the job starts, not when it ends. So a run starts after the
+    /// commit, and two never run at once. The call waits for no other transaction; it stores an
+    /// extra job instead.
+    pub fn unique_until_started(self) -> Self {
+        self.map(|enqueue| enqueue.unique_until_started())
+    }
+
+    /// Sets the ordering key. Jobs of a queue with the same key run one at a time, in the order
+    /// they were enqueued. A job whose transaction commits late may run after one that was
+    /// enqueued later.
+    pub fn ordering_key(self, key: impl Into<String>) -> Self {
+        self.map(|enqueue| enqueue.ordering_key(key))
+    }
+
+    /// Sets the maximum number of attempts, including the first run.
+    pub fn max_attempts(self, attempts: u32) -> Self {
+        self.map(|enqueue| enqueue.max_attempts(attempts))
+    }
+
+    /// Sets the priority within the queue.
+    pub fn priority(self, priority: Priority) -> Self {
+        self.map(|enqueue| enqueue.priority(priority))
+    }
+
+    /// Sets the group, such as a tenant. The groups of a queue take turns.
+    pub fn group(self, key: impl Display) -> Self {
+        self.map(|enqueue| enqueue.group(key))
+    }
+
+    /// Sets how many jobs of the group may run at once, over all workers: 1 to 1,000. The
+    /// default is 100.
+    pub fn group_concurrency(self, jobs: u32) -> Self {
+        self.map(|enqueue| enqueue.group_concurrency(jobs))
+    }
+
+    /// Sets how many jobs of the group may start in a time, over all workers, such as `10/s` or
+    /// `90/10m`.
+    pub fn group_rate(self, rate: impl Into<String>) -> Self {
+        self.map(|enqueue| enqueue.group_rate(rate))
+    }
+
+    /// Sets the timeout of one run.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        self.map(|enqueue| enqueue.timeout(timeout))
+    }
+
+    /// Adds a header, which is stored with the payload.
+    pub fn header(self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.map(|enqueue| enqueue.header(name, value))
+    }
+
+    /// Keeps the outcome of the job for this long after its end, with the output of its
+    /// handler, and its progress while it runs.
+    pub fn tracked(self, keep: Duration) -> Self {
+        self.map(|enqueue| enqueue.tracked(keep))
+    }
+
+    /// Adds a tag, such as `order:4711`, by which the job is found and erased. A job has up to
+    /// 8 tags of 128 bytes.
+    pub fn tag(self, tag: impl Display) -> Self {
+        self.map(|enqueue| enqueue.tag(tag))
+    }
+
+    /// Sets the retry policy.
+    pub fn retry(self, policy: RetryPolicy) -> Self {
+        self.map(|enqueue| enqueue.retry(policy))
+    }
 }
 
 impl<'a> IntoFuture for EnqueueInTransaction<'a> {
@@ -148,7 +240,11 @@ impl<'a> IntoFuture for EnqueueInTransaction<'a> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        self.enqueue.store_on(self.connection)
+        Box::pin(async move {
+            let queue = self.enqueue.handle().clone();
+            let job = self.enqueue.prepare()?;
+            Ok(store(&queue, self.connection, vec![job]).await?[0])
+        })
     }
 }
 

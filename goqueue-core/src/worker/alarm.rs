@@ -57,7 +57,8 @@ pub(crate) struct Alarm<'a> {
 
 impl Shared {
     /// Creates the pacing for one kind of timers. A worker that is awake queries at least every
-    /// `longest`, since older releases set timers without changing the alarm.
+    /// `longest`, since the alarm can miss a timer: that of a signal in a transaction, or any whose
+    /// write takes seconds and relies on an earlier change of the alarm.
     pub(crate) fn alarm(&self, longest: Duration) -> Alarm<'_> {
         Alarm {
             shared: self,

@@ -7,11 +7,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Ready, Run, Shared};
 use crate::{
-    concurrent,
     context::{RunningJob, Slot},
     driver::{JobInfo, Lease, LeaseToken, Removal, Reserved},
     job::{Envelope, QueueName},
@@ -90,5 +90,5 @@ pub(super) async fn remove(shared: &Shared, runs: &mut [Run]) {
         }
     };
 
-    concurrent::join_all(Vec::from_iter(runs.iter_mut().map(remove))).await;
+    join_all(runs.iter_mut().map(remove)).await;
 }

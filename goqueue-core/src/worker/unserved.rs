@@ -7,7 +7,7 @@
 //! it. A *sweep* maintains all unserved queues. Only a worker with the longest retention sweeps,
 //! and the same record makes these workers take turns.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,6 @@ use crate::{
     driver::Driver,
     error::Result,
     job::QueueName,
-    sorted::set_of,
     store::{Entry, Store, UNTIL_DELETED, WORKER, millis},
     telemetry::warn_once,
 };
@@ -38,8 +37,8 @@ const FIRST_CHECKS: [Duration; 3] = [
 const MAX_COUNTED: usize = 100;
 /// The time between two sweeps of a backend, and the most that one may take.
 const INTERVAL: Duration = Duration::from_secs(3600);
-/// How long a queue has to be without a worker. Workers of 0.1.6 do not record their retention, so
-/// only this protects their queues while they restart.
+/// How long a queue has to be without a worker. This leaves the queues of workers that restart to
+/// those workers.
 const RESTART: Duration = Duration::from_secs(300);
 /// The most queues in one pass of the driver.
 const QUEUES_PER_PASS: usize = 100;
@@ -181,7 +180,7 @@ async fn check(shared: &Shared) {
 }
 
 async fn unserved(shared: &Shared) -> Result<Vec<QueueName>> {
-    let own = set_of(shared.settings.queue_names());
+    let own = BTreeSet::from_iter(shared.settings.queue_names());
     let mut queues = shared.queue.inspect()?.queues().await?;
     queues.retain(|queue| !own.contains(queue));
 
@@ -208,8 +207,8 @@ async fn sweep(shared: &Shared) -> Result<()> {
 /// Removes the queues that a running worker has reported.
 async fn drop_served(shared: &Shared, queues: &mut Vec<QueueName>) -> Result<()> {
     if !queues.is_empty() {
-        let workers = shared.patient.workers().await?;
-        let served = set_of(workers.iter().flat_map(|worker| &worker.queues));
+        let workers = shared.patient.fleet().await?.workers;
+        let served = BTreeSet::from_iter(workers.iter().flat_map(|worker| &worker.queues));
         queues.retain(|queue| !served.contains(queue));
     }
     Ok(())

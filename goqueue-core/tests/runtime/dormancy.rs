@@ -59,7 +59,7 @@ async fn a_dormant_worker_makes_few_calls_and_stays_listed() {
     // Claims and the driver's pings take one a minute each.
     assert!(calls() - before <= 2 * 60, "{}", calls() - before);
     pass(1_000).await;
-    assert_eq!(rig.queue.workers().await.unwrap().len(), 1);
+    assert_eq!(rig.queue.fleet().await.unwrap().workers.len(), 1);
     let other = rig.queue.with_config(Config::default());
     assert_eq!(other.limits().await.unwrap().len(), 1);
 }

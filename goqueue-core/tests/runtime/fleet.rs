@@ -129,6 +129,10 @@ impl Polling for Process {
         true
     }
 
+    fn last_claim_finds_empty(&self) -> bool {
+        false
+    }
+
     fn announce(&self, text: String) {
         let server = Arc::clone(&self.server);
         tokio::spawn(async move {

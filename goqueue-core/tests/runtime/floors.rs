@@ -14,9 +14,7 @@ const FLOORS: &[(&str, &[&str])] = &[
         "ground",
         &[
             "system",
-            "sorted",
             "error",
-            "concurrent",
             "retry",
             "job",
             "codec",
@@ -66,7 +64,7 @@ const FLOORS: &[(&str, &[&str])] = &[
 /// The folders that only hold features.
 const GROUPS: &[&str] = &["features", "flow", "durable", "batches", "status", "admin"];
 
-/// The imports that point upwards: from, to, the names that may be imported, and the released type
+/// The imports that point upwards: from, to, the names that may be imported, and the public type
 /// that forces it.
 const EXCEPTIONS: &[(&str, &str, &[&str], &str)] = &[
     (

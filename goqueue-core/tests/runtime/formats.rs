@@ -85,7 +85,7 @@ async fn other_newer_records_are_left_alone() {
     let worker = rig.start(|w| w);
     pass(30).await;
     assert_eq!((rig.runs("job"), worker.stats().dead), (0, 0));
-    assert_eq!(rig.queue.workers().await.unwrap().len(), 1);
+    assert_eq!(rig.queue.fleet().await.unwrap().workers.len(), 1);
     let pause = rig.queue.paused("mail").await.unwrap().unwrap();
     assert!(pause.reason.unwrap().contains("newer version"));
     let error = rig.queue.cancel_named("default", "task").await.unwrap_err();

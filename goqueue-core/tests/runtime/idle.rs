@@ -27,10 +27,9 @@ async fn an_idle_worker_makes_one_read_per_poll() {
     meter.take();
     pass(480).await;
     let counts = meter.take();
-    // A list and a query each minute for the timers of earlier releases, a list for those of
-    // transactions, and the clock every two.
+    // A list each minute for the timers of transactions, and the clock every two.
     assert!(
-        counts.reads <= 481 && counts.queries <= 8 * 3 + 4 && counts.writes == 0,
+        counts.reads <= 481 && counts.queries <= 8 + 4 && counts.writes == 0,
         "{counts:?}"
     );
 }
@@ -44,12 +43,30 @@ async fn a_schedule_is_asked_for_when_it_is_due_or_has_changed() {
     meter.take();
     pass(120).await;
     let counts = meter.take();
-    assert!(counts.reads + counts.queries <= 120 + 18, "{counts:?}");
+    assert!(counts.reads + counts.queries <= 120 + 9, "{counts:?}");
     for runs in 1..=5 {
         rig.process().queue.run_schedule("hourly").await.unwrap();
         pass(6).await;
         assert_eq!(rig.runs("hourly"), runs);
         pass(20 + runs as u64).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dispute_of_a_schedule_wakes_the_worker_that_has_to_answer_it() {
+    // The former worker disputes the new rule at its own polls, so their distance from those of the
+    // new worker decides whether polls alone would answer in time.
+    for distance in [5, 20, 35] {
+        let rig = Rig::new().at_full_hour().await;
+        rig.process().start(|w| every(3600, "report", w));
+        pass(distance).await;
+        rig.process().start(|w| every(7200, "report", w));
+
+        for _ in 0..60 {
+            pass(5).await;
+            let stored = rig.queue.schedules().await.unwrap().remove(0).schedule;
+            assert!(stored.to_string().contains("2h"), "{stored}");
+        }
     }
 }
 

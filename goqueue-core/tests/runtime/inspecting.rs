@@ -13,8 +13,8 @@ use async_trait::async_trait;
 use goqueue_core::{
     JobId, QueueName, Result,
     driver::{
-        DeadLetterInfo, Driver, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats, Removal,
-        Selection,
+        DeadLetterInfo, Driver, FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest,
+        QueueStats, Removal, Selection,
     },
 };
 use tokio::time::sleep;
@@ -28,7 +28,7 @@ use crate::{
 pub(crate) struct Lookups {
     /// The jobs that `peek` has returned.
     pub(crate) listed: AtomicUsize,
-    /// The bytes that `quick_peek` has returned, which the reviews of workers use.
+    /// The bytes that `peek_containing` has returned, which the reviews of workers use.
     pub(crate) reviewed_bytes: AtomicUsize,
     pub(crate) by_id: AtomicUsize,
 }
@@ -95,16 +95,17 @@ impl Inspect for Inspecting {
         Ok(page)
     }
 
-    async fn quick_peek(
+    async fn peek_containing(
         &self,
         queue: &QueueName,
         state: JobState,
+        _text: &str,
         page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
+    ) -> Result<FilteredPage> {
         let page = self.reach().await.peek(queue, state, page).await?;
         let bytes = page.items.iter().map(|job| job.body.len()).sum();
         self.counts.reviewed_bytes.fetch_add(bytes, Relaxed);
-        Ok(page)
+        Ok(FilteredPage::new(page, 0))
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {

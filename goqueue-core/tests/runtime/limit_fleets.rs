@@ -232,6 +232,10 @@ impl LongPoll for Billed {
         self.0.reserve(request).await
     }
 
+    fn room(&self, request: &ReserveRequest) -> usize {
+        request.max
+    }
+
     async fn end(&self) {}
 }
 

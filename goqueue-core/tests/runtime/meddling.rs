@@ -106,6 +106,10 @@ impl StateStore for Meddler {
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         self.records().list(kind, page).await
     }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.records().scan(page).await
+    }
 }
 
 /// Returns up to 1,000 records of the store, as far as they have this kind.

@@ -219,6 +219,10 @@ impl StateStore for Line {
         self.count(|counts| counts.queries += 1);
         self.call(self.store().list(kind, page)).await
     }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.store().scan(page).await
+    }
 }
 
 struct Distant(Box<dyn Announcements>, Duration);

@@ -44,7 +44,7 @@ async fn a_worker_is_listed_while_it_runs() {
     queue.enqueue(Long).await.unwrap();
     let running = tokio::spawn(worker(&queue).run_until(sleep(Duration::from_secs(60))));
     sleep(Duration::from_secs(8)).await;
-    let workers = queue.workers().await.unwrap();
+    let workers = queue.fleet().await.unwrap().workers;
     assert_eq!(workers.len(), 1, "{workers:?}");
     let first = &workers[0];
     assert_eq!(
@@ -56,11 +56,11 @@ async fn a_worker_is_listed_while_it_runs() {
     assert!(!first.host.is_empty());
 
     sleep(Duration::from_secs(40)).await;
-    let later = queue.workers().await.unwrap().remove(0);
+    let later = queue.fleet().await.unwrap().workers.remove(0);
     assert_eq!((later.running, later.finished), (0, 1));
     assert!(later.reported_at > first.reported_at && later.id == first.id);
     running.await.unwrap().unwrap();
-    assert_eq!(queue.workers().await.unwrap(), []);
+    assert_eq!(queue.fleet().await.unwrap().workers, []);
 }
 
 #[tokio::test]
@@ -73,15 +73,15 @@ async fn a_killed_worker_disappears() {
         .unwrap();
     // Its runtime ends without giving it time to stop.
     runtime.spawn(worker(&queue).run());
-    while queue.workers().await.unwrap().is_empty() {
+    while queue.fleet().await.unwrap().workers.is_empty() {
         sleep(Duration::from_millis(100)).await;
     }
     runtime.shutdown_background();
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(40)).await;
-    assert_eq!(queue.workers().await.unwrap().len(), 1);
+    assert_eq!(queue.fleet().await.unwrap().workers.len(), 1);
     tokio::time::advance(Duration::from_secs(21)).await;
-    assert_eq!(queue.workers().await.unwrap(), []);
+    assert_eq!(queue.fleet().await.unwrap().workers, []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,9 +91,9 @@ async fn a_worker_that_stops_before_the_reply_to_its_report_is_not_listed() {
     let queue = Queue::new(driver);
     let running = tokio::spawn(worker(&queue).run_until(sleep(Duration::from_secs(9))));
     sleep(Duration::from_secs(8)).await;
-    assert_eq!(queue.workers().await.unwrap().len(), 1);
+    assert_eq!(queue.fleet().await.unwrap().workers.len(), 1);
     running.await.unwrap().unwrap();
-    assert_eq!(queue.workers().await.unwrap(), []);
+    assert_eq!(queue.fleet().await.unwrap().workers, []);
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,7 @@ async fn workers_that_start_together_need_few_writes() {
         let before = rig.faults.calls(Op::StateWrite);
         pass(2).await;
         let writes = rig.faults.calls(Op::StateWrite) - before;
-        assert_eq!(rig.queue.workers().await.unwrap().len(), workers);
+        assert_eq!(rig.queue.fleet().await.unwrap().workers.len(), workers);
         assert!(writes <= 3 * workers, "{workers}: {writes}");
     }
 }
@@ -126,7 +126,7 @@ async fn a_running_job_shows_its_worker_and_its_start() {
     assert_eq!(since(5).count().await.unwrap(), 2);
     assert_eq!(since(26).count().await.unwrap(), 0);
     let job = since(20).list().next().await.unwrap().unwrap();
-    let (run, workers) = (job.run().unwrap(), queue.workers().await.unwrap());
+    let (run, workers) = (job.run().unwrap(), queue.fleet().await.unwrap().workers);
     assert_eq!((job.id(), &run.worker), (first, &workers[0].id));
     assert_eq!(
         (&run.host, run.process),

@@ -95,6 +95,10 @@ impl LongPoll for Moody {
         Ok(Vec::new())
     }
 
+    fn room(&self, request: &ReserveRequest) -> usize {
+        request.max
+    }
+
     async fn end(&self) {}
 }
 

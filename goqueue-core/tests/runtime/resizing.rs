@@ -30,7 +30,7 @@ async fn an_increase_starts_jobs_at_once_and_a_decrease_lets_them_end() {
         pass(20).await;
         assert_eq!((rig.runs(""), worker.stats().in_flight), (9, 3));
         assert_eq!((worker.concurrency(), rig.repeated()), (3, 0));
-        assert_eq!(rig.queue.workers().await.unwrap()[0].concurrency, 3);
+        assert_eq!(rig.queue.fleet().await.unwrap().workers[0].concurrency, 3);
     }
 }
 

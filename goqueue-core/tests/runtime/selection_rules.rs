@@ -60,16 +60,6 @@ async fn invalid_input_is_refused_by_its_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_goes_on_at_a_position_of_an_earlier_release() {
-    let test = TestQueue::new();
-    test.queue().enqueue(task()).await.unwrap();
-    let change = test.queue().jobs().cancel();
-    let position = change.position().unwrap();
-    let old = format!("{}/0/", position.split_once('/').unwrap().0);
-    assert_eq!(change.after(&old).unwrap().await.unwrap().done, 1);
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_pages_of_a_single_list_have_each_job_once() {
     let queue = Rig::new().queue;
     queue.enqueue_all((0..5).map(|_| task())).await.unwrap();

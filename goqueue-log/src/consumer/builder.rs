@@ -3,18 +3,20 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use goqueue_core::{
-    JobError,
+    JobError, RetryPolicy,
+    config::DEFAULT_MAX_LOST_WORKERS,
     error::{Error, Result},
     middleware::Layered,
     registry::HandlerResult,
+    retry::DEFAULT_MAX_ATTEMPTS,
 };
 use tokio_util::sync::CancellationToken;
 use tower::{Layer, Service};
 
-use super::{Consumer, FromMessage, MessageContext, MessageService, retries};
+use super::{Consumer, FromMessage, MessageContext, MessageService};
 use crate::{
     Log, SubscriptionConfig,
-    config::{LONGEST, Order, require},
+    config::{Checked, LONGEST, Order, require},
 };
 
 /// The most bytes of the host's name in the default name of a subscriber.
@@ -32,6 +34,7 @@ pub struct ConsumerBuilder {
     handlers: Vec<MessageService>,
     layers: Vec<Wrap>,
     concurrency: usize,
+    max_lost_consumers: u32,
     timeout: Option<Duration>,
     shutdown_grace: Duration,
 }
@@ -39,7 +42,8 @@ pub struct ConsumerBuilder {
 impl ConsumerBuilder {
     pub(super) fn new(log: Log, topic: String, group: String) -> Self {
         let mut config = SubscriptionConfig::new(process_name(), group);
-        config.retry = retries::UNSET;
+        config.retry = log.config().retry;
+        config.default_attempts = config.retry.attempts().unwrap_or(DEFAULT_MAX_ATTEMPTS);
 
         Self {
             log,
@@ -49,6 +53,7 @@ impl ConsumerBuilder {
             handlers: Vec::new(),
             layers: Vec::new(),
             concurrency: 32,
+            max_lost_consumers: DEFAULT_MAX_LOST_WORKERS,
             timeout: None,
             shutdown_grace: goqueue_core::config::DEFAULT_SHUTDOWN_GRACE,
         }
@@ -98,6 +103,24 @@ impl ConsumerBuilder {
         self
     }
 
+    /// Sets the retry policy, instead of the table `[retry]` in the configuration of the log. If
+    /// the policy sets no number of attempts, `retry.max_attempts` still applies.
+    pub fn retry(mut self, policy: RetryPolicy) -> Self {
+        self.config.retry = policy;
+        self
+    }
+
+    /// Sets how often a consumer may crash while it handles a message, before that message becomes
+    /// a dead letter. Default: 3.
+    ///
+    /// A crash also spends an attempt. But with only the attempts of a job as its limit, a message
+    /// that crashes its process would do so 25 times. The limit does not apply with
+    /// [`for_dead_letters`](Self::for_dead_letters).
+    pub fn max_lost_consumers(mut self, consumers: u32) -> Self {
+        self.max_lost_consumers = consumers;
+        self
+    }
+
     /// Sets how long running handlers may continue after the signal to stop. Default: 20 s.
     pub fn shutdown_grace(mut self, grace: Duration) -> Self {
         self.shutdown_grace = grace;
@@ -130,15 +153,12 @@ impl ConsumerBuilder {
     /// Changes the settings of the subscription. The name of the subscriber is that of the host and
     /// the id of the process by default.
     ///
-    /// A consumer retries like a job, as `[retry]` in the configuration of its log says. If you set
-    /// a field of `retry` here, it retries as a stream does instead, with the
-    /// [defaults of a stream](crate::RetryConfig) for the other fields. Only assign to the fields
-    /// of `retry`, and do not read them: they begin with placeholders, which show that they were
-    /// not set.
+    /// `retry` begins as the table `[retry]` in the configuration of the log, so this changes the
+    /// number of attempts and keeps the delays:
     ///
     /// ```
     /// # fn example(builder: goqueue_log::ConsumerBuilder) {
-    /// let builder = builder.configure(|config| config.retry.max_attempts = 10);
+    /// let builder = builder.configure(|config| config.retry = config.retry.max_attempts(10));
     /// # }
     /// ```
     pub fn configure(mut self, change: impl FnOnce(&mut SubscriptionConfig)) -> Self {
@@ -152,12 +172,21 @@ impl ConsumerBuilder {
     /// [`Error::Invalid`] and [`Error::InvalidSetting`] name an invalid name or setting, also a
     /// missing handler.
     pub fn build(mut self) -> Result<Consumer> {
-        let mut checked = retries::check(&self.topic, self.config, self.log.config().retry)?;
+        let mut checked = Checked::new(&self.topic, self.config)?;
         // Each running handler keeps its partition, so with fewer partitions slots would stay
         // empty.
         checked.config.max_partitions = checked.config.max_partitions.max(self.concurrency);
         checked.order = self.order;
+        if !checked.never_gives_up() {
+            checked.max_losses = self.max_lost_consumers;
+        }
 
+        require(
+            self.max_lost_consumers > 0,
+            "max_lost_consumers",
+            self.max_lost_consumers,
+            "at least 1",
+        )?;
         require(
             self.concurrency > 0,
             "concurrency",

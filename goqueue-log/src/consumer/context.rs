@@ -68,7 +68,7 @@ impl MessageContext {
     /// Returns whether the message becomes a dead letter if this attempt fails.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        self.0.number >= self.0.checked.config.retry.max_attempts
+        self.0.number >= self.0.checked.max_attempts
     }
 
     /// Resolves when the consumer begins to shut down. To give the message back without spending an

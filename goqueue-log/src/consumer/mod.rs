@@ -6,7 +6,6 @@
 
 mod builder;
 mod context;
-mod retries;
 mod run;
 mod service;
 

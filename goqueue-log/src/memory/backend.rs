@@ -5,16 +5,16 @@ use std::time::Duration;
 use crate::{
     GroupName, LogBackend, LogCapabilities, PartitionKey, Published, TopicName,
     store::{
-        CollectRequest, Collected, DeliveryStateStore, Discovered, Fetch, FetchRequest, GroupLag,
-        GroupPartition, LogTransactions, MessageStore, OffsetStore, OpenMessage,
-        PartitionLeaseStore, PartitionOffsets, PrefetchRequest, Prefetched, PublishRequest,
-        ReadyRequest, Settled, Settlement, SubscriberHeartbeatStore, SubscriberId,
+        CollectRequest, Collected, DeliveryStateStore, Discovered, GroupLag, GroupPartition,
+        LogTransactions, MessageStore, OffsetStore, OpenMessage, PartitionLeaseStore,
+        PrefetchRequest, Prefetched, PublishRequest, ReadyRequest, Settled, Settlement,
+        SubscriberHeartbeatStore, SubscriberId,
     },
 };
 use async_trait::async_trait;
 use goqueue_core::Result;
 
-use super::{MemoryLog, NAME, fetch::Counting};
+use super::{MemoryLog, NAME};
 
 /// The largest message in bytes.
 const MAX_PAYLOAD: usize = 64 * 1024 * 1024;
@@ -80,13 +80,8 @@ impl LogTransactions for MemoryLog {
         self.call(|state| state.publish(request))
     }
 
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetch> {
-        let mut fetched = self.call(|state| state.fetch(&request.into(), Counting::AtOnce))?;
-        Ok(fetched.pop().unwrap_or_default().into())
-    }
-
     async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>> {
-        self.call(|state| state.fetch(request, Counting::WhenConfirmed))
+        self.call(|state| state.fetch(request))
     }
 
     async fn confirm(
@@ -135,21 +130,6 @@ impl LogTransactions for MemoryLog {
 
     async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
         self.call(|state| state.delete_group(topic, group))
-    }
-
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
-        self.call(|state| {
-            let mut partitions = state.offsets(topic, group);
-            partitions.retain(|offsets| {
-                let at = GroupPartition {
-                    topic: topic.clone(),
-                    group: group.clone(),
-                    partition: offsets.partition.clone(),
-                };
-                offsets.lag() > 0 || state.leases.contains_key(&at)
-            });
-            partitions
-        })
     }
 
     async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {

@@ -7,19 +7,12 @@ use std::time::Duration;
 use crate::{
     PartitionKey,
     store::{
-        Delivered, FetchRequest, GroupPartition, PrefetchRequest, Prefetched, ReadyRequest,
+        Delivered, GroupPartition, PrefetchPartition, PrefetchRequest, Prefetched, ReadyRequest,
         SubscriberId,
     },
 };
 
 use super::{partition::Partition, reader::Reader, state::State};
-
-/// When a fetched message spends its attempt.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Counting {
-    AtOnce,
-    WhenConfirmed,
-}
 
 /// What one call may still return.
 struct Budget {
@@ -41,11 +34,7 @@ impl Budget {
 }
 
 impl State {
-    pub(super) fn fetch(
-        &mut self,
-        request: &PrefetchRequest,
-        counting: Counting,
-    ) -> Vec<Prefetched> {
+    pub(super) fn fetch(&mut self, request: &PrefetchRequest) -> Vec<Prefetched> {
         let mut budget = Budget {
             messages: request.max_messages,
             bytes: request.max_bytes,
@@ -54,8 +43,7 @@ impl State {
 
         let mut results = Vec::new();
         for wanted in &request.partitions {
-            let single = request.single(wanted);
-            let fetched = self.fetch_one(&single, wanted.is_takeover, counting, &mut budget);
+            let fetched = self.fetch_one(request, wanted, &mut budget);
             let fetched = fetched.unwrap_or_default();
             if budget.messages == 0 && fetched.messages.is_empty() {
                 break;
@@ -68,13 +56,17 @@ impl State {
 
     fn fetch_one(
         &mut self,
-        request: &FetchRequest,
-        is_takeover: bool,
-        counting: Counting,
+        request: &PrefetchRequest,
+        wanted: &PrefetchPartition,
         budget: &mut Budget,
     ) -> Option<Prefetched> {
         let now = self.now;
-        let at = &request.at;
+        let at = &GroupPartition {
+            topic: request.topic.clone(),
+            group: request.group.clone(),
+            partition: wanted.partition.clone(),
+        };
+        let max = wanted.max.min(request.max_messages);
         let mut fetched = Prefetched::default();
         if !self.is_leased_to(at, &request.subscriber) {
             fetched.is_lease_lost = true;
@@ -87,12 +79,12 @@ impl State {
         let reader = readers.entry(at.partition.clone()).or_default();
         reader.promote(now);
 
-        let offsets = if reader.is_held() || (is_takeover && reader.has_in_flight()) {
+        let offsets = if reader.is_held() || (wanted.is_takeover && reader.has_in_flight()) {
             Vec::new()
         } else if request.is_serial {
-            choose_serially(reader, partition, now, request.max)
+            choose_serially(reader, partition, now, max)
         } else {
-            choose(reader, partition, now, request.max, counting)
+            choose(reader, partition, now, max)
         };
         if offsets.is_empty() {
             let next = reader.next_visible().unwrap_or(now);
@@ -118,7 +110,7 @@ impl State {
                 open.attempt = open.spent().saturating_add(1);
                 open.until = now.saturating_add(request.visibility);
                 open.receipt = Some(request.receipt);
-                open.is_unconfirmed = counting == Counting::WhenConfirmed;
+                open.is_unconfirmed = true;
                 open.is_holding = false;
 
                 fetched.messages.push(Delivered {
@@ -168,23 +160,8 @@ impl State {
 }
 
 /// Returns visible open messages and those after the cursor, in order.
-fn choose(
-    reader: &mut Reader,
-    partition: &Partition,
-    now: Duration,
-    max: usize,
-    counting: Counting,
-) -> Vec<u64> {
+fn choose(reader: &mut Reader, partition: &Partition, now: Duration, max: usize) -> Vec<u64> {
     let mut chosen = due(reader, partition, |reader| reader.due(max));
-
-    // A message whose delivery timed out may have crashed its consumer, so it is fetched alone.
-    if counting == Counting::AtOnce
-        && let Some(before) = chosen.iter().position(|offset| reader.is_lost(*offset))
-    {
-        chosen.truncate(before.max(1));
-        return chosen;
-    }
-
     chosen.extend(read_on(reader, partition, now, max - chosen.len()));
     chosen
 }
@@ -199,7 +176,7 @@ fn choose_serially(
     match reader.first_in_line() {
         Some((_, true)) => due(reader, partition, |reader| reader.due_again(max)),
         Some((_, false)) => Vec::new(),
-        None => choose(reader, partition, now, max, Counting::WhenConfirmed),
+        None => choose(reader, partition, now, max),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Lists, finds and measures stored messages.
 
 use std::{
+    cmp::Reverse,
     ops::{Bound, Range},
-    time::Duration,
 };
 
 use crate::{
@@ -15,7 +15,7 @@ use goqueue_core::{
     driver::{Page, PageRequest},
 };
 
-use super::{MemoryLog, partition::Partition, state::State};
+use super::{MemoryLog, state::State};
 
 /// Where a page begins: after this offset of this partition.
 struct Place {
@@ -77,6 +77,22 @@ impl State {
         Page { items, next: None }
     }
 
+    fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Vec<Message> {
+        let Some(topic) = self.topics.get(topic) else {
+            return Vec::new();
+        };
+
+        let stored = topic.partitions.values().flat_map(|p| p.messages.values());
+        let mut messages = Vec::from_iter(stored.map(|stored| &stored.message));
+        messages.sort_by_key(|&m| Reverse((m.published_at, &m.partition, m.offset)));
+        messages
+            .into_iter()
+            .skip(skip)
+            .take(limit)
+            .cloned()
+            .collect()
+    }
+
     fn size(&self, topic: &TopicName) -> TopicSize {
         let mut size = TopicSize::default();
         let partitions = self.topics.get(topic).map(|topic| &topic.partitions);
@@ -106,12 +122,6 @@ impl State {
             Some((key.clone(), before + 1..partition.head + 1))
         };
         topic.stored.keys().filter_map(range).collect()
-    }
-
-    fn age(&self, partition: &Partition, behind: u64) -> Option<Duration> {
-        let range = (Bound::Excluded(behind), Bound::Unbounded);
-        let (_, stored) = partition.messages.range(range).next()?;
-        Some(self.now.saturating_sub(stored.published))
     }
 }
 
@@ -152,6 +162,10 @@ impl MessageStore for MemoryLog {
         self.call(|state| state.ranges(topic, since))
     }
 
+    async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {
+        self.call(|state| state.newest(topic, skip, limit))
+    }
+
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>> {
         self.call(|state| {
             let partitions = state.topics.get(topic).map(|topic| &topic.partitions);
@@ -162,18 +176,5 @@ impl MessageStore for MemoryLog {
 
     async fn size(&self, topic: &TopicName) -> Result<TopicSize> {
         self.call(|state| state.size(topic))
-    }
-
-    async fn ages(
-        &self,
-        topic: &TopicName,
-        behind: &[(PartitionKey, u64)],
-    ) -> Result<Vec<Option<Duration>>> {
-        self.call(|state| {
-            let age = |(key, offset): &(PartitionKey, u64)| {
-                state.age(state.partition(topic, key)?, *offset)
-            };
-            behind.iter().map(age).collect()
-        })
     }
 }

@@ -55,10 +55,6 @@ pub struct MemoryLog {
     config: Option<Arc<Config>>,
 }
 
-// No code of the program runs while the log is locked.
-impl std::panic::UnwindSafe for MemoryLog {}
-impl std::panic::RefUnwindSafe for MemoryLog {}
-
 impl MemoryLog {
     /// Creates an empty log.
     #[must_use]

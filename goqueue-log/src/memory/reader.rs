@@ -81,12 +81,6 @@ impl Reader {
             .is_some_and(|open| open.receipt == Some(receipt))
     }
 
-    /// Returns whether the last delivery of a visible message timed out.
-    pub(super) fn is_lost(&self, offset: u64) -> bool {
-        let open = self.open.get(&offset);
-        open.is_some_and(|open| open.receipt.is_some())
-    }
-
     /// Makes messages visible that are due.
     pub(super) fn promote(&mut self, now: Duration) {
         while let Some((until, offset)) = self.waiting.first().copied() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::{GroupPartition, Receipt, Settled, transactions::unsupported};
+use super::{GroupPartition, Receipt, Settled};
 use crate::names::{GroupName, PartitionKey, TopicName};
 use goqueue_core::error::Result;
 
@@ -38,12 +38,7 @@ pub trait DeliveryStateStore: Send + Sync {
 
     /// Makes the messages visible that wait for a retry in a group, and returns their number.
     /// Delayed and postponed messages, and those in flight, stay as they are.
-    ///
-    /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
-    async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
-        let _ = (topic, group);
-        Err(unsupported::<Self>("retrying messages early"))
-    }
+    async fn retry_now(&self, topic: &TopicName, group: &GroupName) -> Result<u64>;
 }
 
 /// One delivery of a message to a group.

@@ -4,7 +4,6 @@ use std::{ops::Range, time::Duration};
 
 use async_trait::async_trait;
 
-use super::transactions::unsupported;
 use crate::{
     message::Message,
     names::{MessageId, PartitionKey, TopicName},
@@ -32,74 +31,33 @@ pub trait MessageStore: Send + Sync {
 
     /// Lists up to `limit` messages of a partition from an offset on, including those not yet
     /// visible.
-    ///
-    /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
     async fn list_from(
         &self,
         topic: &TopicName,
         partition: &PartitionKey,
         offset: u64,
         limit: usize,
-    ) -> Result<Vec<Message>> {
-        let _ = (topic, partition, offset, limit);
-        Err(unsupported::<Self>("listing messages from an offset"))
-    }
+    ) -> Result<Vec<Message>>;
 
     /// Returns the offsets from the tail to the head of each partition with messages. With `since`,
     /// in milliseconds since the Unix epoch, a range starts after the last message that was
     /// published before that time. The cost must not grow with the partitions without messages.
-    ///
-    /// The default returns [`Error::Unsupported`](goqueue_core::Error::Unsupported).
     async fn ranges(
         &self,
         topic: &TopicName,
         since: Option<u64>,
-    ) -> Result<Vec<(PartitionKey, Range<u64>)>> {
-        let _ = (topic, since);
-        Err(unsupported::<Self>("finding messages by time"))
-    }
+    ) -> Result<Vec<(PartitionKey, Range<u64>)>>;
 
     /// Lists up to `limit` messages of a topic, the last published first, after the first `skip`.
     /// Messages with the same time are in descending order of partition and offset. May scan the
     /// whole topic, so it is for administration only.
-    ///
-    /// The default reads all pages of [`list`](Self::list).
-    async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>> {
-        let mut newest = Vec::new();
-        let mut page = PageRequest::first(crate::admin::STEP);
-
-        loop {
-            let found = self.list(topic, None, page.clone()).await?;
-            newest.extend(found.items);
-            newest.sort_by(|a, b| {
-                (b.published_at, &b.partition, b.offset).cmp(&(
-                    a.published_at,
-                    &a.partition,
-                    a.offset,
-                ))
-            });
-            newest.truncate(skip.saturating_add(limit));
-
-            page.after = found.next;
-            if page.after.is_none() {
-                return Ok(newest.into_iter().skip(skip).collect());
-            }
-        }
-    }
+    async fn newest(&self, topic: &TopicName, skip: usize, limit: usize) -> Result<Vec<Message>>;
 
     /// Returns every message of a topic with this id, at most one per partition.
     async fn find(&self, topic: &TopicName, id: &MessageId) -> Result<Vec<Message>>;
 
     /// Returns the size of a topic. May scan the whole topic, so it is for administration only.
     async fn size(&self, topic: &TopicName) -> Result<TopicSize>;
-
-    /// Returns the age of the first message after each offset, `None` if there is none: one result
-    /// per item, in order, with a constant number of statements.
-    async fn ages(
-        &self,
-        topic: &TopicName,
-        behind: &[(PartitionKey, u64)],
-    ) -> Result<Vec<Option<Duration>>>;
 }
 
 /// The size of a topic.

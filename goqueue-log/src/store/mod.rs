@@ -45,8 +45,8 @@ pub use messages::{MessageStore, TopicSize};
 pub use offsets::{GroupOffsets, OffsetStore, PartitionOffsets, TopicInfo};
 pub use reading::{Discovered, GroupLag, PrefetchPartition, PrefetchRequest, Prefetched};
 pub use transactions::{
-    CollectRequest, Collected, Dead, Delivered, Expired, Fetch, FetchRequest, LogTransactions,
-    PublishRequest, ReadyRequest, Receipt, Settled, Settlement, Verdict,
+    CollectRequest, Collected, Dead, Delivered, Expired, LogTransactions, PublishRequest,
+    ReadyRequest, Receipt, Settled, Settlement, Verdict,
 };
 
 use goqueue_core::{Config, error::Result};

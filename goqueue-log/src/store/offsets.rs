@@ -1,10 +1,9 @@
 //! The interface of the store for offsets. `mod.rs` defines head, tail, cursor and watermark.
 
-use std::{collections::HashSet, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::transactions::unsupported;
 use crate::{
     config::StartFrom,
     names::{GroupName, PartitionKey, TopicName},
@@ -37,46 +36,27 @@ pub trait OffsetStore: Send + Sync {
         group: &GroupName,
     ) -> Result<Vec<PartitionOffsets>>;
 
-    /// Lists some partitions, in the form of [`partitions`](OffsetStore::partitions). The default
-    /// filters the list of all.
+    /// Lists some partitions, in the form of [`partitions`](OffsetStore::partitions).
     async fn partitions_by_key(
         &self,
         topic: &TopicName,
         group: &GroupName,
         keys: &[PartitionKey],
-    ) -> Result<Vec<PartitionOffsets>> {
-        let keys: HashSet<_> = keys.iter().collect();
-        let mut partitions = self.partitions(topic, group).await?;
-        partitions.retain(|offsets| keys.contains(&offsets.partition));
-        Ok(partitions)
-    }
+    ) -> Result<Vec<PartitionOffsets>>;
 
-    /// Stores how long a topic keeps messages after every group has acked them. The default returns
-    /// [`Error::Unsupported`](goqueue_core::Error::Unsupported).
-    async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()> {
-        let _ = (topic, keep);
-        Err(unsupported::<Self>("keeping acked messages"))
-    }
+    /// Stores how long a topic keeps messages after every group has acked them.
+    async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()>;
 
     /// Returns how long a topic keeps acked messages, or zero if no time was stored.
-    async fn keep_acked(&self, topic: &TopicName) -> Result<Duration> {
-        let _ = topic;
-        Ok(Duration::ZERO)
-    }
+    async fn keep_acked(&self, topic: &TopicName) -> Result<Duration>;
 
     /// Raises the group's [`revision`](OffsetStore::revision), after an operator has moved the
-    /// group or removed messages. The default does nothing.
-    async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
-        let _ = (topic, group);
-        Ok(())
-    }
+    /// group or removed messages.
+    async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()>;
 
     /// Returns a number that tells subscribers, when it changes, to fetch their buffered messages
     /// again.
-    async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64> {
-        let _ = (topic, group);
-        Ok(0)
-    }
+    async fn revision(&self, topic: &TopicName, group: &GroupName) -> Result<u64>;
 
     /// Lists every topic that was ever published or subscribed to, by name.
     async fn topics(&self) -> Result<Vec<TopicInfo>>;

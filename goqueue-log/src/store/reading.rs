@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Delivered, Fetch, FetchRequest, GroupPartition, Receipt, SubscriberId};
+use super::{Delivered, GroupPartition, Receipt, SubscriberId};
 use crate::names::{GroupName, PartitionKey, TopicName};
 
 /// A request of [`prefetch`](super::LogTransactions::prefetch).
@@ -43,38 +43,30 @@ pub struct PrefetchPartition {
 }
 
 impl PrefetchRequest {
-    pub(crate) fn single(&self, wanted: &PrefetchPartition) -> FetchRequest {
-        FetchRequest {
-            at: GroupPartition {
-                topic: self.topic.clone(),
-                group: self.group.clone(),
-                partition: wanted.partition.clone(),
-            },
-            subscriber: self.subscriber.clone(),
-            max: wanted.max.min(self.max_messages),
-            visibility: self.visibility,
-            is_serial: self.is_serial,
-            receipt: self.receipt,
-        }
-    }
-}
-
-impl From<&FetchRequest> for PrefetchRequest {
-    fn from(request: &FetchRequest) -> Self {
+    /// Creates a request for up to `max` messages of one partition, of any size and not serial.
+    /// Subscriptions build their own requests, so this is for the tests of a backend.
+    #[must_use]
+    pub fn of_partition(
+        at: &GroupPartition,
+        subscriber: &SubscriberId,
+        max: usize,
+        visibility: Duration,
+        receipt: Receipt,
+    ) -> Self {
         Self {
-            topic: request.at.topic.clone(),
-            group: request.at.group.clone(),
-            subscriber: request.subscriber.clone(),
+            topic: at.topic.clone(),
+            group: at.group.clone(),
+            subscriber: subscriber.clone(),
             partitions: vec![PrefetchPartition {
-                partition: request.at.partition.clone(),
-                max: request.most(),
+                partition: at.partition.clone(),
+                max,
                 is_takeover: false,
             }],
             max_messages: usize::MAX,
             max_bytes: usize::MAX,
-            visibility: request.visibility,
-            is_serial: request.is_serial,
-            receipt: request.receipt,
+            visibility,
+            is_serial: false,
+            receipt,
         }
     }
 }
@@ -85,53 +77,15 @@ impl From<&FetchRequest> for PrefetchRequest {
 pub struct Prefetched {
     /// The messages, by offset.
     pub messages: Vec<Delivered>,
-    /// For each message, how many of its earlier fetches have timed out. Missing numbers count
-    /// as 0.
+    /// For each message, how many of its earlier fetches have timed out.
     pub timeouts: Vec<u32>,
     /// For each message, whether its last fetch has timed out after it was confirmed, so that the
-    /// program had it then. Missing values count as false, and a consumer then lets a message that
-    /// crashes it spend all its attempts.
+    /// program had it then.
     pub interrupted: Vec<bool>,
     /// Whether the partition may have more to fetch.
     pub has_more: bool,
     /// Whether the lease is not valid, so that nothing was changed.
     pub is_lease_lost: bool,
-}
-
-impl Prefetched {
-    /// Converts the result of a fetch of up to `max` messages.
-    pub(super) fn of(fetch: Fetch, max: usize) -> Self {
-        let is_lease_lost = matches!(fetch, Fetch::LeaseLost);
-        let messages = match fetch {
-            Fetch::Taken(messages) => messages,
-            Fetch::LeaseLost => Vec::new(),
-        };
-
-        // `fetch` returns a timed-out message on its own. So a single message with earlier attempts
-        // is assumed to have timed out.
-        let timeouts = match &messages[..] {
-            [one] if one.attempt > 1 => vec![one.attempt - 1],
-            _ => Vec::new(),
-        };
-
-        Self {
-            has_more: messages.len() >= max || !timeouts.is_empty(),
-            messages,
-            timeouts,
-            is_lease_lost,
-            interrupted: Vec::new(),
-        }
-    }
-}
-
-impl From<Prefetched> for Fetch {
-    fn from(fetched: Prefetched) -> Self {
-        if fetched.is_lease_lost {
-            Self::LeaseLost
-        } else {
-            Self::Taken(fetched.messages)
-        }
-    }
 }
 
 /// The result of [`discover`](super::LogTransactions::discover).

@@ -6,14 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{
-    Discovered, GroupLag, GroupPartition, OpenMessage, PartitionOffsets, PrefetchRequest,
-    Prefetched, SubscriberId,
+    Discovered, GroupLag, GroupPartition, OpenMessage, PrefetchRequest, Prefetched, SubscriberId,
 };
 use crate::{
     message::{Message, Outgoing, Published},
     names::{GroupName, PartitionKey, TopicName},
 };
-use goqueue_core::error::{Error, Result};
+use goqueue_core::error::Result;
 
 /// Operations that must be atomic. Each call takes a constant number of round trips, whatever the
 /// size of its batch.
@@ -33,60 +32,34 @@ pub trait LogTransactions: Send + Sync {
     /// here.
     async fn publish(&self, request: &PublishRequest) -> Result<Vec<Published>>;
 
-    /// Fetches up to `max` messages of a partition for a group, by offset. Each message's attempt
-    /// is incremented, and it is invisible for `visibility` under `receipt`. Returns
-    /// [`Fetch::LeaseLost`] and changes nothing if the subscriber does not hold a valid lease on
-    /// the partition.
+    /// Fetches messages of several partitions for a group, by offset. Returns results for the first
+    /// partitions of the request, in order: for at least one, and for as many as the limits allow.
+    /// A partition stays unchanged if the subscriber does not hold a valid lease on it.
     ///
-    /// Returns nothing while an invisible open message blocks the partition. Otherwise returns
+    /// Each message is invisible for `visibility` under `receipt`, and its attempt is incremented.
+    /// But a message that times out has spent that attempt only if it was
+    /// [confirmed](LogTransactions::confirm), since the program may never have seen it.
+    ///
+    /// Returns nothing of a partition while an invisible open message blocks it. Otherwise returns
     /// visible open messages and messages after the cursor. A published message that is not visible
     /// yet becomes open with attempt 0 when the cursor passes it. A read that returns fewer
     /// messages than requested moves the cursor to the head, which must be read before the
     /// messages. Open messages whose message was deleted are dropped. The watermark follows. Acked
     /// and invisible messages must neither add cost nor keep others from being fetched.
     ///
-    /// A visible message whose last delivery timed out may have crashed its consumer. It is fetched
-    /// alone, so that the crash does not count as an attempt of other messages again and again.
-    ///
-    /// With `is_serial`, fetches at most one message, and none while another is open, unless that
-    /// one was never delivered: a delivered message goes first, as soon as it is visible.
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetch>;
-
-    /// Fetches from several partitions. Returns results for the first partitions of the request,
-    /// in order: for at least one, and for as many as the limits allow.
-    ///
-    /// The rules of [`fetch`](LogTransactions::fetch) apply, with three differences. A message that
-    /// times out has spent its attempt only if it was [confirmed](LogTransactions::confirm). Such a
-    /// message need not be fetched alone. And a serial fetch may return several messages of a
-    /// partition. It returns none while an earlier delivery is in flight or waits for its retry. If
-    /// such a message is due again, it returns only messages that were fetched before.
-    ///
-    /// The default calls `fetch` for the first partition. So it counts attempts at once, and
-    /// ignores `max_bytes` and `is_takeover`.
-    async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>> {
-        let Some(first) = request.partitions.first() else {
-            return Ok(Vec::new());
-        };
-
-        let mut first = request.single(first);
-        first.max = first.most();
-        Ok(vec![Prefetched::of(self.fetch(&first).await?, first.max)])
-    }
+    /// With `is_serial`, returns nothing of a partition while an earlier delivery is in flight or
+    /// waits for its retry. If such a message is due again, returns only messages that were fetched
+    /// before.
+    async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>>;
 
     /// Records that prefetched messages are given to the program, so that their attempts count even
     /// if they time out. Returns one result per item, in order.
-    ///
-    /// The default does nothing. Implement it together with
-    /// [`prefetch`](LogTransactions::prefetch).
     async fn confirm(
         &self,
         topic: &TopicName,
         group: &GroupName,
         deliveries: &[OpenMessage],
-    ) -> Result<Vec<Settled>> {
-        let _ = (topic, group);
-        Ok(vec![Settled::Done; deliveries.len()])
-    }
+    ) -> Result<Vec<Settled>>;
 
     /// Finds up to `limit` partitions that wait for a reader, or returns `None` if the group is not
     /// registered. The cost must not grow with the partitions that the group has finished.
@@ -94,40 +67,24 @@ pub trait LogTransactions: Send + Sync {
     /// A partition waits from when its message is published. A settlement other than a release
     /// moves it behind the others that wait. After a fetch that found nothing, the partition is
     /// left out until it changes or one of its messages becomes visible.
-    ///
-    /// The default returns [`Error::Unsupported`], and subscriptions then call
-    /// [`active`](LogTransactions::active).
     async fn discover(
         &self,
         topic: &TopicName,
         group: &GroupName,
         subscriber: &SubscriberId,
         limit: usize,
-    ) -> Result<Option<Discovered>> {
-        let _ = (topic, group, subscriber, limit);
-        Err(unsupported::<Self>("discovering partitions"))
-    }
+    ) -> Result<Option<Discovered>>;
 
     /// Returns the lag of a registered group.
-    ///
-    /// The default returns [`Error::Unsupported`], and callers then add up all partitions.
-    async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
-        let _ = (topic, group);
-        Err(unsupported::<Self>("the lag of a group"))
-    }
+    async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag>;
 
     /// Returns the lag of a group in each of these partitions, in order.
-    ///
-    /// The default returns [`Error::Unsupported`], and callers then count from the watermark.
     async fn lags(
         &self,
         topic: &TopicName,
         group: &GroupName,
         partitions: &[PartitionKey],
-    ) -> Result<Vec<GroupLag>> {
-        let _ = (topic, group, partitions);
-        Err(unsupported::<Self>("the lag of partitions"))
-    }
+    ) -> Result<Vec<GroupLag>>;
 
     /// Deletes the offsets of partitions without messages and leases, in which no group has acked
     /// for `idle_for`. A call may examine only some partitions. Returns whether to call again at
@@ -135,42 +92,17 @@ pub trait LogTransactions: Send + Sync {
     ///
     /// The id of a dead letter is unique only while offsets do not repeat. So a key stays while it
     /// has messages in a topic whose name starts with this topic's, as those for dead letters do.
-    ///
-    /// The default returns [`Error::Unsupported`].
-    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
-        let _ = (topic, idle_for);
-        Err(unsupported::<Self>("`key_retention`"))
-    }
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool>;
 
     /// Deletes a group with its offsets, delivery state, leases and heartbeats. Returns whether it
     /// was registered. May take several transactions, of which the first ends the registration.
-    ///
-    /// The default returns [`Error::Unsupported`].
-    async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
-        let _ = (topic, group);
-        Err(unsupported::<Self>("deleting a group"))
-    }
+    async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool>;
 
-    /// Returns the partitions of a topic, by key, in which the group has unacked messages or one of
-    /// its subscribers holds a lease, in the form of
-    /// [`OffsetStore::partitions`](super::OffsetStore::partitions).
-    ///
-    /// The default returns [`Error::Unsupported`], and subscriptions then list all partitions.
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
-        let _ = (topic, group);
-        Err(unsupported::<Self>("listing active partitions"))
-    }
-
-    /// Returns the partitions leased by a subscriber in which a [`fetch`](LogTransactions::fetch)
-    /// would return or change something. Called constantly in place of a fetch per partition, so it
-    /// must take no locks and cost next to nothing for fully acked partitions.
-    ///
-    /// The default returns [`Error::Unsupported`], and subscriptions then fetch from all of their
+    /// Returns the partitions leased by a subscriber in which a
+    /// [`prefetch`](LogTransactions::prefetch) would return or change something. Called constantly
+    /// in place of a fetch, so it must take no locks and cost next to nothing for fully acked
     /// partitions.
-    async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {
-        let _ = request;
-        Err(unsupported::<Self>("listing ready partitions"))
-    }
+    async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>>;
 
     /// Settles deliveries of one group, each with its own verdict, and moves the watermarks.
     /// Returns one result per item, in order. An item takes effect only if the message is still
@@ -224,11 +156,6 @@ pub trait LogTransactions: Send + Sync {
     async fn reset(&self, at: &GroupPartition, to: u64) -> Result<Option<u64>>;
 }
 
-pub(super) fn unsupported<B: ?Sized>(capability: &'static str) -> Error {
-    let driver = std::any::type_name::<B>();
-    Error::Unsupported { driver, capability }
-}
-
 /// Messages to append.
 #[derive(Clone, Debug)]
 pub struct PublishRequest {
@@ -244,30 +171,6 @@ pub struct PublishRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Receipt(pub u64);
 
-/// A request for messages of one partition.
-#[derive(Clone, Debug)]
-pub struct FetchRequest {
-    /// The partition and the group.
-    pub at: GroupPartition,
-    /// The subscriber that holds the lease.
-    pub subscriber: SubscriberId,
-    /// The most messages to return.
-    pub max: usize,
-    /// How long they stay invisible.
-    pub visibility: Duration,
-    /// Whether no message may overtake another.
-    pub is_serial: bool,
-    /// The receipt to settle them with.
-    pub receipt: Receipt,
-}
-
-impl FetchRequest {
-    /// Returns `max`, or 1 for a serial fetch.
-    pub(super) fn most(&self) -> usize {
-        if self.is_serial { 1 } else { self.max }
-    }
-}
-
 /// A request for the partitions with something to fetch.
 #[derive(Clone, Debug)]
 pub struct ReadyRequest {
@@ -277,17 +180,8 @@ pub struct ReadyRequest {
     pub group: GroupName,
     /// The subscriber that holds the leases.
     pub subscriber: SubscriberId,
-    /// As in [`FetchRequest::is_serial`].
+    /// As in [`PrefetchRequest::is_serial`].
     pub is_serial: bool,
-}
-
-/// The result of a fetch.
-#[derive(Clone, Debug)]
-pub enum Fetch {
-    /// The messages fetched, by offset.
-    Taken(Vec<Delivered>),
-    /// The lease is not valid; nothing was changed.
-    LeaseLost,
 }
 
 /// A fetched message.

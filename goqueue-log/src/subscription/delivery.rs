@@ -67,7 +67,7 @@ impl Delivery {
     /// Returns whether the message becomes a dead letter if this delivery fails.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        self.attempt >= self.shared.checked.config.retry.max_attempts
+        self.attempt >= self.shared.checked.max_attempts
     }
 
     /// Returns when the message was delivered, by this program's clock.
@@ -223,8 +223,8 @@ impl Delivery {
 
         let delay = match delay {
             Duration::ZERO => {
-                let backoff = self.shared.checked.backoff;
-                backoff.delay_after(self.attempt, JobId::new()).min(LONGEST)
+                let retry = self.shared.checked.config.retry;
+                retry.delay_after(self.attempt, JobId::new()).min(LONGEST)
             }
             delay => delay,
         };

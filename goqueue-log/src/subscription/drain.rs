@@ -35,7 +35,7 @@ impl Shared {
             return Ok(None);
         }
 
-        let (found, _) = self.discover().await?;
+        let found = self.discover().await?;
         if found.is_partial || !found.waiting.is_empty() {
             self.wakers.supervisor.notify_one();
             return Ok(None);

@@ -117,7 +117,7 @@ fn sort_out(shared: &Shared, mut ready: Ready) -> Option<Ready> {
 
     let (verdict, kind, given_up) = if is_for_others {
         (Verdict::Ack, EventKind::Acked, None)
-    } else if *attempt > checked.config.retry.max_attempts {
+    } else if *attempt > checked.max_attempts {
         let times = attempt.saturating_sub(1);
         let error = format!("delivered {times} times and never settled: consumer lost");
         shared.giving_up(message, times, error)

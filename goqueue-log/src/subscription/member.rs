@@ -1,10 +1,8 @@
 //! The calls that make a subscription a member of its group: heartbeats, discovery and leases.
 
-use std::collections::HashSet;
+use goqueue_core::error::Result;
 
-use goqueue_core::error::{Error, Result};
-
-use super::{PARTITIONS_AT_ONCE, random, shared::Shared};
+use super::{PARTITIONS_AT_ONCE, shared::Shared};
 use crate::{
     config::StartFrom,
     names::PartitionKey,
@@ -99,28 +97,17 @@ impl Shared {
             .await
     }
 
-    /// Finds partitions that wait for a reader: one more than the subscriber can lease. Also
-    /// returns whether the backend leaves out those whose messages are all invisible.
-    pub(super) async fn discover(&self) -> Result<(Discovered, bool)> {
+    /// Finds partitions that wait for a reader: one more than the subscriber can lease.
+    pub(super) async fn discover(&self) -> Result<Discovered> {
         let topic = &self.checked.topic;
         let group = &self.checked.group;
         let backend = &self.backend;
         let limit = self.checked.config.max_partitions + 1;
 
-        let call = async {
-            match backend
-                .inner
-                .transactions()
-                .discover(topic, group, &self.me, limit)
-                .await
-            {
-                Err(Error::Unsupported { .. }) => Ok(Some((self.scan(limit).await?, false))),
-                found => Ok(found?.map(|found| (found, true))),
-            }
-        };
-
+        let transactions = backend.inner.transactions();
+        let call = transactions.discover(topic, group, &self.me, limit);
         if let Some(found) = backend
-            .timed(StoreKind::Transactions, "active", call)
+            .timed(StoreKind::Transactions, "discover", call)
             .await?
         {
             return Ok(found);
@@ -139,41 +126,7 @@ impl Shared {
             "consumer group was missing from the log; registered it again at the oldest message"
         );
 
-        Ok((Discovered::default(), false))
-    }
-
-    /// Finds waiting partitions on a backend that can only list partitions and leases.
-    async fn scan(&self, limit: usize) -> Result<Discovered> {
-        let backend = &self.backend.inner;
-        let topic = &self.checked.topic;
-        let group = &self.checked.group;
-
-        let mut partitions = match backend.transactions().active(topic, group).await {
-            Err(Error::Unsupported { .. }) => backend.offsets().partitions(topic, group).await?,
-            active => active?,
-        };
-
-        let mut leases = backend.leases().list(Some(topic), Some(group)).await?;
-        leases.retain(LeaseInfo::is_held);
-        let leased: HashSet<_> = leases.iter().map(|lease| &lease.at.partition).collect();
-        partitions.retain(|offsets| offsets.lag() > 0 && !leased.contains(&offsets.partition));
-
-        if partitions.len() > limit {
-            // Start at a random position. The list is sorted by key, so its last partitions would
-            // otherwise starve.
-            let start = random() as usize % partitions.len();
-            partitions.rotate_left(start);
-        }
-
-        Ok(Discovered {
-            waiting: partitions
-                .into_iter()
-                .take(limit)
-                .map(|o| o.partition)
-                .collect(),
-            leased_by_others: leases.iter().filter(|l| l.subscriber != self.me).count(),
-            ..Discovered::default()
-        })
+        Ok(Discovered::default())
     }
 
     pub(super) fn lease_request(&self, partitions: &[PartitionKey]) -> LeaseRequest {

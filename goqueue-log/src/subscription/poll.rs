@@ -10,10 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::shared::Shared;
 use crate::{observe::StoreKind, store::ReadyRequest};
-use goqueue_core::{
-    error::{Error, Result},
-    retry::TransientBackoff,
-};
+use goqueue_core::{error::Result, retry::TransientBackoff};
 
 /// The pause after a poll is at least this many times its duration, so that many partitions or a
 /// busy server are polled less often.
@@ -38,13 +35,7 @@ pub(super) async fn find_messages(shared: Arc<Shared>) {
 
         let asked = Instant::now();
         let backend = &shared.backend;
-        let call = async {
-            match backend.inner.transactions().ready(&request).await {
-                Err(Error::Unsupported { .. }) => Ok(shared.buffer.lock().partitions()),
-                ready => ready,
-            }
-        };
-
+        let call = backend.inner.transactions().ready(&request);
         match backend.timed(StoreKind::Transactions, "ready", call).await {
             Ok(partitions) => {
                 backoff.reset();

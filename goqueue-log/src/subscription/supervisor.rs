@@ -137,7 +137,7 @@ impl Supervisor {
             roster.insert(rank, shared.me.clone());
         }
 
-        let (found, is_exact) = shared.discover().await?;
+        let found = shared.discover().await?;
         let plan = {
             let mut buffer = shared.buffer.lock();
             let view = View {
@@ -159,16 +159,14 @@ impl Supervisor {
         self.release_left().await?;
         let has_all = self.claim(&plan.claim).await?;
 
-        // With an inexact list, further passes might claim the same idle partitions without end.
-        let wants_more = plan.is_full && is_exact;
         let is_crowded = found.waiting.len() > shared.checked.config.max_partitions;
         shared
             .is_crowded
-            .store(wants_more && is_crowded, Ordering::Relaxed);
+            .store(plan.is_full && is_crowded, Ordering::Relaxed);
 
-        if found.is_partial || (wants_more && !has_all) {
+        if found.is_partial || (plan.is_full && !has_all) {
             shared.wakers.supervisor.notify_one();
-        } else if wants_more {
+        } else if plan.is_full {
             shared.buffer.lock().ask_for_refill();
         }
 

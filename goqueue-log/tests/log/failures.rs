@@ -5,13 +5,13 @@
 use std::{collections::HashSet, future::pending, io, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
-use goqueue_core::{Config, JobError, JobResult, driver::PageRequest};
+use goqueue_core::{Config, JobError, JobResult, RetryPolicy, driver::PageRequest};
 use goqueue_log::{
-    Consumer, ConsumerBuilder, Letters, Message, MessageContext, NewMessage, RetryConfig,
+    Consumer, ConsumerBuilder, Letters, Log, Message, MessageContext, NewMessage,
     SubscriptionConfig, TopicName,
 };
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::{Level, subscriber::DefaultGuard};
 
 use crate::handlers::{
@@ -118,21 +118,77 @@ async fn a_consumer_has_the_retries_of_a_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_that_sets_retries_has_the_defaults_of_a_stream_for_the_rest() {
-    type Change = fn(&mut SubscriptionConfig);
-    let cases: [(Change, &[u64]); 7] = [
-        (|c| c.retry.max_attempts = 3, &[1, 2]),
-        (|c| c.retry.max_attempts = 8, &[1, 2, 4, 8, 16, 30, 30]),
-        (|c| c.retry.initial_backoff = SECOND * 2, &[2, 4]),
-        (|c| c.retry.max_backoff = SECOND * 30, &[1, 2]),
-        (|c| c.retry.multiplier = 3.0, &[1, 3]),
-        (|c| c.retry = RetryConfig::default(), &[1, 2]),
-        (|c| *c = SubscriptionConfig::new("s", "billing"), &[1, 2]),
+async fn attempts_and_delays_are_set_independently() {
+    type Change = fn(ConsumerBuilder) -> ConsumerBuilder;
+    let cases: [(Change, &[u64]); 3] = [
+        (
+            |consumer| consumer.configure(|c| c.retry = c.retry.max_attempts(3)),
+            &[20, 40],
+        ),
+        (
+            |consumer| consumer.retry(RetryPolicy::constant(SECOND * 3)),
+            &[3, 3, 3],
+        ),
+        (
+            |consumer| consumer.retry(RetryPolicy::constant(SECOND * 3).max_attempts(2)),
+            &[3],
+        ),
     ];
+    let config = Config::from_toml("[retry]\nmax_attempts = 4\ninitial_delay = '20s'").unwrap();
     for (change, expected) in cases {
-        let log = orders(&["a"]).await;
-        assert_eq!(pauses(billing(&log).configure(change), 200).await, expected);
+        let log = orders(&["a"]).await.with_config(config.clone());
+        assert_eq!(pauses(change(billing(&log)), 200).await, expected);
         assert_eq!(dead_letters(&log).await.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_limit_on_crashes_is_independent_of_the_attempts() {
+    type Change = fn(ConsumerBuilder) -> ConsumerBuilder;
+    const MOST_CRASHES: usize = 6;
+    let cases: [(Change, usize, &[&str]); 4] = [
+        (
+            |consumer| consumer.configure(|c| c.retry = c.retry.max_attempts(10)),
+            3,
+            &["a x3: lost 3 consumers"],
+        ),
+        (
+            |consumer| consumer.retry(RetryPolicy::constant(SECOND).max_attempts(10)),
+            3,
+            &["a x3: lost 3 consumers"],
+        ),
+        (
+            |consumer| consumer.max_lost_consumers(5),
+            5,
+            &["a x5: lost 5 consumers"],
+        ),
+        (ConsumerBuilder::for_dead_letters, MOST_CRASHES, &[]),
+    ];
+    for (case, (change, expected_crashes, expected_letters)) in cases.into_iter().enumerate() {
+        let backend = format!("memory://crash-limit-{case}");
+        let log = Log::connect_url(&backend).await.unwrap();
+        publish(&log, &["a"]).await;
+
+        let mut crashes = 0;
+        while crashes < MOST_CRASHES {
+            let own = Log::connect_url(&backend).await.unwrap();
+            let consumer = change(billing(&own)).handle(async move |_: u32, _| {
+                sleep(SECOND).await;
+                // Nothing of this consumer reaches the backend any more.
+                own.close().await?;
+                JobResult::Ok(())
+            });
+            let run = consumer.build().unwrap().run_until(sleep(SECOND * 100));
+            if run.await.is_ok() {
+                break;
+            }
+
+            crashes += 1;
+            sleep(SECOND * 100).await;
+        }
+
+        assert_eq!(crashes, expected_crashes, "case {case}");
+        assert_eq!(dead_letters(&log).await, expected_letters, "case {case}");
     }
 }
 
@@ -218,7 +274,7 @@ async fn a_long_handler_within_its_timeout_is_no_warning() {
     let (lines, _guard) = Lines::capture();
     let log = orders(&["a"]).await;
     let consumer = billing(&log).handle(async |_: u32, _| {
-        tokio::time::sleep(SECOND * 500).await;
+        sleep(SECOND * 500).await;
         JobResult::Ok(())
     });
     assert_eq!(run_for(consumer.timeout(SECOND * 600), 700).await.acked, 1);
@@ -231,7 +287,7 @@ async fn a_retry_is_a_warning_and_a_dead_letter_an_error_that_name_the_subscribe
     let log = orders(&["a"]).await;
     let consumer = billing(&log).configure(|config| {
         config.subscriber = "host-7".into();
-        config.retry.max_attempts = 2;
+        config.retry = config.retry.max_attempts(2);
     });
     let long = async |_: u32, _| JobResult::Err("é".repeat(1_000_000).into());
     run_for(consumer.handle(long), 10).await;

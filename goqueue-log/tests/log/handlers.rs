@@ -119,7 +119,7 @@ async fn the_result_a_panic_or_a_timeout_decides() {
         _ => panic!("oh"),
     };
     let consumer = billing(&log).handle(handler).timeout(SECOND);
-    let consumer = consumer.configure(|config| config.retry.max_attempts = 3);
+    let consumer = consumer.configure(|config| config.retry = config.retry.max_attempts(3));
     let report = run_for(consumer, 60).await;
     let expected = [
         "bug x3: panicked: oh",

@@ -6,7 +6,6 @@ mod collection;
 mod conformance;
 mod consumers;
 mod dead_letters;
-mod defaults;
 mod draining;
 mod failures;
 mod handlers;

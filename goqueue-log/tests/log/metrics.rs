@@ -71,12 +71,12 @@ async fn a_log_is_measured_by_partition_and_store() {
         ("transaction", "fetch"),
         ("transaction", "settle"),
         ("offset", "register"),
-        ("transaction", "active"),
+        ("transaction", "discover"),
         ("partition_lease", "acquire"),
         ("partition_lease", "renew"),
         ("partition_lease", "release"),
         ("subscriber_heartbeat", "beat"),
-        ("message", "ages"),
+        ("transaction", "lags"),
     ] {
         let labels = format!(r#"store="{store}",operation="{operation}",outcome="ok""#);
         let calls = value(

@@ -113,15 +113,53 @@ impl LogTransactions for Faulty {
         self.inner.transactions().publish(request).await
     }
 
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetch> {
+    async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>> {
         if take_one(&self.stuck) {
             self.let_go.acquire().await.unwrap().forget();
         }
-        self.inner.transactions().fetch(request).await
+        self.inner.transactions().prefetch(request).await
     }
 
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
-        self.inner.transactions().active(topic, group).await
+    async fn confirm(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        deliveries: &[OpenMessage],
+    ) -> Result<Vec<Settled>> {
+        let transactions = self.inner.transactions();
+        transactions.confirm(topic, group, deliveries).await
+    }
+
+    async fn discover(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        subscriber: &SubscriberId,
+        limit: usize,
+    ) -> Result<Option<Discovered>> {
+        let transactions = self.inner.transactions();
+        transactions.discover(topic, group, subscriber, limit).await
+    }
+
+    async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
+        self.inner.transactions().lag(topic, group).await
+    }
+
+    async fn lags(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        keys: &[PartitionKey],
+    ) -> Result<Vec<GroupLag>> {
+        self.inner.transactions().lags(topic, group, keys).await
+    }
+
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
+        self.inner.transactions().forget_keys(topic, idle_for).await
+    }
+
+    async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
+        self.inner.transactions().delete_group(topic, group).await
     }
 
     async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {

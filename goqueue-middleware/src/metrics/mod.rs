@@ -67,10 +67,6 @@ pub use layer::MetricsLayer;
 pub use record::record;
 pub use sampler::Sampler;
 
-/// Records the metrics of the message log.
-#[deprecated(note = "use `goqueue::log::LogMetrics`")]
-pub type LogMetrics = goqueue_log::LogMetrics;
-
 use crate::service::{Answer, answer, service};
 
 /// Records metrics of every run: adds [`MetricsLayer`], and [`record`] as a callback.

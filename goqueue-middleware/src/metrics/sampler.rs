@@ -13,8 +13,7 @@ use goqueue_core::{
         SETTLE_LATENCY, SKIPPED, STATE_LABEL,
     },
 };
-use goqueue_log::Log;
-use goqueue_report::problems::ProblemGauge;
+use goqueue_report::problems::{LogSource, ProblemGauge};
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
@@ -47,7 +46,7 @@ pub struct Sampler {
     worker: Option<WorkerHandle>,
     every: Duration,
     is_exact: bool,
-    log: Option<Log>,
+    log: LogSource,
     known: Arc<Known>,
 }
 
@@ -69,7 +68,7 @@ impl Sampler {
             worker: None,
             every: Duration::from_secs(15),
             is_exact: false,
-            log: None,
+            log: LogSource::default(),
             known: Arc::default(),
         }
     }
@@ -86,9 +85,11 @@ impl Sampler {
         self
     }
 
-    /// Looks for problems in this message log, instead of the log on the queue's backend.
-    pub fn with_log(mut self, log: &Log) -> Self {
-        self.log = Some(log.clone());
+    /// Looks for problems in this message log, instead of the log on the queue's backend. Needs
+    /// the Cargo feature `log`.
+    #[cfg(feature = "log")]
+    pub fn with_log(mut self, log: &goqueue_log::Log) -> Self {
+        self.log = LogSource::given(log);
         self
     }
 
@@ -198,7 +199,7 @@ impl Sampler {
         let read = self
             .known
             .problems
-            .read(&self.queue, names, self.log.as_ref(), limit);
+            .read(&self.queue, names, &self.log, limit);
         let counts = read.await;
 
         let mut known = self.known.kinds_and_queues.lock();

@@ -56,12 +56,13 @@
 //!
 //! # The message log
 //!
-//! The hook and the layer also work for the log. Add [`TraceHook`] with `Log::with_hook`, and
-//! [`TraceLayer`] to a `Consumer`. The spans are `goqueue.log.create` for each message and
-//! `goqueue.log.process` for each attempt. The context travels in the metadata.
+//! With the feature `log`, the hook and the layer also work for the log. Add [`TraceHook`] with
+//! `Log::with_hook`, and [`TraceLayer`] to a `Consumer`. The spans are `goqueue.log.create` for
+//! each message and `goqueue.log.process` for each attempt. The context travels in the metadata.
 
 mod hook;
 mod layer;
+#[cfg(feature = "log")]
 mod log;
 #[cfg(feature = "opentelemetry")]
 mod otel;

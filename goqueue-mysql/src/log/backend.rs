@@ -9,14 +9,14 @@ use goqueue_core::driver::Driver as _;
 use goqueue_log::{
     GroupName, LogBackend, LogCapabilities, PartitionKey, Published, TopicName,
     store::{
-        CollectRequest, Collected, DeliveryStateStore, Discovered, Fetch, FetchRequest, GroupLag,
-        GroupPartition, LogTransactions, MessageStore, OffsetStore, OpenMessage,
-        PartitionLeaseStore, PartitionOffsets, PrefetchRequest, Prefetched, PublishRequest,
-        ReadyRequest, Settled, Settlement, SubscriberHeartbeatStore, SubscriberId,
+        CollectRequest, Collected, DeliveryStateStore, Discovered, GroupLag, GroupPartition,
+        LogTransactions, MessageStore, OffsetStore, OpenMessage, PartitionLeaseStore,
+        PrefetchRequest, Prefetched, PublishRequest, ReadyRequest, Settled, Settlement,
+        SubscriberHeartbeatStore, SubscriberId,
     },
 };
 
-use super::{MysqlLog, choose::Counting, in_turn};
+use super::{MysqlLog, in_turn};
 
 #[async_trait]
 impl LogBackend for MysqlLog {
@@ -71,15 +71,8 @@ impl LogTransactions for MysqlLog {
         self.0.call("publish", self.0.publish(request)).await
     }
 
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetch> {
-        let request = request.into();
-        let fetch = in_turn(&self.0.reading, self.0.fetch(&request, Counting::AtOnce));
-        let mut fetched = self.0.call("fetch", fetch).await?;
-        Ok(fetched.pop().unwrap_or_default().into())
-    }
-
     async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>> {
-        let fetch = self.0.fetch(request, Counting::WhenConfirmed);
+        let fetch = self.0.fetch(request);
         self.0.call("fetch", in_turn(&self.0.reading, fetch)).await
     }
 
@@ -129,11 +122,6 @@ impl LogTransactions for MysqlLog {
         self.0
             .call("delete a group", self.0.delete_group(topic, group))
             .await
-    }
-
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
-        let find = self.0.active(topic, group);
-        self.0.call_in_background("find partitions", find).await
     }
 
     async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {

@@ -6,22 +6,14 @@ use sqlx::mysql::MySqlRow;
 use super::{look::Look, sql};
 use crate::{error::Fault, row};
 
-/// When a fetched message spends its attempt.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Counting {
-    AtOnce,
-    WhenConfirmed,
-}
-
 /// A visible message.
 pub(super) struct Candidate {
     pub(super) offset: u64,
     /// The attempts that it has spent.
     pub(super) spent: u32,
-    /// Whether its last fetch timed out, and how many of its fetches have timed out in all.
-    is_lost: bool,
+    /// How many of its fetches have timed out.
     pub(super) timeouts: u32,
-    /// Whether that last fetch was confirmed before it timed out.
+    /// Whether its last fetch was confirmed before it timed out.
     pub(super) is_interrupted: bool,
     /// `None` if the message was deleted.
     size: Option<usize>,
@@ -35,7 +27,6 @@ impl Candidate {
         Ok(Self {
             offset: row::get(found, "offset")?,
             spent: 0,
-            is_lost: false,
             timeouts: 0,
             is_interrupted: false,
             size: row::get::<Option<u32>>(found, "size")?.map(|size| size as usize),
@@ -46,7 +37,6 @@ impl Candidate {
     pub(super) fn open(found: &MySqlRow) -> Result<Self, Fault> {
         Ok(Self {
             spent: row::get(found, "attempt")?,
-            is_lost: row::get::<u64>(found, "receipt")? != 0,
             timeouts: row::get(found, "timeouts")?,
             is_interrupted: row::get::<u64>(found, "interrupted")? != 0,
             ..Self::unread(found)?
@@ -132,7 +122,7 @@ impl<'a> Part<'a> {
         (self.limit > 0 && !self.is_blocked && end > cursor).then_some((cursor + 1, end))
     }
 
-    pub(super) fn choose(&mut self, budget: &mut Budget, counting: Counting) {
+    pub(super) fn choose(&mut self, budget: &mut Budget) {
         if self.limit == 0 {
             return;
         }
@@ -150,10 +140,7 @@ impl<'a> Part<'a> {
                 continue;
             };
 
-            // A message that timed out may have crashed its consumer. It is fetched alone, so that
-            // another crash costs no other message an attempt.
-            let is_alone = candidate.is_lost && counting == Counting::AtOnce;
-            let is_full = self.chosen.len() >= if is_alone { 1 } else { self.limit };
+            let is_full = self.chosen.len() >= self.limit;
             let overtakes = candidate.offset > self.cursor && !has_all_due;
             if is_full || overtakes || !budget.spend(size) {
                 return;
@@ -161,9 +148,6 @@ impl<'a> Part<'a> {
 
             self.cursor = self.cursor.max(candidate.offset);
             self.chosen.push(candidate);
-            if is_alone {
-                return;
-            }
         }
 
         if let Some((_, end)) = self.range().filter(|_| has_all_unread) {

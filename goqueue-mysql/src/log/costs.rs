@@ -8,7 +8,7 @@ use goqueue_log::{
     Delivery, GroupName, Log, LogBackend, NewMessage, PartitionKey, StartFrom, SubscriberName,
     SubscriptionConfig, TopicName,
     store::{
-        CollectRequest, Fetch, FetchRequest, GroupPartition, LeaseRequest, Receipt, Settled,
+        CollectRequest, GroupPartition, LeaseRequest, PrefetchRequest, Receipt, Settled,
         Settlement, SubscriberId, Verdict,
     },
 };
@@ -103,19 +103,11 @@ impl Counted {
     async fn deliver(&self, subscriber: &SubscriberId, size: usize) {
         let transactions = self.log.transactions();
         let at = &self.at;
-        let request = FetchRequest {
-            at: at.clone(),
-            subscriber: subscriber.clone(),
-            max: size.max(1),
-            visibility: HOUR,
-            is_serial: false,
-            receipt: Receipt(7),
-        };
-        let Fetch::Taken(taken) = transactions.fetch(&request).await.unwrap() else {
-            panic!("lease lost")
-        };
+        let request = PrefetchRequest::of_partition(at, subscriber, size.max(1), HOUR, Receipt(7));
+        let fetched = transactions.prefetch(&request).await.unwrap().remove(0);
+        assert!(!fetched.is_lease_lost);
 
-        let acks = taken.iter().map(|delivered| Settlement {
+        let acks = fetched.messages.iter().map(|delivered| Settlement {
             partition: at.partition.clone(),
             offset: delivered.message.offset,
             receipt: request.receipt,

@@ -13,7 +13,7 @@ use goqueue_log::{
 
 use super::{
     Inner,
-    choose::{Budget, Candidate, Counting, Part},
+    choose::{Budget, Candidate, Part},
     look::Look,
     sql::{self, Word, key, keys},
 };
@@ -42,21 +42,11 @@ impl Inner {
         answers[0].rows.iter().map(sql::partition).collect()
     }
 
-    pub(super) async fn fetch(
-        &self,
-        request: &PrefetchRequest,
-        counting: Counting,
-    ) -> Result<Vec<Prefetched>, Fault> {
-        self.shared
-            .transact(|| self.fetch_once(request, counting))
-            .await
+    pub(super) async fn fetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>, Fault> {
+        self.shared.transact(|| self.fetch_once(request)).await
     }
 
-    async fn fetch_once(
-        &self,
-        request: &PrefetchRequest,
-        counting: Counting,
-    ) -> Result<Vec<Prefetched>, Fault> {
+    async fn fetch_once(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>, Fault> {
         let mut session = self.session().await?;
         let looks = self.look(&mut session, request).await?;
         let nothing = Look::default();
@@ -78,13 +68,13 @@ impl Inner {
         self.find(&mut session, request, &mut parts, now).await?;
         let mut budget = Budget::new(request.max_bytes);
         parts.retain_mut(|part| {
-            part.choose(&mut budget, counting);
+            part.choose(&mut budget);
             !(budget.is_spent && part.chosen.is_empty())
         });
         let mut large = self.read_large(&mut session, request, &parts).await?;
 
         let mut text = Text::new();
-        self.put_deliveries(&mut text, request, &parts, now, counting);
+        self.put_deliveries(&mut text, request, &parts, now);
         self.put_positions(&mut text, request, &parts);
         if text.is_empty() {
             session.roll_back().await;
@@ -232,16 +222,11 @@ impl Inner {
         request: &PrefetchRequest,
         parts: &[Part<'_>],
         now: u64,
-        counting: Counting,
     ) {
         let topic = Word::from(&request.topic);
         let group = Word::from(&request.group);
         let Receipt(receipt) = request.receipt;
         let visibility = clock::delay(request.visibility);
-        let unconfirmed = match counting {
-            Counting::AtOnce => "NULL".to_owned(),
-            Counting::WhenConfirmed => receipt.to_string(),
-        };
 
         let moved = parts.iter().filter(|part| part.cursor > part.look.cursor);
         let passed = sql::ranges(moved.map(|p| (p.partition, p.look.cursor + 1, p.cursor)));
@@ -254,7 +239,6 @@ impl Inner {
                 ranges = passed,
                 at = now,
                 receipt = receipt,
-                unconfirmed = unconfirmed,
                 visibility = visibility
             ));
         }
@@ -270,7 +254,6 @@ impl Inner {
                 group = group,
                 ranges = again,
                 receipt = receipt,
-                unconfirmed = unconfirmed,
                 visibility = visibility
             ));
         }

@@ -1,6 +1,6 @@
 //! The store for `queue_messages`.
 
-use std::{fmt::Write, ops::Range, time::Duration};
+use std::ops::Range;
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -20,11 +20,8 @@ use crate::{
     clock,
     error::Fault,
     row,
-    sql::{Message as Text, joined, sql},
+    sql::{Message as Text, sql},
 };
-
-/// How many ages one statement queries.
-const AGES_AT_ONCE: usize = 500;
 
 #[async_trait]
 impl MessageStore for MysqlLog {
@@ -123,14 +120,6 @@ impl MessageStore for MysqlLog {
             .call("read the size of a topic", self.0.size(topic))
             .await
     }
-
-    async fn ages(
-        &self,
-        topic: &TopicName,
-        behind: &[(PartitionKey, u64)],
-    ) -> Result<Vec<Option<Duration>>> {
-        self.0.call("read ages", self.0.ages(topic, behind)).await
-    }
 }
 
 impl Inner {
@@ -191,54 +180,6 @@ impl Inner {
             delayed: row::get(found, "delayed_messages")?,
             oldest: oldest.map(clock::duration),
         })
-    }
-
-    async fn ages(
-        &self,
-        topic: &TopicName,
-        behind: &[(PartitionKey, u64)],
-    ) -> Result<Vec<Option<Duration>>, Fault> {
-        let mut text = Text::new();
-        for behind in behind.chunks(AGES_AT_ONCE) {
-            let places = joined(
-                behind.iter().enumerate(),
-                " UNION ALL ",
-                |text, (n, (partition, offset))| {
-                    let key = key(partition);
-                    write!(
-                        text,
-                        "SELECT {n} AS n, {key} AS partition_key, {offset} AS done"
-                    )
-                },
-            );
-            text.add(sql!(
-                "log/messages/ages",
-                self.prefix(),
-                topic = Word::from(topic),
-                places = places
-            ));
-        }
-
-        let mut ages = vec![None; behind.len()];
-        if behind.is_empty() {
-            return Ok(ages);
-        }
-
-        for (answer, ages) in self
-            .ask(text)
-            .await?
-            .iter()
-            .zip(ages.chunks_mut(AGES_AT_ONCE))
-        {
-            for found in &answer.rows {
-                let age: Option<i64> = row::get(found, "age")?;
-                if let Some(place) = ages.get_mut(row::get::<u32>(found, "n")? as usize) {
-                    *place = age.map(clock::duration);
-                }
-            }
-        }
-
-        Ok(ages)
     }
 }
 

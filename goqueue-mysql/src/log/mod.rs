@@ -155,9 +155,7 @@ fn beside(driver: &dyn Driver) -> Option<Arc<dyn LogBackend>> {
     Some(Arc::new(MysqlLog::beside(driver.downcast_ref()?)))
 }
 
-/// Connects with the given configuration, for its [`LogEntry`].
-#[must_use = "the log connects when this is awaited"]
-pub fn connect(config: Config) -> LogConnectFuture {
+fn connect(config: Config) -> LogConnectFuture {
     Box::pin(async move {
         let log = MysqlLog::connect(&config).await?;
         Ok(Arc::new(log) as Arc<dyn LogBackend>)

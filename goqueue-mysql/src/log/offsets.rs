@@ -277,22 +277,6 @@ impl Inner {
         answers[1].rows.iter().map(partition).collect()
     }
 
-    /// Returns the partitions that are not drained or are leased.
-    pub(super) async fn active(
-        &self,
-        topic: &TopicName,
-        group: &GroupName,
-    ) -> Result<Vec<PartitionOffsets>, Fault> {
-        let mut text = Text::new();
-        text.add(sql!(
-            "log/across/active",
-            self.prefix(),
-            topic = Word::from(topic),
-            group = Word::from(group)
-        ));
-        self.read_offsets(text).await
-    }
-
     async fn read_offsets(&self, text: Text) -> Result<Vec<PartitionOffsets>, Fault> {
         let partition = |found| {
             let tail: u64 = row::get(found, "done_offset")?;

@@ -28,7 +28,6 @@ const VALUES: &[(&str, &str)] = &[
     ("offset", "500"),
     ("offsets", "500, 501, 502"),
     ("inline", "1024"),
-    ("unconfirmed", "9"),
     ("takeovers", "x'7031'"),
     ("changes", "last_offset = 7"),
     ("at", "1700000000000"),
@@ -197,7 +196,6 @@ async fn every_statement_uses_its_index(variable: &str) {
     let mut tables = Tables::on(variable).await;
     let primary = &["PRIMARY"][..];
     for (name, keys) in [
-        ("across/active", primary),
         ("across/heads", primary),
         ("across/try_heads", primary),
         ("across/ready", &["PRIMARY", "due"][..]),

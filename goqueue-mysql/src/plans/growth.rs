@@ -212,15 +212,17 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
 
     let mut request = PageRequest::first(5);
     for state in [JobState::Ready, JobState::Scheduled] {
-        let (page, read) = reading(driver, driver.quick_peek(&queue, state, request.clone())).await;
-        assert!(page.unwrap().items.len() == 5 && read < 20, "{read}");
+        let peek = driver.peek_containing(&queue, state, "", request.clone());
+        let (found, read) = reading(driver, peek).await;
+        assert!(found.unwrap().page.items.len() == 5 && read < 20, "{read}");
     }
 
     for expected in [(0, true), (1, false)] {
         let page = driver
-            .quick_peek(&queue, JobState::Running, request.clone())
+            .peek_containing(&queue, JobState::Running, "", request.clone())
             .await
-            .unwrap();
+            .unwrap()
+            .page;
         assert_eq!((page.items.len(), page.next.is_some()), expected);
         request.after = page.next;
     }

@@ -10,7 +10,7 @@ use goqueue_core::{
     Job, Queue, Result,
     driver::{Claim, ClaimRequest, Driver, LeaseOutcome, NewJob, PushOutcome, Reserved, Verdict},
 };
-use goqueue_mysql::{EnqueueIn, MysqlDriver, sqlx::Executor};
+use goqueue_mysql::{MysqlDriver, sqlx::Executor};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, task::JoinHandle};
 use tokio_util::sync::CancellationToken;

@@ -12,7 +12,6 @@ use crate::support::*;
 use goqueue_core::{Enqueued, Job, Queue, driver::Driver};
 use goqueue_log::{Log, NewMessage};
 use goqueue_mysql::{
-    EnqueueIn,
     log::{MysqlLog, PublishIn},
     sqlx::{self, MySqlPool},
 };

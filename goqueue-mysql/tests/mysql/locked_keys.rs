@@ -7,10 +7,7 @@ use std::time::Duration;
 use crate::support::*;
 use goqueue_core::{Job, Queue};
 use goqueue_log::{Log, NewMessage, TopicName};
-use goqueue_mysql::{
-    EnqueueIn,
-    log::{MysqlLog, PublishIn},
-};
+use goqueue_mysql::log::{MysqlLog, PublishIn};
 use serde::{Deserialize, Serialize};
 use tokio::{
     task::JoinSet,

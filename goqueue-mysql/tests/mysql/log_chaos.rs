@@ -75,7 +75,7 @@ async fn consume(url: &str, ledger: &Path) {
     config.lease_renewal_interval = Duration::from_secs(1);
     config.partition_discovery_interval = Duration::from_millis(200);
     config.visibility_timeout = Duration::from_secs(5);
-    config.retry.max_attempts = ATTEMPTS;
+    config.retry = config.retry.max_attempts(ATTEMPTS);
     if std::env::var_os(HAS_HANDLERS).is_some() {
         return handlers::consume(&log, config, ledger).await;
     }

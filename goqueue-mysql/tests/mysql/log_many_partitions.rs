@@ -84,8 +84,8 @@ async fn a_partition_per_order_stays_fast() {
         assert_eq!(ack_next(&mut deliveries).await, key);
     }
     let (topic, group) = (TopicName::new("orders").unwrap(), group("billing"));
-    let active = log.backend().transactions().active(&topic, &group).await;
-    assert_eq!(active.unwrap().len(), RECENT + NEW);
+    let leases = log.admin().leases(Some(&topic), Some(&group)).await;
+    assert_eq!(leases.unwrap().len(), RECENT + NEW);
 
     let mut counts = calls.0.subscribe();
     let polls = counts.borrow().polls + 6;

@@ -10,7 +10,7 @@ use goqueue_core::Config;
 use goqueue_log::{
     Log, LogBackend, NewMessage, PartitionKey, Published, StartFrom, SubscriberName, TopicName,
     store::{
-        Delivered, Fetch, FetchRequest, GroupPartition, LeaseRequest, Receipt, Settled, Settlement,
+        Delivered, GroupPartition, LeaseRequest, PrefetchRequest, Receipt, Settled, Settlement,
         SubscriberId, Verdict,
     },
 };
@@ -74,18 +74,12 @@ impl Reader {
     async fn fetch(&self, max: usize) -> (Vec<Delivered>, Receipt) {
         let next = &self.receipts;
         let receipt = Receipt(next.fetch_add(1, std::sync::atomic::Ordering::Relaxed));
-        let request = FetchRequest {
-            at: self.at.clone(),
-            subscriber: self.subscriber.clone(),
-            max,
-            visibility: LEASE,
-            is_serial: false,
-            receipt,
-        };
-        match self.backend.transactions().fetch(&request).await.unwrap() {
-            Fetch::Taken(taken) => (taken, receipt),
-            Fetch::LeaseLost => panic!("lease lost"),
-        }
+        let request =
+            PrefetchRequest::of_partition(&self.at, &self.subscriber, max, LEASE, receipt);
+        let fetched = self.backend.transactions().prefetch(&request).await;
+        let fetched = fetched.unwrap().remove(0);
+        assert!(!fetched.is_lease_lost);
+        (fetched.messages, receipt)
     }
 
     async fn ack(&self, taken: &[Delivered], receipt: Receipt) {

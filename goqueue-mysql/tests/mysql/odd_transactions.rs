@@ -7,7 +7,7 @@ use crate::support::*;
 use goqueue_core::{Enqueued, Job, Queue, driver::Driver};
 use goqueue_log::{Log, NewMessage};
 use goqueue_mysql::{
-    EnqueueIn, MysqlDriver,
+    MysqlDriver,
     log::{MysqlLog, PublishIn},
     sqlx::{self, Acquire, AssertSqlSafe, Executor, MySql, MySqlPool, Transaction},
 };

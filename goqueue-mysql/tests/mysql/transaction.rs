@@ -8,7 +8,7 @@ use goqueue_core::{
     driver::{Driver, LeaseOutcome, Verdict},
 };
 use goqueue_mysql::{
-    EnqueueIn, MysqlDriver,
+    MysqlDriver,
     sqlx::{self, AssertSqlSafe, MySqlPool},
 };
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::support::*;
 use goqueue_conformance::{MemoryDriver, Spy};
 use goqueue_core::{Error, Job, Queue, driver::Driver};
-use goqueue_mysql::{EnqueueIn, MysqlDriver};
+use goqueue_mysql::MysqlDriver;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]

@@ -158,7 +158,7 @@ async fn each_server_gets_the_tokens_of_its_own_callback() {
     *token.lock().unwrap() = Some(Login::new("hunter2-2").with_user("app2"));
     works(driver).await;
     until("the state store connects", async || {
-        queue.workers().await.is_ok()
+        queue.fleet().await.is_ok()
     })
     .await;
 }

@@ -317,9 +317,10 @@ async fn a_listing_reads_few_rows_with_any_statistics() {
     let mut request = PageRequest::first(5);
     for expected in [(0, true), (1, false)] {
         let page = driver
-            .quick_peek(&queue("q"), JobState::Running, request.clone())
+            .peek_containing(&queue("q"), JobState::Running, "", request.clone())
             .await
-            .unwrap();
+            .unwrap()
+            .page;
         assert_eq!((page.items.len(), page.next.is_some()), expected);
         request.after = page.next;
     }

@@ -14,11 +14,10 @@ use crate::{
 };
 
 /// The files with slots, and the statements that are made of them.
-const FILLED: [(&str, &str); 37] = [
+const FILLED: [(&str, &str); 36] = [
     ("ack", sql::ACK),
     ("ack_ordered", sql::ACK_ORDERED),
     ("extend", sql::EXTEND),
-    ("replace_tokens", sql::REPLACE_TOKENS),
     ("restart", sql::RESTART),
     ("claim", sql::CLAIM),
     ("claim within size", sql::CLAIM_WITHIN_SIZE),

@@ -29,7 +29,7 @@ async fn write(
 }
 
 #[tokio::test]
-async fn a_forgotten_record_leaves_no_row_if_it_was_only_inserted() {
+async fn a_forgotten_record_leaves_no_row() {
     let database = Database::new().await;
     let driver = database.driver().await;
     for id in ["a", "b"] {
@@ -42,16 +42,15 @@ async fn a_forgotten_record_leaves_no_row_if_it_was_only_inserted() {
     database.drop().await;
 }
 
-/// A write of an older release checks the version without a lock, and then has to find the row.
 #[tokio::test]
-async fn a_forgotten_record_keeps_its_row_if_it_has_been_replaced() {
+async fn a_replaced_record_is_forgotten_and_can_be_stored_again() {
     let database = Database::new().await;
     let driver = database.driver().await;
     let (_, version) = write(&driver, "a", WriteCondition::Absent).await;
     write(&driver, "a", WriteCondition::Version(version)).await;
 
     driver.forget(vec![key("a")]).await.unwrap();
-    assert_eq!(database.number(ROWS).await, 1);
+    assert_eq!(database.number(ROWS).await, 0);
     assert!(driver.read(vec![key("a")]).await.unwrap()[0].is_none());
 
     let (outcome, _) = write(&driver, "a", WriteCondition::Absent).await;

@@ -7,7 +7,7 @@ use goqueue_core::{
     Config, Queue,
     driver::{self, Verdict},
 };
-use goqueue_postgres::{EnqueueIn, PostgresDriver, sqlx::Connection};
+use goqueue_postgres::{PostgresDriver, sqlx::Connection};
 
 const VERSION_3: &str = concat!(
     include_str!("../../migrations/0001_jobs.sql"),

@@ -16,10 +16,7 @@ use goqueue_core::{
     Enqueued, Envelope, Job, Queue,
     driver::{Driver, NewJob, QueueShare, ReserveRequest, Verdict},
 };
-use goqueue_postgres::{
-    EnqueueIn,
-    sqlx::{self, Connection},
-};
+use goqueue_postgres::sqlx::{self, Connection};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 

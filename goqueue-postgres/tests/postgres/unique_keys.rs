@@ -7,10 +7,7 @@ use goqueue_core::{
     Queue,
     driver::{Driver, PushOutcome, Verdict},
 };
-use goqueue_postgres::{
-    EnqueueIn,
-    sqlx::{Connection, Executor},
-};
+use goqueue_postgres::sqlx::{Connection, Executor};
 
 #[tokio::test]
 async fn a_hold_that_began_after_the_snapshot_allows_no_second_job() {

@@ -1,19 +1,14 @@
 -- Leases ready jobs, after moving those there that became due or whose lease has expired.
 --
 -- ARGV: the maximum number of jobs, the duration of the lease in milliseconds, a token for this call
--- (6 bytes), for how many milliseconds a worker that finds no job is notified, 1 if the client has
--- just moved jobs of layout 1, the total size of the records at which it stops, and optionally
--- the only priority to take.
+-- (6 bytes), for how many milliseconds a worker that finds no job is notified, the total size of the
+-- records at which it stops, and optionally the only priority to take.
 -- Returns the milliseconds until the next job is due if none is left now, whether there are more,
--- the records of the jobs, and the number of jobs of a later format, which were postponed. Returns nil
--- if the client has to move jobs first.
+-- the records of the jobs, and the number of jobs of a later format, which were postponed.
 --
 -- A lease is the id of the job, the token, and a number of two bytes: twice the position of the job,
 -- from 1, plus 1 if it has an ordering key or a unique key, which must be freed when it ends.
 local most, duration, token = tonumber(ARGV[1]), tonumber(ARGV[2]), ARGV[3]
-if ARGV[5] ~= '1' and redis.call('EXISTS', old_ready, old_scheduled, old_leases, moving) > 0 then
-  return false
-end
 local now = clock()
 -- A write that needs no memory. After it, a server that is out of memory permits the others, so that
 -- workers can drain it.
@@ -41,10 +36,10 @@ if recover(now) > 0 or has_due then
   high, low = count_priorities()
 end
 local normal = redis.call('LLEN', ready)
-local priority = ARGV[7] or high > 0 and 'high' or normal > 0 and 'normal' or 'low'
+local priority = ARGV[6] or high > 0 and 'high' or normal > 0 and 'normal' or 'low'
 local available = priority == 'normal' and normal or priority == 'high' and high or low
 
-if available == 0 and ARGV[7] then
+if available == 0 and ARGV[6] then
   return { false, false, {}, 0 }
 elseif available == 0 then
   return { begin_wait(), false, {}, 0 }
@@ -57,7 +52,7 @@ end
 most = math.min(most, available)
 
 -- Reads one record first, and then as many as fit if they are no larger than the largest so far.
-local records, room, largest, step = {}, tonumber(ARGV[6]), 0, 1
+local records, room, largest, step = {}, tonumber(ARGV[5]), 0, 1
 repeat
   local asked = math.min(most - #records, step)
   local more = redis.call(range, source, first + #records, first + #records + asked - 1)
@@ -110,9 +105,9 @@ if source == ready then
 elseif #jobs > 0 then
   redis.call('ZREMRANGEBYRANK', scheduled, first, first + #jobs - 1)
 end
-local left = (ARGV[7] and available or high + normal + low) - #records
+local left = (ARGV[6] and available or high + normal + low) - #records
 local has_more = #jobs == 0 or left > 0
-local next_due = not has_more and not ARGV[7] and begin_wait()
+local next_due = not has_more and not ARGV[6] and begin_wait()
 if next_due and next_due <= 0 then
   -- More jobs are due than one call moves.
   next_due, has_more = false, true

@@ -1,4 +1,4 @@
--- Reads dead letters of both layouts, and stops after four megabytes.
+-- Reads dead letters, and stops after four megabytes.
 --
 -- ARGV: their ids.
 -- Returns for each of the first ids its record, or nil.
@@ -6,10 +6,7 @@ local now = clock()
 local records, size = {}, 0
 for i, id in ipairs(ARGV) do
   local record = redis.call('HGET', dead, id)
-  if not record then
-    local old = redis.call('HGET', old_dead, id)
-    record = old and encode(decode_old_dead(id, old, now))
-  elseif not is_readable(record) then
+  if record and not is_readable(record) then
     local job = foreign(record, now)
     job.id, job.error = id, '\n' .. (is_newer(record) and NEWER or 'invalid record')
     record = encode(job)

@@ -14,9 +14,6 @@ local function requeue(id)
   end
   local job = decode(record, now)
   if job.unique_key ~= '' then
-    if select(3, old_holder(job.unique_key, now)) then
-      return 0
-    end
     local held_until = redis.call('ZSCORE', unique_held, job.unique_key)
     if not held_until and redis.call('HEXISTS', unique, job.unique_key) == 1 then
       return 0
@@ -25,7 +22,7 @@ local function requeue(id)
   end
   job.due, job.attempts, job.lost, job.error = now, 0, 0, ''
   check_new(job.id)
-  add_behind_old(job, now)
+  add(job, now)
   return delete_dead({ id })
 end
 

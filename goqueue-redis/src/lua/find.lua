@@ -10,8 +10,8 @@
 --   6     0 if the client may not read a long queue now
 --
 -- Returns where to continue, or part 0 at the end, and, if the job was found, the time, the end of its lease if it
--- has one, its record, and whether it is blocked. Part -1 means that the job has to be moved from layout 1 before it
--- can be changed, part -2 that the index should be built first, and part -3 that a long queue has to be read.
+-- has one, its record, and whether it is blocked. Part -1 means that the index should be built first, and part -2
+-- that a long queue has to be read.
 --
 -- With the action 3, the arguments from the sixth on are ids. As long as the index knows them, these jobs are made
 -- due. Then it returns how many of the ids it has dealt with, and how many jobs were not due before.
@@ -45,11 +45,11 @@ local function members(key, before)
   end
 end
 
-local function ready_between(ready, first, last)
+local function ready_between(first, last)
   local records = redis.call('LRANGE', ready, first, last)
   for _, record in ipairs(records) do
     size = size + #record
-    if string.sub(ready == old_ready and record or valid(record, now), 8, 23) == id then
+    if string.sub(valid(record, now), 8, 23) == id then
       return ready, record
     end
   end
@@ -67,7 +67,7 @@ local function ready_around(is_earlier)
       high = middle
     end
   end
-  return ready_between(ready, math.max(0, low - 50), low + 149)
+  return ready_between(math.max(0, low - 50), low + 149)
 end
 
 -- Searches where jobs became due when this one was created. It is there unless it was delayed or retried, or waited for many
@@ -87,12 +87,10 @@ local function ready_near()
 end
 
 -- Searches the whole ready list from the end, since workers take jobs from the front meanwhile.
-local function all_of(ready)
-  return function()
-    local seen = tonumber(cursor)
-    cursor = seen + 200 < redis.call('LLEN', ready) and seen + 200 or 0
-    return ready_between(ready, -seen - 200, -seen - 1)
-  end
+local function all_ready()
+  local seen = tonumber(cursor)
+  cursor = seen + 200 < redis.call('LLEN', ready) and seen + 200 or 0
+  return ready_between(-seen - 200, -seen - 1)
 end
 
 local is_known
@@ -143,10 +141,10 @@ end
 -- Deletes one copy or makes it due, if that is asked for. Returns the reply, and whether the copy has changed.
 local function act(key, member, position)
   local record, expiry = member, false
-  if key == leases or key == old_leases then
-    record = redis.call('HGET', key == leases and running or old_running, member)
+  if key == leases then
+    record = redis.call('HGET', running, member)
     expiry = tonumber(redis.call('ZSCORE', key, member))
-  elseif key == blocked or key == old_blocked then
+  elseif key == blocked then
     record = string.sub(member, 7)
   end
   if not record then
@@ -157,41 +155,32 @@ local function act(key, member, position)
   if (delete or run_now) and is_newer(record) then
     return refuse_newer()
   end
-  local is_old = key == old_blocked or key == old_scheduled or key == old_ready or key == old_leases
-  if new_priority and not (expiry or is_old) and is_readable(record) then
+  if new_priority and not expiry and is_readable(record) then
     set_priority(decode(record), key, member, position)
   end
-  record = (is_old and converted or valid)(record, now)
+  record = valid(record, now)
   run_now = run_now and struct.unpack('>I6', record, 2) > now
   if run_now then
     -- Permits the writes on a server that is out of memory; see claim.lua.
     redis.call('ZREM', scheduled, '')
   end
-  if run_now and (key == blocked or key == old_blocked) then
-    -- It keeps its place among the jobs of its key. The time is at the same position in both layouts.
+  if run_now and key == blocked then
+    -- It keeps its place among the jobs of its key.
     local score = redis.call('ZSCORE', key, member)
     local changed = string.sub(member, 1, 7) .. struct.pack('>I6', now) .. string.sub(member, 14)
     redis.call('ZADD', key, score, changed)
     redis.call('ZREM', key, member)
-    redis.call('ZREM', key == blocked and blocked_due or old_blocked_due, member)
-    if key == blocked then
-      index_member('b', changed, score)
-    end
+    redis.call('ZREM', blocked_due, member)
+    index_member('b', changed, score)
   elseif run_now and key == scheduled then
     local job = decode(record)
     job.due = now
     store(job, now)
     redis.call('ZREM', scheduled, member)
     notify(now)
-  elseif run_now and key == old_scheduled then
-    return { -1, 0, false }
   elseif run_now then
     -- It is ready. Its time is a client's estimate.
     record, run_now = struct.pack('>BI6', 1, now) .. string.sub(record, 8), false
-  elseif delete and key == old_blocked then
-    delete_old_blocked(member, decode(record), now)
-  elseif delete and is_old then
-    return { -1, 0, false }
   elseif delete then
     take_out(key, member, position)
     unindex(id)
@@ -207,13 +196,12 @@ local function act(key, member, position)
     end
     notify(first_due)
   end
-  return { 0, 0, { now, expiry, record, key == blocked or key == old_blocked } }, delete or run_now
+  return { 0, 0, { now, expiry, record, key == blocked } }, delete or run_now
 end
 
-local has_old = redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_blocked) > 0
 if ARGV[2] == '3' then
   local done, changed = 0, 0
-  while not has_old and ARGV[done + 6] do
+  while ARGV[done + 6] do
     local key, member
     is_known, key, member = locate(ARGV[done + 6], true)
     local reply, has_changed
@@ -226,34 +214,32 @@ if ARGV[2] == '3' then
     done, changed = done + 1, changed + (has_changed and 1 or 0)
   end
   return { done, changed }
-elseif not has_old then
-  local key, member, position
-  is_known, key, member, position = locate(id, makes_due)
-  if is_known then
-    return member and act(key, member, position) or { 0, 0, false }
-  elseif ARGV[5] == '2' then
-    local jobs, built, paused = waiting_jobs(), unpack(redis.call('HMGET', ids, 'part', 'paused'))
-    if built ~= '0' and not paused and jobs >= FEW and (makes_due or jobs < MANY) then
-      return { -2, 0, false }
-    end
-  end
-end
-if ARGV[6] == '0' and (has_old or live_jobs() >= MANY) then
-  return { -3, 0, false }
 end
 
-local all_ready = all_of(ready)
--- Layout 1 comes first, since jobs move from there meanwhile.
+local key, member, position
+is_known, key, member, position = locate(id, makes_due)
+if is_known then
+  return member and act(key, member, position) or { 0, 0, false }
+elseif ARGV[5] == '2' then
+  local jobs, built, paused = waiting_jobs(), unpack(redis.call('HMGET', ids, 'part', 'paused'))
+  if built ~= '0' and not paused and jobs >= FEW and (makes_due or jobs < MANY) then
+    return { -1, 0, false }
+  end
+end
+if ARGV[6] == '0' and live_jobs() >= MANY then
+  return { -2, 0, false }
+end
+
 local parts = makes_due and {
-  members(old_blocked, 13), members(old_scheduled, 7), members(scheduled, 7), members(blocked, 13),
+  members(scheduled, 7), members(blocked, 13),
   -- Again, since the job may have been unblocked meanwhile.
   members(scheduled, 7),
 } or {
-  members(old_blocked, 13), members(old_scheduled, 7), all_of(old_ready), members(old_leases, 0),
   members(leases, 0), ready_near, members(scheduled, 7), members(blocked, 13), all_ready,
   -- Again, since the job may have started or failed meanwhile.
   members(leases, 0), members(scheduled, 7),
 }
+-- With one page for each part, a search of a small queue ends with this call.
 local pages, found = #parts, false
 while pages > 0 and part > 0 and size <= 2 ^ 22 do
   local search, page = parts[part], cursor

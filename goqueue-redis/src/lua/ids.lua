@@ -11,14 +11,14 @@
 -- A repeated push stores a job twice, and its id has only one place. Such an id followed by `+` is a field too, and lookups
 -- search for its jobs. `marks` counts these fields, and `copies` the jobs that have no entry for this reason.
 --
--- Older programs do not know the index. But they read a sealed `waiting` as a time in the far future, and so
--- delete it when they store a job that is not blocked. Blocked ones change the counter in `ordering`.
+-- The index only counts while `waiting` has its seal and `ordered` equals the counter. So it is dropped after a
+-- change that did not update it, which stored data may have. Version 0.1.8 checks both too.
 
 local function is_indexed()
   return ids and has_seal()
 end
 
--- Deletes the index. If older programs are running, another one would not last, so none is built for a minute.
+-- Deletes the index. Whatever has spoiled it may spoil the next one too, so none is built for a minute.
 local function drop_index()
   redis.call('UNLINK', ids)
   redis.call('HSET', ids, 'paused', 1)

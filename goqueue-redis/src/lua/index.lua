@@ -23,8 +23,7 @@ local state = index_state()
 if state == 'complete' then
   return 1
 elseif not state then
-  if ARGV[1] ~= '1' or waiting_jobs() < FEW or not has_memory
-    or redis.call('EXISTS', ids, old_ready, old_scheduled, old_leases, old_blocked) > 0 then
+  if ARGV[1] ~= '1' or waiting_jobs() < FEW or not has_memory or redis.call('EXISTS', ids) == 1 then
     return false
   end
   local ordered = redis.call('HGET', ordering, '') or 0

@@ -116,7 +116,7 @@ local function locate(id, skips_ready)
   if member then
     return true, key, member, position
   end
-  -- Copies mislead the search by numbers. Otherwise an older worker has moved the job.
+  -- Copies mislead the search by numbers. Otherwise the index has missed a move of the job.
   if not (has_copies and key == ready) then
     drop_index()
   end

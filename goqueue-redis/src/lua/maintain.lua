@@ -3,8 +3,8 @@
 -- index has more marks of former copies than jobs.
 --
 -- ARGV: the retention of dead letters in milliseconds.
--- Returns the numbers of promoted jobs, recovered jobs and deleted dead letters, whether there may be
--- more, and whether the queue has data in layout 1.
+-- Returns the numbers of promoted jobs, recovered jobs and deleted dead letters, and whether there may
+-- be more.
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
 redis.call('ZREM', leases, '')
@@ -31,5 +31,4 @@ if #free > 0 then
   redis.call('ZREM', unique_held, unpack(free))
 end
 local has_more = math.max(promoted, recovered, #expired, #free) == MOST
-local old = redis.call('EXISTS', old_ready, old_scheduled, old_leases, old_unique_held, old_dead_times, moving)
-return { promoted, recovered, #expired, has_more, old > 0 }
+return { promoted, recovered, #expired, has_more }

@@ -1,11 +1,14 @@
--- Moves a bounded part of a queue from layout 1 to the present one. A job under a valid lease stays, with
--- the jobs that it blocks: its worker may be alive.
+-- Moves a bounded part of a queue from layout 1 to the present one. A leased job moves as if its lease had
+-- expired, since no other script would ever see it again.
+--
+-- The keys of layout 1 begin with `old_`. They are stored as keys.lua describes, except that a value of
+-- `old_unique` has one more byte after the id: whether the job is live.
 --
 -- `moving` lists the ordering keys whose first job has moved. Such a key stays in `old_ordering` until its
--- blocked jobs have followed, so that all producers add jobs behind those.
+-- blocked jobs have followed. Version 0.1.8 runs the same steps, and its producers add jobs behind those.
 --
 -- ARGV: the maximum number of items.
--- Returns whether there may be more to move now.
+-- Returns whether there may be more to move.
 local MOST, BYTES = tonumber(ARGV[1]), 2 ^ 19
 local now = clock()
 -- Permits the writes on a server that is out of memory; see claim.lua.
@@ -41,10 +44,10 @@ local function each(step)
   end
 end
 
--- Moves the members of a sorted set up to a score.
-local function each_member(key, last, move)
+-- Moves the members of a sorted set.
+local function each_member(key, move)
   each(function()
-    local member, score = unpack(redis.call('ZRANGEBYSCORE', key, '-inf', last, 'WITHSCORES', 'LIMIT', 0, 1))
+    local member, score = unpack(redis.call('ZRANGE', key, 0, 0, 'WITHSCORES'))
     if member then
       local record = move(member, score)
       redis.call('ZREM', key, member)
@@ -53,9 +56,20 @@ local function each_member(key, last, move)
   end)
 end
 
+-- Returns the id of the job that has a unique key, and until when the key is held.
+local function old_holder(unique_key)
+  local taken = redis.call('HGET', old_unique, unique_key)
+  if taken and #taken == 23 then
+    local id, live, held_until = struct.unpack('>c16BI6', taken)
+    if live == 1 or held_until > now then
+      return id, held_until
+    end
+  end
+end
+
 local function move_job(job)
   if job.unique_key ~= '' then
-    local id, held_until = old_holder(job.unique_key, now)
+    local id, held_until = old_holder(job.unique_key)
     if id == job.id then
       -- If a live job has the key in each layout, both run: both were reported as stored.
       local held_here = redis.call('ZSCORE', unique_held, job.unique_key)
@@ -141,7 +155,7 @@ local function move_ready()
 end
 
 each(move_blocked)
-each_member(old_leases, now, function(lease)
+each_member(old_leases, function(lease)
   local record = redis.call('HGET', old_running, lease)
   if record then
     local job = decode_old(record, now)
@@ -152,19 +166,19 @@ each_member(old_leases, now, function(lease)
   return record
 end)
 move_ready()
-each_member(old_scheduled, '+inf', function(record)
+each_member(old_scheduled, function(record)
   move_unblocked(decode_old(record, now))
 end)
 each(move_blocked)
-each_member(old_unique_held, '+inf', function(key)
-  local id, held_until = old_holder(key, now)
+each_member(old_unique_held, function(key)
+  local id, held_until = old_holder(key)
   if id and not holder(key, now) then
     take_unique({ id = id, unique_key = key }, held_until)
     redis.call('ZADD', unique_held, held_until, key)
   end
   redis.call('HDEL', old_unique, key)
 end)
-each_member(old_dead_times, '+inf', function(id, stored_at)
+each_member(old_dead_times, function(id, stored_at)
   local record = redis.call('HGET', old_dead, id)
   if record and redis.call('HEXISTS', dead, id) == 0 then
     add_dead(decode_old_dead(id, record, now), stored_at)

@@ -8,8 +8,6 @@ local now, from, to = source.clock(), ARGV[1], ARGV[2]
 local find = source.finder()
 if not find then
   return -1
-elseif source.has_old_keys or target.has_old_keys then
-  return 0
 end
 
 local all, by_key = {}, {}

@@ -98,5 +98,5 @@ end
 
 return {
   clock = clock, finder = finder, waiting_job = waiting_job, jobs_with = jobs_with, holder = holder, take_all = take_all,
-  add_all = add_all, has_old_keys = redis.call('EXISTS', old_ordering, old_unique) > 0,
+  add_all = add_all,
 }

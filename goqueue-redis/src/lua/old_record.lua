@@ -1,4 +1,4 @@
--- Shared: the records of layout 1, whose keys begin with `old_` in the scripts.
+-- Part of migrate.lua: the records of layout 1.
 --
 -- A job:         1, due time (6 bytes), id (16), deliveries that have ended (4), and the rest.
 -- A dead letter: 1, deliveries (4), time of death (6), the reason after its length (2), the error after
@@ -43,9 +43,4 @@ local function decode_old_dead(id, record, now)
   job = is_valid and job or foreign(record, now)
   job.id = #id == 16 and id or foreign(id, now).id
   return job
-end
-
--- Returns a record of layout 1 in the present format.
-local function converted(record, now)
-  return encode(decode_old(record, now))
 end

@@ -18,37 +18,38 @@ local MOST_SEARCHED, NEAR = 2000, 200
 
 local parts = {}
 
-local function add_parts(read, ready, scheduled, running, leases, blocked, blocked_due)
-  local function add(key, read, first, last)
-    parts[#parts + 1] = { key = key, read = read, first = first, last = last }
-  end
-  local function read_blocked(member)
-    return read(string.sub(member, 7), now)
-  end
-  local function read_leased(lease)
-    local record = redis.call('HGET', running, lease)
-    local expiry = redis.call('ZSCORE', leases, lease)
-    return record and struct.pack('>BI6', 1, expiry) .. string.sub(read(record, now), 8)
-  end
-
-  if state == 'ready' then
-    add(ready, read)
-    add(scheduled, read, '-inf', now)
-    add(leases, read_leased, '-inf', now)
-    add(blocked, function(member)
-      local record = read_blocked(member)
-      return struct.unpack('>I6', record, 2) <= now and record
-    end, '-inf', '+inf')
-  elseif state == 'scheduled' then
-    add(scheduled, read, '(' .. now, '+inf')
-    add(blocked_due, read_blocked, '(' .. now, '+inf')
-  else
-    add(leases, read_leased, '(' .. now, '+inf')
-  end
+local function add(key, read, first, last)
+  parts[#parts + 1] = { key = key, read = read, first = first, last = last }
 end
 
-add_parts(converted, old_ready, old_scheduled, old_running, old_leases, old_blocked, old_blocked_due)
-add_parts(valid, ready, scheduled, running, leases, blocked, blocked_due)
+local function read_blocked(member)
+  return valid(string.sub(member, 7), now)
+end
+
+local function read_leased(lease)
+  local record = redis.call('HGET', running, lease)
+  local expiry = redis.call('ZSCORE', leases, lease)
+  return record and struct.pack('>BI6', 1, expiry) .. string.sub(valid(record, now), 8)
+end
+
+if state == 'ready' then
+  add(ready, valid)
+  add(scheduled, valid, '-inf', now)
+  add(leases, read_leased, '-inf', now)
+  add(blocked, function(member)
+    local record = read_blocked(member)
+    return struct.unpack('>I6', record, 2) <= now and record
+  end, '-inf', '+inf')
+elseif state == 'scheduled' then
+  add(scheduled, valid, '(' .. now, '+inf')
+  add(blocked_due, read_blocked, '(' .. now, '+inf')
+else
+  add(leases, read_leased, '(' .. now, '+inf')
+end
+
+-- The number of the first part in a cursor. Version 0.1.8 uses the lower ones for layout 1, and a client may get the
+-- pages of one listing from both versions.
+local FIRST_PART = #parts + 1
 
 -- Returns the first and the last index of a part, without the members below a score.
 local function bounds(part, score)
@@ -74,7 +75,7 @@ end
 local function cursor_at(number, index, member)
   local part = parts[number]
   local score = part.first and redis.call('ZSCORE', part.key, member) or '0'
-  return string.format('%d.%d.%.0f.%s', number, index - bounds(part, score), hash(member), score)
+  return string.format('%d.%d.%.0f.%s', FIRST_PART + number - 1, index - bounds(part, score), hash(member), score)
 end
 
 -- Returns the index of the cursor's job, or `first` if it is gone. Jobs move towards the front, and so does the search.
@@ -103,8 +104,8 @@ local function search(part, first, last)
   return first
 end
 
-local page, size, listed, start = {}, 0, 0, tonumber(ARGV[3])
-for number = start or 1, #parts do
+local page, size, listed, start = {}, 0, 0, ARGV[3] and ARGV[3] - FIRST_PART + 1
+for number = math.max(start or 1, 1), #parts do
   local part = parts[number]
   local first, last = bounds(part, number == start and ARGV[6])
   if number == start then

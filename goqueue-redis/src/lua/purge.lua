@@ -5,16 +5,7 @@
 local MOST = 100
 local now = clock()
 
--- In layout 1, only jobs that a running one blocks are left.
-local members = redis.call('ZRANGE', old_blocked, 0, MOST - 1)
-for _, member in ipairs(members) do
-  delete_old_blocked(member, decode_old(string.sub(member, 7), now), now)
-end
-if #members > 0 then
-  return #members
-end
-
-members = redis.call('ZRANGE', blocked, 0, MOST - 1)
+local members = redis.call('ZRANGE', blocked, 0, MOST - 1)
 for _, member in ipairs(members) do
   local job = decode(string.sub(member, 7), now)
   if job.newer then

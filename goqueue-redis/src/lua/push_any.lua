@@ -11,12 +11,10 @@ if #ARGV % 3 == 1 then
   ARGV[#ARGV] = nil
   redis.call('ZREM', scheduled, '')
 end
-local has_old = redis.call('EXISTS', old_ordering, old_unique) > 0
-local add = has_old and add_behind_old or add
 local holders, urgent = {}, {}
 for i = 1, #ARGV, 3 do
   local delay, hold, job = tonumber(ARGV[i]), tonumber(ARGV[i + 1]), decode(ARGV[i + 2])
-  local id = job.unique_key ~= '' and (holder(job.unique_key, now) or has_old and old_holder(job.unique_key, now))
+  local id = job.unique_key ~= '' and holder(job.unique_key, now)
   if not id then
     if job.unique_key ~= '' then
       take_unique(job, hold > 0 and now + hold + 1 or 0)

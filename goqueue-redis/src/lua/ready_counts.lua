@@ -1,4 +1,4 @@
--- Counts the ready jobs of both layouts by what blocks them. Reads only.
+-- Counts the ready jobs by what blocks them. Reads only.
 --
 -- ARGV: the ids of the held groups.
 -- Returns the numbers of free jobs, of those among them in held groups, of jobs that are blocked by a key and by a
@@ -10,13 +10,9 @@ local function due(key)
   return redis.call('ZCOUNT', key, '-inf', now)
 end
 
-local function due_blocked(blocked, blocked_due)
-  return redis.call('ZCARD', blocked) - redis.call('ZCOUNT', blocked_due, '(' .. now, '+inf')
-end
-
 local listed, due_jobs, expired = redis.call('LLEN', ready), due(scheduled), due(leases)
-local free = listed + due_jobs + expired + redis.call('LLEN', old_ready) + due(old_scheduled) + due(old_leases)
-local all_blocked = due_blocked(blocked, blocked_due) + due_blocked(old_blocked, old_blocked_due)
+local free = listed + due_jobs + expired
+local all_blocked = redis.call('ZCARD', blocked) - redis.call('ZCOUNT', blocked_due, '(' .. now, '+inf')
 
 local by_group = 0
 local seen = each_blocking(MOST_KEYS, function(group, jobs)

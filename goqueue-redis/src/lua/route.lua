@@ -10,11 +10,11 @@ local function is_above(one, other)
   return one ~= other and (one == 'h' or other == 'l')
 end
 
--- Returns the concurrency and the key of a job's group, and whether it has a rate.
+-- Returns the concurrency and the key of a job's group.
 local function group_of(job)
-  local kind, concurrency, id = string.match(job.body, '^{"route":"[hnl]([cr])(%d%d%d%d)([0-9a-f]+)')
+  local concurrency, id = string.match(job.body, '^{"route":"[hnl][cr](%d%d%d%d)([0-9a-f]+)')
   if id and #id >= 32 then
-    return math.max(1, concurrency), '\1' .. string.sub(id, 1, 32), kind == 'r'
+    return math.max(1, concurrency), '\1' .. string.sub(id, 1, 32)
   end
 end
 

@@ -1,6 +1,6 @@
 -- Ends leases, each with its own verdict.
 --
--- ARGV: for each lease the lease, `ack`, `retry`, `release`, `snooze`, `wait` or `dead`, the delay in
+-- ARGV: for each lease the lease, `ack`, `retry`, `release`, `wait` or `dead`, the delay in
 -- milliseconds, and the error. For `dead` the error begins with the reason, in a line of its own.
 -- Returns the positions, from 1, of leases that were lost.
 local now = clock()
@@ -41,22 +41,14 @@ local verdicts = {
   release = function(job, due)
     if due > now then
       job.due, job.error = due, ''
-      if not select(3, group_of(job)) then
-        leave_group(job, now)
-      end
+      leave_group(job, now)
       store(job, now)
     else
       make_ready(job, now, true)
       first_due = now
     end
   end,
-  -- A release with a delay that gives up the place in a group with a rate as well.
-  snooze = function(job, due)
-    job.due, job.error = due, ''
-    leave_group(job, now)
-    store(job, now)
-  end,
-  -- One that keeps the place in a group without a rate as well.
+  -- A release with a delay that keeps the place in the group.
   wait = function(job, due)
     job.due, job.error = due, ''
     store(job, now)

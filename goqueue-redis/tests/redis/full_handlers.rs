@@ -298,17 +298,37 @@ async fn successors_may_go_to_the_workers_of_another_service() {
 
 #[tokio::test]
 async fn jobs_that_multiply_without_end_are_refused() {
-    let full = Full::with(vec![page(Act::Multiply, 10_000); 10], "").await;
+    // More than 4 MiB, so only the count of the process decides. A shorter queue also takes the
+    // successors of all runs that find it short at the same time, and timing decides how many do.
+    const FIRST: u64 = 450;
+    let full = Full::with(vec![page(Act::Multiply, 10_000); FIRST as usize], "").await;
     let before = full.server.info("used_memory").await;
     let worker = full.start(&["default"]).await;
 
-    // Each job is at its second attempt by then.
+    // Each job has been refused by then.
     until(async || worker.stats().retried > 1_000).await;
     let stats = full.stats("default").await;
-    let jobs = stats.ready + stats.scheduled + stats.running;
-    // 4 MiB are about 410 of them.
-    assert!((400..=440).contains(&jobs), "{stats:?}");
+    let added = stats.ready + stats.scheduled + stats.running - FIRST;
+
+    // A job has 10,000 to 10,400 bytes, and the last call that is allowed stores two.
+    let limit = 4 << 20;
+    let allowed = limit / 10_400..=limit / 10_000 + 2;
+    assert!(allowed.contains(&added), "{stats:?}");
     assert!(full.server.info("used_memory").await - before < 10 << 20);
+}
+
+#[tokio::test]
+async fn beyond_the_bound_only_a_short_queue_takes_successors() {
+    let full = Full::with(vec![page(Act::Nothing, 0)], "").await;
+
+    // The first queue uses up the bound, and the second is short until it holds as much.
+    for name in ["default", "other"] {
+        for number in 1..=6 {
+            let enqueue = full.queue.enqueue(page(Act::Nothing, 1_000_000));
+            let result = on_behalf_of_job(enqueue.queue(name).into_future()).await;
+            assert_eq!(result.is_ok(), number <= 5, "{name} {number}: {result:?}");
+        }
+    }
 }
 
 #[tokio::test]

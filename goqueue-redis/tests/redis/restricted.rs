@@ -125,7 +125,7 @@ async fn a_replica_can_be_read_unless_it_would_accept_jobs() {
             .items
             .is_empty()
     );
-    assert!(reader.workers().await.unwrap().is_empty());
+    assert!(reader.fleet().await.unwrap().workers.is_empty());
     assert!(reader.job("q", ready).info().await.unwrap().is_some());
 
     server.ask("CONFIG SET replica-read-only no").await;

@@ -190,7 +190,8 @@ impl<'a> Evidence<'a> {
                 break;
             }
 
-            let page = inspect.quick_peek(&name, state, request.clone()).await?;
+            let peek = inspect.peek_containing(&name, state, "", request.clone());
+            let page = peek.await?.page;
             let jobs = page.items.iter();
             first
                 .jobs

@@ -9,14 +9,13 @@ use goqueue_core::{
     Queue, QueueName, Result,
     driver::{MAX_RECORD, Record, RecordKey, RecordWrite, WriteCondition},
 };
-use goqueue_log::Log;
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::Mutex,
     time::{Instant, timeout},
 };
 
-use super::{KINDS, Overview, Problems};
+use super::{KINDS, LogSource, Overview, Problems};
 
 /// How long a result is used.
 const FRESH: Duration = Duration::from_secs(5);
@@ -86,13 +85,12 @@ pub struct ProblemGauge {
 }
 
 impl ProblemGauge {
-    /// Counts the problems. `names` defaults to all queues, and `log` to the log of the backend.
-    /// Gives up after `limit`.
+    /// Counts the problems. `names` defaults to all queues. Gives up after `limit`.
     pub async fn read(
         &self,
         queue: &Queue,
         names: Option<&[QueueName]>,
-        log: Option<&Log>,
+        log: &LogSource,
         limit: Duration,
     ) -> ProblemCounts {
         let error = match timeout(limit, Box::pin(self.refresh(queue, names, log))).await {
@@ -111,16 +109,21 @@ impl ProblemGauge {
         &self,
         queue: &Queue,
         names: Option<&[QueueName]>,
-        log: Option<&Log>,
+        log: &LogSource,
     ) -> Result<ProblemCounts> {
         let mut last = self.last.lock().await;
         if let Some((_, counts)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return Ok(counts.clone());
         }
 
-        // A result for only some queues, or for another log, is of no use to others.
-        let is_shared = names.is_none() && log.is_none();
-        if is_shared && let Some(counts) = load(queue, "problems").await {
+        // A result for only some queues is of no use to others.
+        let shared_id = match names {
+            Some(_) => None,
+            None => log.shared_id(),
+        };
+        if let Some(id) = shared_id
+            && let Some(counts) = load(queue, id).await
+        {
             return Ok(counts);
         }
 
@@ -130,9 +133,9 @@ impl ProblemGauge {
 
         // An incomplete result is not shared, since another process may have a permission that this
         // process lacks.
-        if is_shared
+        if let Some(id) = shared_id
             && overview.found.unchecked.is_empty()
-            && let Err(error) = store(queue, "problems", &counts, FRESH).await
+            && let Err(error) = store(queue, id, &counts, FRESH).await
         {
             tracing::debug!(%error, "failed to store the problems for other processes");
         }

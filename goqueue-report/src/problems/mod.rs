@@ -17,7 +17,11 @@ mod failing;
 mod gauge;
 mod growth;
 mod hangs;
+#[cfg(feature = "log")]
 pub mod log;
+#[cfg(not(feature = "log"))]
+#[path = "no_log.rs"]
+mod log;
 mod overview;
 mod progress;
 mod schedules;
@@ -34,6 +38,7 @@ use tokio::time::timeout;
 use self::{evidence::Evidence, hangs::Hangs};
 pub use self::{
     gauge::{ProblemCounts, ProblemGauge},
+    log::LogSource,
     overview::{Overview, QueueRow},
 };
 use super::{can_page, human::plain, json::QueueLine};

@@ -4,14 +4,12 @@
 use std::collections::BTreeMap;
 
 use goqueue_core::{Queue, QueueName, Result, backlog::Backlog, history::Period};
-use goqueue_log::Log;
 use serde::Serialize;
 
-use super::{Observed, Problems, find, log};
+use super::{LogSource, Observed, Problems, find};
 use crate::{
     can_page,
     causes::{self, Causes},
-    has_log,
     human::now,
     json::QueueLine,
     quick_counts,
@@ -48,15 +46,14 @@ impl Overview {
     /// Where listing dead letters receives and hides them, as on SQS, it only counts them. They are
     /// then a problem for as long as there are any.
     pub async fn read(queue: &Queue, lines: Vec<QueueLine>) -> Self {
-        Self::read_with(queue, lines, None).await
+        Self::read_with(queue, lines, &LogSource::default()).await
     }
 
-    /// Like [`read`](Self::read), with estimated counts of these queues or of all. Without `log`,
-    /// it checks the log of the backend.
+    /// Like [`read`](Self::read), with estimated counts of these queues or of all.
     pub async fn read_quickly(
         queue: &Queue,
         names: Option<&[QueueName]>,
-        log: Option<&Log>,
+        log: &LogSource,
     ) -> Result<Self> {
         let counts = match names {
             Some(names) => quick_counts(queue, names).await?,
@@ -66,7 +63,7 @@ impl Overview {
         Ok(Self::read_with(queue, lines, log).await)
     }
 
-    async fn read_with(queue: &Queue, lines: Vec<QueueLine>, log: Option<&Log>) -> Self {
+    async fn read_with(queue: &Queue, lines: Vec<QueueLine>, log: &LogSource) -> Self {
         let mut errors = Problems::default();
         let ready = lines.iter().filter(|line| line.ready > 0);
         let ready = Vec::from_iter(ready.flat_map(|line| QueueName::new(&line.queue)));
@@ -94,7 +91,7 @@ impl Overview {
             backlogs: &backlogs,
             causes: &causes,
             last_hour: last_hour.as_ref(),
-            log: &of_log(queue, log).await,
+            log: &log.problems(queue).await,
         };
         let mut found = find(queue, &seen).await;
         found.unchecked.extend(errors.unchecked);
@@ -109,18 +106,5 @@ impl Overview {
             found,
             backlogs,
         }
-    }
-}
-
-async fn of_log(queue: &Queue, given: Option<&Log>) -> Problems {
-    let opened = match given {
-        Some(log) => Ok(log.clone()),
-        None if has_log(queue) => Log::of_queue(queue).await,
-        None => return Problems::default(),
-    };
-
-    match opened {
-        Ok(opened) => log::check(queue, Ok(&opened)).await,
-        Err(error) => log::check(queue, Err(error)).await,
     }
 }

@@ -94,11 +94,10 @@ impl Selector {
 
 /// Quotes an argument for a shell, if it needs quotes.
 pub fn quoted(argument: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=".contains(c);
-    if !argument.is_empty() && argument.chars().all(is_plain) {
-        return argument.into();
-    }
-    format!("'{}'", plain(&argument.replace('\'', r"'\''")))
+    // Quoting fails only for a NUL, which `plain` escapes like all control characters.
+    shlex::try_quote(&plain(argument))
+        .unwrap_or_default()
+        .into_owned()
 }
 
 #[cfg(test)]
@@ -109,6 +108,8 @@ mod tests {
     fn an_argument_can_be_pasted_into_a_shell() {
         assert_eq!(quoted("20:customer-3"), "20:customer-3");
         assert_eq!(quoted("20:customer 3"), "'20:customer 3'");
-        assert_eq!(quoted("1:$(it's)"), r"'1:$(it'\''s)'");
+        assert_eq!(quoted("1:$(it's)"), r#"'1:$(it'"'s)""#);
+        assert_eq!(quoted(""), "''");
+        assert_eq!(quoted("a\0\n"), r#""a\\u{0} ""#);
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use goqueue_core::{
     Error, Queue, QueueName, Result, Worker, WorkerBuilder,
-    config::{ConfigError, deserialize_duration_opt, unexpanded},
+    config::{ConfigError, decode_text, deserialize_duration_opt, unexpanded},
     job::DEFAULT_QUEUE,
 };
 use goqueue_web::credential::is_placeholder;
@@ -205,10 +205,10 @@ fn read(setting: &'static str, path: &Path) -> Result<String, Invalid> {
         return Err(invalid(&"`~` and variables are not expanded"));
     }
 
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_string(&mut text));
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_end(&mut bytes));
     match read.map_err(|error| invalid(&error))? as u64 {
-        ..=LARGEST => Ok(text),
+        ..=LARGEST => decode_text(&bytes).map_err(|error| invalid(&error)),
         _ => Err(invalid(&"larger than 1 MiB")),
     }
 }

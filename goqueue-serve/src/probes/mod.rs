@@ -19,7 +19,6 @@ use axum::{
 };
 use futures_util::future::BoxFuture;
 use goqueue_core::{Queue, WorkerHandle, state::EndpointState};
-use goqueue_log::Log;
 use goqueue_middleware::Sampler;
 use http::{Method, Request, StatusCode, header};
 use metrics_exporter_prometheus::PrometheusHandle;
@@ -83,9 +82,10 @@ impl Probes {
     }
 
     /// Has `/metrics` report the problems of this message log, in place of that of the queue's
-    /// backend.
+    /// backend. Needs the Cargo feature `log`.
+    #[cfg(feature = "log")]
     #[must_use]
-    pub fn with_log(mut self, log: &Log) -> Self {
+    pub fn with_log(mut self, log: &goqueue_log::Log) -> Self {
         self.sampler = self.sampler.with_log(log);
         self
     }

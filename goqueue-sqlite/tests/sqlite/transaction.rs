@@ -9,8 +9,9 @@ use goqueue_core::{
     driver::{Driver, PageRequest, QueueShare, ReserveRequest, Selection},
 };
 use goqueue_sqlite::{
-    EnqueueIn, SqliteDeadLetters,
+    SqliteDeadLetters,
     rusqlite::{Connection, TransactionBehavior},
+    store_in,
 };
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
@@ -53,7 +54,7 @@ async fn a_batch_exists_if_the_transaction_commits() {
         let tx = connection
             .transaction_with_behavior(TransactionBehavior::Immediate)
             .unwrap();
-        queue.enqueue_in(&tx, start).store().unwrap();
+        store_in(&tx, queue.enqueue(start)).unwrap();
         if commits { tx.commit() } else { tx.rollback() }.unwrap();
         worker(&queue)
             .queue("q", 1)
@@ -77,12 +78,15 @@ async fn a_job_is_stored_if_the_transaction_commits() {
     for commits in [false, true] {
         let immediate = TransactionBehavior::Immediate;
         let tx = connection.transaction_with_behavior(immediate).unwrap();
-        let plain = queue.enqueue_in(&tx, Ship { order: 7 }).store().unwrap();
+        let plain = store_in(&tx, queue.enqueue(Ship { order: 7 })).unwrap();
         assert!(matches!(plain, Enqueued::Stored(_)));
-        let keyed = queue.enqueue_in(&tx, Ship { order: 8 }).unique_key("8");
-        let keyed = keyed.ordering_key("orders").store().unwrap();
-        let again = queue.enqueue_in(&tx, Ship { order: 8 }).unique_key("8");
-        assert_eq!(again.store().unwrap(), Enqueued::Duplicate(keyed.id()));
+        let keyed = queue.enqueue(Ship { order: 8 }).unique_key("8");
+        let keyed = store_in(&tx, keyed.ordering_key("orders")).unwrap();
+        let again = queue.enqueue(Ship { order: 8 }).unique_key("8");
+        assert_eq!(
+            store_in(&tx, again).unwrap(),
+            Enqueued::Duplicate(keyed.id())
+        );
         let stats = queue.inspect().unwrap().stats(&name()).await.unwrap();
         assert_eq!(stats.ready, 0, "seen before the commit");
         if commits {
@@ -118,7 +122,7 @@ fn store_and_commit(queue: &Queue, folder: &Folder) {
     let mut connection = Connection::open(folder.file()).unwrap();
     connection.busy_timeout(HANG).unwrap();
     let tx = connection.transaction().unwrap();
-    queue.enqueue_in(&tx, Ship { order: 1 }).store().unwrap();
+    store_in(&tx, queue.enqueue(Ship { order: 1 })).unwrap();
     tx.commit().unwrap();
 }
 
@@ -129,7 +133,7 @@ async fn jobs_that_no_worker_would_see_are_refused() {
     let mut other = Connection::open(folder.path().join("other.db")).unwrap();
     let tx = other.transaction().unwrap();
     let refused = |queue: Queue| {
-        let refused = queue.enqueue_in(&tx, Ship { order: 1 }).store();
+        let refused = store_in(&tx, queue.enqueue(Ship { order: 1 }));
         refused.unwrap_err()
     };
     let error = refused(Queue::new(driver.clone())).to_string();

@@ -382,19 +382,12 @@ impl Wanted<'_> {
 
         let mut text = format!("aws sqs {command}");
         for (name, value) in place.chain(options.iter().copied()) {
-            text += &format!(" --{name} {}", quoted(value));
+            // Quoting fails only for a NUL, which no argument of a command can contain.
+            let value = shlex::try_quote(value).unwrap_or_default();
+            text += &format!(" --{name} {value}");
         }
         text
     }
-}
-
-/// Quotes a text for the shell.
-fn quoted(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:=,@%+".contains(&byte);
-    if !text.is_empty() && text.bytes().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Formats seconds, as days if possible.
@@ -437,7 +430,7 @@ mod tests {
 
         assert_eq!(
             wanted.aws("create-queue", &[("queue-name", "shop-a")]),
-            r"aws sqs create-queue --region eu-west-1 --endpoint-url http://127.0.0.1:4566 --profile 'it'\''s $HOME' --queue-name shop-a"
+            r#"aws sqs create-queue --region eu-west-1 --endpoint-url http://127.0.0.1:4566 --profile "it's "'$HOME' --queue-name shop-a"#
         );
     }
 

@@ -87,10 +87,10 @@ async fn set(url: &str, name: &str, attributes: &[(Attribute, &str)]) {
 async fn apply_fix(url: &str, finding: &Finding) {
     let fix = finding.fix.as_deref().unwrap();
     let command = fix.split('`').nth(1).unwrap();
-    let words: Vec<_> = command.split(' ').collect();
+    let words = shlex::split(command).unwrap();
     let value = |option: &str| {
-        let at = words.iter().position(|word| *word == option);
-        at.map(|at| words[at + 1].trim_matches('\''))
+        let at = words.iter().position(|word| word == option);
+        at.map(|at| words[at + 1].as_str())
     };
     let endpoint = url.split("endpoint=").nth(1).unwrap();
     assert!(
@@ -111,7 +111,7 @@ async fn apply_fix(url: &str, finding: &Finding) {
         .into_iter()
         .map(|(name, value)| (Attribute::from(name.as_str()), value));
     let (client, attributes) = (raw(url), Some(attributes.collect()));
-    match (words[2], value("--queue-url"), value("--queue-name")) {
+    match (&*words[2], value("--queue-url"), value("--queue-name")) {
         ("set-queue-attributes", Some(queue), None) => {
             let call = client.set_queue_attributes().queue_url(queue);
             call.set_attributes(attributes).send().await.unwrap();

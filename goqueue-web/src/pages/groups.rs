@@ -12,6 +12,7 @@ use crate::{
     report::{
         backlog::{GroupLine, GroupLines},
         human::{counted, plain},
+        select::quoted,
     },
 };
 
@@ -97,10 +98,7 @@ async fn one(cx: &RequestContext<'_>, name: &QueueName, key: &str) -> Result<Rep
         return Ok(Reply::json(&line));
     }
 
-    let command = format!(
-        "goqueue group show {name} -- '{}'",
-        plain(key).replace('\'', r"'\''")
-    );
+    let command = format!("goqueue group show {name} -- {}", quoted(key));
     Ok(cx.page(&format!("Group {}", plain(key)), &command, &html! {
         (table(cx, std::slice::from_ref(&line)))
         @if line.group.jobs() == 0 { p.faint { "None of its jobs is due or running. A hold also applies to those that come later." } }

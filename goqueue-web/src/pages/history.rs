@@ -16,6 +16,7 @@ use crate::{
     report::{
         human::counted,
         runs::{self, OTHER, spans},
+        select::quoted,
     },
 };
 
@@ -48,7 +49,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let mut command = format!("goqueue history --period {period}");
     command.extend(queue.map(|queue| format!(" --queue {queue}")));
     // A link must not put its own shell code into a command that people copy.
-    command.extend(name.map(|name| format!(" --name '{}'", cell(name).replace(['\'', '\\'], ""))));
+    command.extend(name.map(|name| format!(" --name {}", quoted(name))));
 
     let all = history.total.finished();
     let failed = history.total.failed();

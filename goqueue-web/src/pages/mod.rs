@@ -17,6 +17,7 @@ mod history;
 mod job;
 mod jobs;
 mod limits;
+#[cfg(feature = "log")]
 pub(crate) mod log;
 pub(crate) mod parts;
 mod problems;
@@ -74,7 +75,14 @@ pub(crate) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         (None, _, Some("groups")) => groups::show(cx).await,
         (None, _, Some("limits")) => limits::show(cx).await,
         (None, _, Some("history")) => history::show(cx).await,
+        #[cfg(feature = "log")]
         (None, _, Some("log")) => log::show(cx).await,
+        #[cfg(not(feature = "log"))]
+        (None, _, Some("log")) => Err(invalid(
+            "view",
+            Some("log"),
+            "another page, since this program is built without the Cargo feature `log`",
+        )),
         (None, _, Some("workers")) => workers::show(cx).await,
         (None, _, Some("backend")) => backend::show(cx).await,
         (None, _, view) => Err(invalid(

@@ -16,7 +16,7 @@ use crate::{
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let json = Workers {
-        workers: cx.queue().workers().await?,
+        workers: cx.queue().fleet().await?.workers,
     };
     if let Some(id) = cx.params.get("worker") {
         return jobs(cx, json.workers.iter().find(|worker| worker.id == id)).await;
@@ -26,11 +26,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     }
 
     let slots: u64 = json.workers.iter().map(|worker| worker.concurrency).sum();
-    let running: u64 = json
-        .workers
-        .iter()
-        .map(|worker| worker.jobs_with_and_without_slot().0)
-        .sum();
+    let running: u64 = json.workers.iter().map(|worker| worker.slots_in_use).sum();
 
     Ok(cx.page("Workers", "goqueue workers", &html! {
         @if json.workers.is_empty() {
@@ -44,7 +40,8 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
                     th.number { "Finished" } th.number { "Failed" } th.number { "Up" } th { "Queues" } th { "Reported" } th {}
                 }
                 @for worker in &json.workers {
-                    @let (with_slot, others) = worker.jobs_with_and_without_slot();
+                    @let with_slot = worker.slots_in_use;
+                    @let others = worker.running.saturating_sub(with_slot);
                     tr {
                         td.text.name { (cell(&worker.host)) }
                         td.number data-label="Process" { (worker.process) }

@@ -139,4 +139,8 @@ impl StateStore for Counting {
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         self.records().list(kind, page).await
     }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.records().scan(page).await
+    }
 }

@@ -76,6 +76,10 @@ impl Polling for Counting {
         self.0.polling().unwrap().is_notified(queue)
     }
 
+    fn last_claim_finds_empty(&self) -> bool {
+        false
+    }
+
     fn announce(&self, text: String) {
         let queues = text.lines().filter_map(|line| line.split(' ').next());
         let queues = queues.map(|queue| (self.2, queue.to_owned()));

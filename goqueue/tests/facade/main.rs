@@ -11,11 +11,10 @@ mod capture;
 mod deploys;
 mod driver_swap;
 mod fleet;
-#[cfg(feature = "memory")]
-mod former_names;
 mod incidents;
 #[cfg(all(feature = "memory", feature = "metrics"))]
 mod layers_on_redis;
+#[cfg(feature = "log")]
 mod log;
 #[cfg(feature = "memory")]
 mod mistakes;

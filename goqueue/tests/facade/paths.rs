@@ -116,7 +116,7 @@ async fn hooks_learn_of_the_jobs_of_a_transaction_on_postgres() {
 
 #[tokio::test]
 async fn hooks_learn_of_the_jobs_of_a_transaction_of_rusqlite() {
-    use goqueue_sqlite::{EnqueueIn, rusqlite};
+    use goqueue_sqlite::{rusqlite, store_in};
 
     let url = sqlite(&unique());
     let results = Results::default();
@@ -127,8 +127,7 @@ async fn hooks_learn_of_the_jobs_of_a_transaction_of_rusqlite() {
     file.busy_timeout(HOUR).unwrap();
     let tx = file.transaction().unwrap();
     for _ in 0..2 {
-        let job = EnqueueIn::enqueue_in(&queue, &tx, Remind);
-        job.unique_key("7").store().unwrap();
+        store_in(&tx, queue.enqueue(Remind).unique_key("7")).unwrap();
     }
     assert_eq!(results.take(), MIXED[1..]);
 }

@@ -1,9 +1,10 @@
 //! Lists the dead letters that have run further steps after their failure, and asks before retrying
 //! them. Also prints the advice on jobs for which a plain retry is not enough.
 
-use goqueue::{
-    select::{Change, Followed, OnFollowed},
-    web::report::advice::{self, Advice},
+use goqueue::select::{Change, Followed, OnFollowed};
+use goqueue_report::{
+    advice::{self, Advice},
+    select::quoted,
 };
 
 use crate::{
@@ -50,8 +51,8 @@ pub(super) fn list(change: &Change) {
         );
 
         if let Some(first) = failure.earlier.first() {
-            let first = plain(first).replace('\'', r"'\''");
-            say!("    to start over: goqueue dead retry {queue} {id} --from-step '{first}'");
+            let first = quoted(first);
+            say!("    to start over: goqueue dead retry {queue} {id} --from-step {first}");
         }
     }
 

@@ -2,15 +2,11 @@
 
 use std::{fmt::Write, time::Duration};
 
-use goqueue::{
-    Envelope,
-    driver::DeadLetterInfo,
-    state::Fleet,
-    web::report::{
-        advice,
-        steps::Step,
-        timeline::{Timeline, attempts},
-    },
+use goqueue::{Envelope, driver::DeadLetterInfo, state::Fleet};
+use goqueue_report::{
+    advice,
+    steps::Step,
+    timeline::{Timeline, attempts},
 };
 
 use super::followed;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Read};
 
-use goqueue::driver::Capabilities;
+use goqueue::{config::decode_text, driver::Capabilities};
 use serde::de::IgnoredAny;
 
 use crate::failure::{Failure, Result};
@@ -14,7 +14,11 @@ pub(crate) fn read_all(can: &Capabilities) -> Result<String> {
         .take(can.max_payload as u64 + 1)
         .read_to_end(&mut bytes);
 
-    read.and_then(|_| text(&bytes, can)).map_err(|error| {
+    let text = read.and_then(|_| {
+        check_size(&bytes, can)?;
+        Ok(decode_text(&bytes)?.trim().to_owned())
+    });
+    text.map_err(|error| {
         let failure = Failure::new(format!("failed to read standard input: {error}"));
         match error.kind() {
             io::ErrorKind::FileTooLarge => failure.help("if each line is a job, use `--lines`"),
@@ -29,10 +33,23 @@ pub(super) fn read_line(input: impl BufRead, can: &Capabilities) -> io::Result<O
     let size = input
         .take(can.max_payload as u64 + 1)
         .read_until(b'\n', &mut bytes)?;
-    (size > 0).then(|| text(&bytes, can)).transpose()
+    if size == 0 {
+        return Ok(None);
+    }
+    check_size(&bytes, can)?;
+
+    // The input is split before it is decoded, which would cut the characters of UTF-16 in two.
+    let (text, is_malformed) = encoding_rs::UTF_8.decode_with_bom_removal(&bytes);
+    if is_malformed {
+        return Err(io::Error::other(
+            "expected UTF-8, got invalid bytes: convert the input with `iconv -f ENCODING -t UTF-8`",
+        ));
+    }
+
+    Ok(Some(text.trim().to_owned()))
 }
 
-fn text(bytes: &[u8], can: &Capabilities) -> io::Result<String> {
+fn check_size(bytes: &[u8], can: &Capabilities) -> io::Result<()> {
     let limit = can.max_payload;
     let driver = can.driver;
     if bytes.len() > limit {
@@ -42,15 +59,7 @@ fn text(bytes: &[u8], can: &Capabilities) -> io::Result<String> {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, problem));
     }
 
-    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes {
-        return Err(io::Error::other(
-            "expected UTF-8, got UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`",
-        ));
-    }
-
-    let text = str::from_utf8(bytes)
-        .map_err(|error| io::Error::other(format!("expected UTF-8, got an {error}")))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(())
 }
 
 /// Checks that a payload is one JSON value. Errors do not quote it, since it may be a secret.

@@ -89,13 +89,7 @@ impl MessageLine {
     pub(super) fn new(message: &Message) -> Self {
         let payload: Option<Box<RawValue>> = serde_json::from_slice(&message.payload).ok();
         let text = std::str::from_utf8(&message.payload).ok();
-        let hex = || {
-            message
-                .payload
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect()
-        };
+        let hex = || hex::encode(&message.payload);
 
         Self {
             id: message.id.to_string(),

@@ -6,6 +6,7 @@ use crate::output::{
     human::{age, count, plain},
     json::{QueueLine, WatchedQueue},
     style::{BOLD, DIM, RED, RESET},
+    table::shortened,
 };
 
 /// Columns after the name, each preceded by a space. They take 62 columns, which leaves 18 of 80
@@ -180,11 +181,7 @@ pub(super) fn signed(rate: f64) -> String {
 }
 
 fn cut(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
-        return text.into();
-    }
-    let kept = text.chars().take(width.saturating_sub(1));
-    kept.chain(['…']).collect()
+    shortened(text, width).into_owned()
 }
 
 #[cfg(test)]

@@ -2,10 +2,8 @@
 
 use crossterm::event::EventStream;
 use futures_util::StreamExt;
-use goqueue::{
-    QueueName,
-    web::report::{history::History, quick_counts},
-};
+use goqueue::QueueName;
+use goqueue_report::{history::History, quick_counts};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{

@@ -5,7 +5,6 @@ use std::{
     io::Read,
     path::PathBuf,
     process::{Child, Command, Stdio},
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -17,7 +16,10 @@ use nix::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
 
 use super::{incidents::advice::first_commands, service::Report};
 use crate::{
@@ -46,16 +48,17 @@ impl Job for Work {
 
 impl Handler for Work {
     async fn handle(self, cx: JobContext) -> JobResult {
-        static VIDEOS: AtomicU32 = AtomicU32::new(0);
+        // Unlike a counter, this also frees the place of a run that is stopped with its lease.
+        static VIDEOS: Semaphore = Semaphore::const_new(2);
 
         let folder = cx.state::<PathBuf>()?;
         match self {
             Self::Killer if !folder.join("fixed").exists() => std::process::exit(1),
             Self::Killer | Self::Quick => {}
             Self::Video => {
-                if VIDEOS.fetch_add(1, Relaxed) >= 2 {
+                let Ok(_place) = VIDEOS.try_acquire() else {
                     std::process::exit(1);
-                }
+                };
                 std::fs::write(folder.join("started"), "")?;
                 while !folder.join("fixed").exists() {
                     sleep(Duration::from_millis(20)).await;
@@ -63,7 +66,6 @@ impl Handler for Work {
 
                 // Long enough for the videos of one claim to meet.
                 sleep(Duration::from_millis(100)).await;
-                VIDEOS.fetch_sub(1, Relaxed);
             }
         }
         Ok(())

@@ -13,11 +13,9 @@ use goqueue::{
     memory::MemoryDriver,
     prelude::*,
     serve::Probes,
-    web::{
-        Access, Dashboard, Right,
-        report::problems::{Overview, Problems},
-    },
+    web::{Access, Dashboard, Right},
 };
+use goqueue_report::problems::{LogSource, Overview, Problems};
 use tower::Service;
 
 use super::service::{Dependency, Fault, Mail, Process, pass};
@@ -92,7 +90,8 @@ impl Scene {
     /// Returns what `goqueue queues` and `goqueue doctor` print. No other process sees this
     /// backend.
     pub(super) async fn found(&self) -> Problems {
-        let overview = Overview::read_quickly(&self.queue, None, Some(&self.log));
+        let log = LogSource::given(&self.log);
+        let overview = Overview::read_quickly(&self.queue, None, &log);
         overview.await.unwrap().found
     }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use goqueue::log::{
     GroupName, Log, NewMessage, PartitionKey, StartFrom, SubscriberName, TopicName,
     store::{
-        Dead, Fetch, FetchRequest, GroupPartition, LeaseRequest, Receipt, Settled, Settlement,
-        SubscriberId, Verdict,
+        Dead, GroupPartition, LeaseRequest, OpenMessage, PrefetchRequest, Receipt, Settled,
+        Settlement, SubscriberId, Verdict,
     },
 };
 
@@ -50,19 +50,28 @@ async fn lease(log: &Log, partition: &str, duration: Duration) {
 
 /// Fetches the messages of a partition and settles each with its verdict.
 async fn read(log: &Log, partition: &str, verdicts: Vec<Option<Verdict>>) {
-    let request = FetchRequest {
-        at: at(partition),
-        subscriber: worker(),
-        max: 10,
-        visibility: Duration::from_secs(3600),
-        is_serial: false,
-        receipt: Receipt(1),
-    };
-    let fetched = log.backend().transactions().fetch(&request).await.unwrap();
-    let Fetch::Taken(taken) = fetched else {
-        panic!("the lease is lost");
-    };
+    let (at, hour) = (at(partition), Duration::from_secs(3600));
+    let request = PrefetchRequest::of_partition(&at, &worker(), 10, hour, Receipt(1));
+    let transactions = log.backend().transactions();
+    let taken = transactions
+        .prefetch(&request)
+        .await
+        .unwrap()
+        .remove(0)
+        .messages;
     assert_eq!(taken.len(), verdicts.len());
+
+    // Without this, a message that stays unsettled has spent no attempt.
+    let open = Vec::from_iter(taken.iter().map(|taken| OpenMessage {
+        partition: at.partition.clone(),
+        offset: taken.message.offset,
+        receipt: Receipt(1),
+    }));
+    transactions
+        .confirm(&at.topic, &at.group, &open)
+        .await
+        .unwrap();
+
     let ends = taken
         .into_iter()
         .zip(verdicts)
@@ -75,10 +84,7 @@ async fn read(log: &Log, partition: &str, verdicts: Vec<Option<Verdict>>) {
             })
         });
     let ends: Vec<_> = ends.collect();
-    let at = at(partition);
-    let settled = log
-        .backend()
-        .transactions()
+    let settled = transactions
         .settle(&at.topic, &at.group, &ends)
         .await
         .unwrap();

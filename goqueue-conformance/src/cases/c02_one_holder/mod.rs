@@ -4,13 +4,11 @@
 mod holding;
 mod latecomers;
 mod load;
-mod replaced;
 mod sizes;
 mod stale;
 
 pub(crate) use holding::*;
 pub(crate) use latecomers::*;
 pub(crate) use load::*;
-pub(crate) use replaced::*;
 pub(crate) use sizes::*;
 pub(crate) use stale::*;

@@ -211,9 +211,8 @@ async fn erase_all_kinds(p: Parts<'_>) {
 pub(crate) async fn erasing_leaves_no_data_of_jobs_however_they_ended(h: &dyn Harness) {
     for keeps_finished in [false, true] {
         let Some(p) = parts(h).await else { return };
-        let store = p.queue.state_store().expect("there is a store");
-        if p.queue.inspect().is_err() || store.scan(PageRequest::first(1)).await.is_err() {
-            return not_applicable("no inspection, or no listing of all records");
+        if p.queue.inspect().is_err() {
+            return not_applicable("no inspection");
         }
 
         erase_all_kinds(if keeps_finished {

@@ -1,7 +1,8 @@
 //! However a waiting job is ended, every feature learns of it.
 //!
 //! The table has a row for each cause. Each row is run on a member of a batch and on a child, in a
-//! queue that is idle, has a backlog or is paused.
+//! queue that is idle, has a backlog or is paused. The table of operations in the crate `goqueue`
+//! has the ends of whole batches, workflows and parents.
 
 mod erasing;
 mod jobs;
@@ -265,12 +266,7 @@ enum Load {
     Paused,
 }
 
-async fn table(h: &dyn Harness, load: Load) {
-    let Some(p) = parts(h).await else { return };
-    if load != Load::Idle && !can_look_up(&p) {
-        return not_applicable("only a worker can end a job on this backend");
-    }
-
+async fn table(p: Parts<'_>, load: Load) {
     let p = keeping_finished(p).await;
     let own = worker(&p, QUEUE, 1);
     let _other = worker(&p, OTHER, 4);
@@ -323,16 +319,23 @@ async fn table(h: &dyn Harness, load: Load) {
     }
 }
 
-pub(crate) async fn every_cause_reaches_every_listener_in_an_idle_queue(h: &dyn Harness) {
-    table(h, Load::Idle).await;
-}
+pub(crate) async fn every_cause_reaches_every_listener(h: &dyn Harness) {
+    let Some(p) = parts(h).await else { return };
 
-pub(crate) async fn every_cause_reaches_every_listener_behind_a_backlog(h: &dyn Harness) {
-    table(h, Load::Backlog).await;
-}
+    // Without lookups, only a worker with a free slot can end a job.
+    if !can_look_up(&p) {
+        return table(p, Load::Idle).await;
+    }
 
-pub(crate) async fn every_cause_reaches_every_listener_in_a_paused_queue(h: &dyn Harness) {
-    table(h, Load::Paused).await;
+    // A backlog asks the most of a driver: it has to find and remove each job behind others. The
+    // other loads differ only in what the core does, so they need no server.
+    let is_virtual = p.b.timing.is_virtual;
+    table(p, Load::Backlog).await;
+    if is_virtual {
+        for load in [Load::Idle, Load::Paused] {
+            table(Parts::new(h).await, load).await;
+        }
+    }
 }
 
 pub(crate) async fn every_cause_reaches_every_listener_if_the_caller_is_lost_at_any_call(

@@ -59,7 +59,6 @@ pub(crate) async fn buffered_messages_do_not_time_out(h: &dyn LogHarness) {
     })
     .await;
 
-    // Whether a fetch counts as an attempt depends on the backend.
     let fetched = b.backend.deliveries().open(&at(), 1).await;
     let attempt = fetched.expect("deliveries are listed")[0].attempt;
 

@@ -197,7 +197,7 @@ pub(crate) async fn a_restarted_backend_keeps_its_messages(h: &dyn LogHarness) {
     let mut config = b.config("s", "g");
     // The restart may lose the reply to a fetch, whose messages then have to time out.
     config.visibility_timeout = b.lease();
-    config.retry.max_attempts = u32::MAX;
+    config.retry = config.retry.max_attempts(u32::MAX);
     let mut subscription = b.subscribe(config).await;
 
     let mut seen = BTreeSet::new();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use goqueue_core::{Error, JobError, JobResult};
+use goqueue_core::{JobError, JobResult};
 use goqueue_log::{
     Consumer, ConsumerBuilder, Message, MessageContext,
     store::{Settled, Verdict},
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::{
-    check::{not_applicable, promise},
+    check::promise,
     log::{
         LogHarness,
         bench::{Bench, TOPIC, group, letters, topic},
@@ -207,9 +207,6 @@ pub(crate) async fn retries_can_be_made_due_at_once(h: &dyn LogHarness) {
 
     let admin = b.log.admin();
     let other = admin.retry_now(&topic(), &group("other")).await;
-    if matches!(other, Err(Error::Unsupported { .. })) {
-        return not_applicable("the backend cannot retry messages early");
-    }
     promise!(matches!(other, Ok(0)), "another group has no retries"; "{other:?}");
 
     let due = admin.retry_now(&topic(), &group("g")).await;

@@ -17,7 +17,7 @@ pub(crate) async fn an_unsettled_message_is_redelivered_after_its_timeout(h: &dy
     b.publish("p", &["a"]).await;
     let mut config = b.config("s", "g");
     config.visibility_timeout = b.lease();
-    config.retry.max_attempts = u32::MAX;
+    config.retry = config.retry.max_attempts(u32::MAX);
 
     let before = Instant::now();
     let mut subscription = b.subscribe(config).await;
@@ -84,8 +84,8 @@ pub(crate) async fn a_nack_hides_the_message_for_its_delay(h: &dyn LogHarness) {
 pub(crate) async fn a_nack_without_a_delay_follows_the_schedule(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut config = b.config("s", "g");
-    config.retry.max_attempts = 5;
-    let initial = config.retry.initial_backoff;
+    config.retry = config.retry.max_attempts(5);
+    let initial = config.retry.delay_after(1, goqueue_core::JobId::new());
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(config).await;
 
@@ -222,11 +222,7 @@ pub(crate) async fn attempts_survive_a_crash(h: &dyn LogHarness) {
             .map(|m| (m.id(), m.delivered.attempt))
             .collect();
 
-        // `a` may have caused the crash, so the others are not fetched with it again.
-        let expected = match attempt {
-            1 => vec![("a", 1), ("b", 1), ("c", 1)],
-            _ => vec![("a", attempt)],
-        };
+        let expected = [("a", attempt), ("b", attempt), ("c", attempt)];
         promise!(attempts == expected, "the attempts are {expected:?}"; "{attempts:?}");
 
         // Lease and visibility timeout expire.
@@ -238,7 +234,7 @@ pub(crate) async fn attempts_survive_a_crash(h: &dyn LogHarness) {
     let mut subscription = b.subscribe(config).await;
     let at = b.hand("h", "g", "p").await.at;
 
-    for (expected, attempts) in [("a", [5, 1, 1]), ("b", [5, 2, 1]), ("c", [5, 2, 2])] {
+    for (expected, attempts) in [("a", [5, 4, 4]), ("b", [5, 5, 4]), ("c", [5, 5, 5])] {
         let delivery = b.next(&mut subscription).await;
         promise!(id(&delivery) == expected, "`{expected}` is next"; "{delivery:?}");
 

@@ -102,7 +102,7 @@ pub(crate) async fn a_rejected_message_is_dead_lettered_immediately(h: &dyn LogH
 pub(crate) async fn a_message_that_is_never_settled_becomes_a_dead_letter(h: &dyn LogHarness) {
     let b = Bench::new(h).await;
     let mut config = b.config("s", "g");
-    config.retry.max_attempts = 2;
+    config.retry = config.retry.max_attempts(2);
     b.publish("p", &["a"]).await;
     let mut subscription = b.subscribe(config).await;
 

@@ -143,10 +143,16 @@ pub(crate) async fn retention_applies_if_subscribers_live_briefly(h: &dyn LogHar
     b.publish_many("p", 5).await;
     b.elapse(SECOND + SECOND / 10).await;
 
-    let mut config = b.config("b", "g");
-    config.retention = Some(SECOND);
-    let _running = b.subscribe(config).await;
+    // Each of these collects only at its start, and a collection skips a partition that is locked.
+    // They stay open, since closing would collect too.
+    let mut running = Vec::new();
     b.until("the messages expire", async || {
+        let mut config = b.config(&format!("b{}", running.len()), "g");
+        config.retention = Some(SECOND);
+        let collected_after = 2 * config.partition_discovery_interval;
+
+        running.push(b.subscribe(config).await);
+        b.elapse(collected_after).await;
         b.stored(&topic()).await.is_empty()
     })
     .await;

@@ -208,14 +208,11 @@ pub(crate) async fn lag_is_reported_per_group_and_partition(h: &dyn LogHarness) 
     let one = told(Some(&group("two"))).await;
     promise!(one == expected[2..], "the lag of one group is a part of it"; "{one:?}");
 
-    let ages = b
-        .backend
-        .messages()
-        .ages(&topic(), &[(key("p"), 3), (key("p"), 4)])
-        .await;
-    let ages = ages.unwrap_or_default();
-    let is_told = matches!(&ages[..], [Some(_), None]);
-    promise!(is_told, "only offsets with a later message have an age"; "{ages:?}");
+    let (transactions, keys) = (b.backend.transactions(), [key("p"), key("q")]);
+    let lags = transactions.lags(&topic(), &group("two"), &keys).await;
+    let counts = lags.map(|lags| Vec::from_iter(lags.iter().map(|one| one.lag)));
+    let is_told = matches!(counts.as_deref(), Ok([4, 2]));
+    promise!(is_told, "the backend counts the same messages"; "{counts:?}");
 }
 
 pub(crate) async fn an_offset_can_be_reset(h: &dyn LogHarness) {

@@ -56,6 +56,24 @@ impl OffsetStore for FaultyLog {
         self.inner.offsets().partitions(topic, group).await
     }
 
+    async fn partitions_by_key(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        keys: &[PartitionKey],
+    ) -> Result<Vec<PartitionOffsets>> {
+        let offsets = self.inner.offsets();
+        offsets.partitions_by_key(topic, group, keys).await
+    }
+
+    async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()> {
+        self.inner.offsets().set_keep_acked(topic, keep).await
+    }
+
+    async fn keep_acked(&self, topic: &TopicName) -> Result<Duration> {
+        self.inner.offsets().keep_acked(topic).await
+    }
+
     async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
         self.inner.offsets().revise(topic, group).await
     }

@@ -7,8 +7,9 @@ use goqueue_core::Result;
 use goqueue_log::{
     GroupName, PartitionKey, Published, TopicName,
     store::{
-        CollectRequest, Collected, Delivered, Fetch, FetchRequest, GroupPartition, LogTransactions,
-        PartitionOffsets, PublishRequest, ReadyRequest, Settled, Settlement, Verdict,
+        CollectRequest, Collected, Delivered, Discovered, GroupLag, GroupPartition,
+        LogTransactions, OpenMessage, PrefetchRequest, Prefetched, PublishRequest, ReadyRequest,
+        Receipt, Settled, Settlement, SubscriberId, Verdict,
     },
 };
 
@@ -16,103 +17,96 @@ use super::FaultyLog;
 use crate::log::mutants::Fault;
 
 impl FaultyLog {
-    async fn settle_quietly(
+    /// Settles the messages that match a condition, and leaves them out of the result.
+    async fn withhold(
         &self,
-        request: &FetchRequest,
-        taken: &[Delivered],
-        verdict: &Verdict,
+        at: &GroupPartition,
+        receipt: Receipt,
+        taken: &mut Vec<Delivered>,
+        is_withheld: impl Fn(u64) -> bool,
+        verdict: Verdict,
     ) -> Result<()> {
-        let settlements: Vec<_> = taken
-            .iter()
-            .map(|delivered| Settlement {
-                partition: request.at.partition.clone(),
-                offset: delivered.message.offset,
-                receipt: request.receipt,
-                verdict: verdict.clone(),
-            })
-            .collect();
+        let withheld = taken.extract_if(.., |delivered| is_withheld(delivered.message.offset));
+        let settlements = Vec::from_iter(withheld.map(|delivered| Settlement {
+            partition: at.partition.clone(),
+            offset: delivered.message.offset,
+            receipt,
+            verdict: verdict.clone(),
+        }));
 
-        let GroupPartition { topic, group, .. } = &request.at;
-        self.inner
-            .transactions()
-            .settle(topic, group, &settlements)
+        let transactions = self.inner.transactions();
+        transactions
+            .settle(&at.topic, &at.group, &settlements)
             .await?;
         Ok(())
     }
 
-    /// Fetches only messages within one batch after the watermark, like a query that filters after
-    /// its limit.
-    async fn within_window(
-        &self,
-        request: &FetchRequest,
-        watermark: u64,
-        taken: Vec<Delivered>,
-    ) -> Result<Vec<Delivered>> {
-        let last = watermark + request.max as u64;
-        let (seen, unseen): (Vec<_>, Vec<_>) =
-            taken.into_iter().partition(|d| d.message.offset <= last);
-
-        self.settle_quietly(request, &unseen, &Verdict::Release)
-            .await?;
-        Ok(seen)
-    }
-
-    /// Moves a reader past uncommitted messages.
-    async fn past_hidden(
-        &self,
-        request: &FetchRequest,
-        taken: Vec<Delivered>,
-    ) -> Result<Vec<Delivered>> {
-        let hidden = self.memory.lock().hidden.clone();
-        let (gone, seen): (Vec<_>, Vec<_>) = taken
-            .into_iter()
-            .partition(|d| hidden.contains(&(request.at.partition.clone(), d.message.offset)));
-
-        self.settle_quietly(request, &gone, &Verdict::Ack).await?;
-        Ok(seen)
-    }
-
-    async fn fetch_with(&self, request: &FetchRequest) -> Result<Fetch> {
+    /// Returns the request as the fault changes it.
+    fn spoiled_request(&self, request: &PrefetchRequest) -> PrefetchRequest {
         let mut request = request.clone();
         match self.fault {
-            Fault::FetchesOneByOne => request.max = 1,
-            Fault::FetchesWithoutRoom => request.max *= 5,
+            Fault::FetchesOneByOne => request.partitions.iter_mut().for_each(|p| p.max = 1),
+            Fault::FetchesWithoutRoom => {
+                request.partitions.iter_mut().for_each(|p| p.max *= 5);
+                request.max_messages = usize::MAX;
+                request.max_bytes = usize::MAX;
+            }
             Fault::IgnoresSerial => request.is_serial = false,
             Fault::ForgetsVisibility => request.visibility = Duration::ZERO,
             _ => {}
         }
 
-        let GroupPartition { topic, group, .. } = &request.at;
-        let offsets = self.inner.offsets().partitions(topic, group).await?;
-        let standing = offsets
-            .into_iter()
-            .find(|o| o.partition == request.at.partition);
+        request
+    }
 
-        let fetched = self.inner.transactions().fetch(&request).await?;
-        let Fetch::Taken(mut taken) = fetched else {
-            return Ok(fetched);
-        };
-
+    /// Changes the result of a fetch of up to `max` messages from one partition.
+    async fn spoil_result(
+        &self,
+        at: &GroupPartition,
+        receipt: Receipt,
+        max: usize,
+        fetched: &mut Prefetched,
+    ) -> Result<()> {
+        let taken = &mut fetched.messages;
         match self.fault {
+            // Sees only one batch after the watermark, like a query that filters after its limit.
             Fault::FiltersAfterTheLimit => {
-                let watermark = standing.map(|o| o.watermark).unwrap_or_default();
-                taken = self.within_window(&request, watermark, taken).await?;
+                let keys = std::slice::from_ref(&at.partition);
+                let offsets = self
+                    .inner
+                    .offsets()
+                    .partitions_by_key(&at.topic, &at.group, keys);
+                let watermark = offsets.await?.pop().map_or(0, |found| found.watermark);
+                let is_beyond = |offset| offset > watermark + max as u64;
+                self.withhold(at, receipt, taken, is_beyond, Verdict::Release)
+                    .await?;
             }
-            Fault::NumbersBeforeTheCommit => taken = self.past_hidden(&request, taken).await?,
+            // Moves the reader past uncommitted messages.
+            Fault::NumbersBeforeTheCommit => {
+                let hidden = self.memory.lock().hidden.clone();
+                let is_hidden = |offset| hidden.contains(&(at.partition.clone(), offset));
+                self.withhold(at, receipt, taken, is_hidden, Verdict::Ack)
+                    .await?;
+            }
+            Fault::LosesAMessage => {
+                let is_third = |offset| offset == 3;
+                self.withhold(at, receipt, taken, is_third, Verdict::Ack)
+                    .await?;
+            }
             Fault::ReversesBatches => taken.reverse(),
             Fault::ForgetsAttempts => taken.iter_mut().for_each(|d| d.attempt = 1),
-            Fault::LosesAMessage => taken.truncate(taken.len() - usize::from(taken.len() > 2)),
+            // The messages are visible again at once, so the fetcher would never pause.
+            Fault::ForgetsVisibility => fetched.has_more = false,
             _ => {}
         }
 
         let mut memory = self.memory.lock();
-        for delivered in &taken {
-            let key = (request.at.clone(), delivered.message.offset);
-            memory.receipts.insert(key, request.receipt);
+        for delivered in &fetched.messages {
+            let key = (at.clone(), delivered.message.offset);
+            memory.receipts.insert(key, receipt);
         }
-        drop(memory);
 
-        Ok(Fetch::Taken(taken))
+        Ok(())
     }
 
     /// Returns the settlement as the fault changes it.
@@ -158,14 +152,65 @@ impl LogTransactions for FaultyLog {
         Ok(published)
     }
 
-    async fn fetch(&self, request: &FetchRequest) -> Result<Fetch> {
-        self.register_late(&request.at.topic, &request.at.group)
-            .await?;
-        self.fetch_with(request).await
+    async fn prefetch(&self, request: &PrefetchRequest) -> Result<Vec<Prefetched>> {
+        self.register_late(&request.topic, &request.group).await?;
+        let request = self.spoiled_request(request);
+        let mut results = self.inner.transactions().prefetch(&request).await?;
+
+        for (wanted, fetched) in request.partitions.iter().zip(&mut results) {
+            let at = GroupPartition {
+                topic: request.topic.clone(),
+                group: request.group.clone(),
+                partition: wanted.partition.clone(),
+            };
+            self.spoil_result(&at, request.receipt, wanted.max, fetched)
+                .await?;
+        }
+
+        Ok(results)
     }
 
-    async fn active(&self, topic: &TopicName, group: &GroupName) -> Result<Vec<PartitionOffsets>> {
-        self.inner.transactions().active(topic, group).await
+    async fn confirm(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        deliveries: &[OpenMessage],
+    ) -> Result<Vec<Settled>> {
+        let transactions = self.inner.transactions();
+        transactions.confirm(topic, group, deliveries).await
+    }
+
+    async fn discover(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        subscriber: &SubscriberId,
+        limit: usize,
+    ) -> Result<Option<Discovered>> {
+        self.register_late(topic, group).await?;
+        let transactions = self.inner.transactions();
+        transactions.discover(topic, group, subscriber, limit).await
+    }
+
+    async fn lag(&self, topic: &TopicName, group: &GroupName) -> Result<GroupLag> {
+        self.inner.transactions().lag(topic, group).await
+    }
+
+    async fn lags(
+        &self,
+        topic: &TopicName,
+        group: &GroupName,
+        keys: &[PartitionKey],
+    ) -> Result<Vec<GroupLag>> {
+        self.inner.transactions().lags(topic, group, keys).await
+    }
+
+    async fn forget_keys(&self, topic: &TopicName, idle_for: Duration) -> Result<bool> {
+        self.inner.transactions().forget_keys(topic, idle_for).await
+    }
+
+    async fn delete_group(&self, topic: &TopicName, group: &GroupName) -> Result<bool> {
+        self.inner.transactions().delete_group(topic, group).await
     }
 
     async fn ready(&self, request: &ReadyRequest) -> Result<Vec<PartitionKey>> {

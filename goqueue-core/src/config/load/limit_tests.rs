@@ -1,7 +1,10 @@
 //! Limits in files and variables.
 
 use super::tests::{from_environment, message, variables};
-use crate::config::{Config, limit::Limit, rate::Rate};
+use crate::{
+    config::{Config, limit::Limit},
+    job::rate::Rate,
+};
 
 #[test]
 fn a_limit_is_the_same_in_a_file_and_in_variables() {

@@ -104,7 +104,11 @@ fn a_file_is_read_or_the_cause_is_named() {
             .worker
             .strict
     );
-    assert!(read(b"\xff\xfe#\0").unwrap_err().contains("got UTF-16"));
+    let utf16 = "\u{feff}worker.strict = true".encode_utf16();
+    let utf16 = Vec::from_iter(utf16.flat_map(u16::to_le_bytes));
+    assert!(read(&utf16).unwrap().worker.strict);
+    assert!(read(&utf16[..5]).unwrap_err().contains("invalid UTF-16LE"));
+    assert!(read(b"# \xe9").unwrap_err().contains("invalid UTF-8"));
     assert!(
         read(&vec![b' '; 5 << 20])
             .unwrap_err()

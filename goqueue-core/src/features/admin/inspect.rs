@@ -46,7 +46,7 @@ impl Queue {
 
 impl Inner {
     fn to_queue(&self) -> Queue {
-        Queue::of(Arc::new(self.clone()))
+        Queue(Arc::new(self.clone()))
     }
 
     fn of_driver(&self) -> Result<&dyn Inspect> {
@@ -161,15 +161,6 @@ impl Inspect for Inner {
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
         self.of_driver()?.peek(queue, state, page).await
-    }
-
-    async fn quick_peek(
-        &self,
-        queue: &QueueName,
-        state: JobState,
-        page: PageRequest,
-    ) -> Result<Page<JobInfo>> {
-        self.of_driver()?.quick_peek(queue, state, page).await
     }
 
     async fn peek_containing(

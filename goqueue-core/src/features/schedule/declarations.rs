@@ -190,8 +190,8 @@ impl Declaration {
         self.dispute = write
             .record()
             .map(|record| (record.version, Instant::now()));
-        // The dispute is written as a timer, which changes the alarm, so that dormant workers
-        // answer as well.
+        // The dispute is written as a timer, which changes the alarm. Other workers poll too
+        // rarely to answer it in time.
         write.expires_in(KEEP_DISPUTE).wakes_in(KEEP_DISPUTE)
     }
 }

@@ -8,7 +8,7 @@
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream};
 use serde_json::value::RawValue;
 use tokio::{sync::Semaphore, time::Instant};
 
@@ -17,7 +17,6 @@ use super::{
     timetable::Timetable,
 };
 use crate::{
-    concurrent,
     driver::JobState,
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
@@ -166,7 +165,10 @@ impl<'a> Firing<'a> {
         // Fire only as many schedules at once as fit into one push. Otherwise holds would expire
         // while jobs wait for their push.
         let at_once = self.queue.capabilities().batch.jobs.max(SINGLE_CALLS);
-        concurrent::unordered(at_once, tries).await;
+        stream::iter(tries)
+            .buffer_unordered(at_once)
+            .collect::<()>()
+            .await;
     }
 
     /// Enqueues the jobs that are due, and notes them in `record`. Returns false if the hold is

@@ -7,7 +7,6 @@ use crate::{
     error::{Result, capability},
     job::QueueName,
     queue::Queue,
-    sorted::Order,
 };
 
 /// How many schedules are read, by name, and how many of their jobs are looked up.
@@ -74,7 +73,7 @@ impl Queue {
         }
         let now = self.store(capability::SCHEDULES)?.now().await?;
 
-        all.order_by_key(|one| one.next);
+        all.sort_by_key(|one| one.next);
         let overdue = |one: &ScheduleInfo| {
             let due_for = now.checked_sub(one.next?)?;
             Some((one.clone(), due_for))
@@ -82,7 +81,7 @@ impl Queue {
         late.overdue = all.iter().filter_map(overdue).collect();
 
         if self.can_look_up() {
-            all.order_by_key(|one| one.last_run);
+            all.sort_by_key(|one| one.last_run);
             let skipping = |one| Some(self.held_up(one, skipping_for(one, now)?));
             let mut lookups = Vec::from_iter(all.iter().filter_map(skipping));
             late.is_partial |= lookups.len() > LOOKUPS;

@@ -8,7 +8,6 @@ use crate::{
     error::{Result, capability},
     job::check_job_name,
     queue::Queue,
-    sorted::Order,
     store::{Pages, RecordKind, Store, Versioned},
 };
 
@@ -31,7 +30,7 @@ impl Queue {
         }
 
         // Sort again, since pages order a renamed schedule by its first name.
-        all.order_by(|a, b| a.name.cmp(&b.name));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
 
@@ -108,7 +107,7 @@ impl Queue {
             |(name, record): (_, Versioned<Record>)| ScheduleInfo::new(self, name, &record.value);
 
         let mut all = Vec::from_iter(records.into_iter().map(info));
-        all.order_by(|a, b| a.name.cmp(&b.name));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
 

@@ -115,8 +115,7 @@ enum Rule {
     Cron(String),
     /// In milliseconds.
     Every(u64),
-    /// A variant, and not further fields of the schedule. Version 0.1.7 would ignore those and run
-    /// past the end, but it leaves a schedule alone that it cannot read.
+    /// Another rule, with a start or an end.
     Between(Box<bounds::Between>),
 }
 

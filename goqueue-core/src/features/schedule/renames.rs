@@ -4,10 +4,10 @@
 //! and after a rollback. The record also has the present name of the schedule. Listings show that
 //! name, and workers find the record by it once the alias is gone.
 
-use std::mem;
+use std::{collections::BTreeSet, mem};
 
 use super::{Declared, Record, record::DECLARED, run_time};
-use crate::{error::Result, sorted::set_of, store::Store};
+use crate::{error::Result, store::Store};
 
 /// For how long jobs keep the former name after an old worker has used the record, in milliseconds.
 const OVERLAP: u64 = 60_000;
@@ -39,10 +39,10 @@ impl Record {
 
 /// Returns the schedules with the names of their records.
 pub(super) async fn resolve(store: Store<'_>, schedules: &[Declared]) -> Result<Vec<Declared>> {
-    let mut taken = set_of(schedules.iter().map(|one| one.name.clone()));
+    let mut taken = BTreeSet::from_iter(schedules.iter().map(|one| one.name.clone()));
     let mut others = store.list_all::<Record>(DECLARED).await?;
     let own = others.extract_if(.., |(name, _)| taken.contains(name));
-    let own = set_of(own.map(|(name, _)| name));
+    let own = BTreeSet::from_iter(own.map(|(name, _)| name));
 
     let mut schedules = schedules.to_vec();
     for declared in schedules.iter_mut().filter(|one| !own.contains(&one.name)) {

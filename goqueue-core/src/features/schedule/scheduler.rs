@@ -6,7 +6,7 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use futures_util::future::{BoxFuture, OptionFuture, join};
+use futures_util::future::{BoxFuture, OptionFuture, join, join_all};
 use tokio::{sync::Semaphore, time::sleep};
 
 use super::{
@@ -15,7 +15,6 @@ use super::{
     renames, run_time, schedule_key,
 };
 use crate::{
-    concurrent,
     error::{Error, Result, capability},
     job::Job,
     queue::Queue,
@@ -24,9 +23,9 @@ use crate::{
     worker::{Mode, Shared, WorkerBuilder, hooks::Background},
 };
 
-/// The longest pause between two polls. It is short enough to answer a dispute (`declarations.rs`)
-/// from a worker of an earlier release.
-const LONGEST_PAUSE: Duration = Duration::from_secs(20);
+/// The longest pause between two polls. A schedule that was deleted, or that the backend has lost,
+/// changes no alarm, and has to be stored again within a minute.
+const LONGEST_PAUSE: Duration = Duration::from_secs(45);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
 /// The number of schedules per call, and of chunks that are served at the same time.
 pub(super) const CHUNK: usize = 250;
@@ -118,7 +117,7 @@ impl Background for Scheduler {
                     let all = all.await.unwrap_or_default();
                     let chunks = all.chunks(CHUNK);
                     let served = chunks.map(|chunk| serve(shared, chunk, &passes, &single_calls));
-                    concurrent::join_all(Vec::from_iter(served)).await;
+                    join_all(served).await;
                 };
 
                 let has_store = shared.queue.state_store().is_some();

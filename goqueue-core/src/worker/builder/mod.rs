@@ -283,7 +283,7 @@ impl WorkerBuilder {
     /// name, whichever is later. So it starts over after a restart.
     ///
     /// Until then, the worker puts the job back: for a second at first, and for up to a minute
-    /// later on. It warns once a minute for each name. While [another worker](Queue::workers) of
+    /// later on. It warns once a minute for each name. While [another worker](Queue::fleet) of
     /// the queue has the handler, the job is put back for only a second, or longer in a backlog,
     /// and this time does not count. If that worker is built on the same [`Queue`], it gets the job
     /// directly.

@@ -1,13 +1,14 @@
 //! Warns of options that would have no effect. They are not errors, since several workers may share
 //! their settings.
 
+use std::collections::BTreeMap;
+
 use super::WorkerBuilder;
 use crate::{
     dead_letter::DeadLetterMode,
     driver::Feature,
     error::capability,
     registry::{Handled, Registry},
-    sorted::map_of,
     telemetry::{warn_if_misspelt, warn_once},
     worker::fetch::plan::may_prefetch,
 };
@@ -160,7 +161,10 @@ impl WorkerBuilder {
         let has_concurrency = |(queue, jobs)| used.queue_concurrency.get(queue) == Some(jobs);
         let applies = [
             ("worker.concurrency", used.concurrency == given.concurrency),
-            ("worker.queues", map_of(used.queues.clone()) == given.queues),
+            (
+                "worker.queues",
+                BTreeMap::from_iter(used.queues.clone()) == given.queues,
+            ),
             (
                 "worker.queue_concurrency",
                 given.queue_concurrency.iter().all(has_concurrency),

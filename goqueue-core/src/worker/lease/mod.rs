@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream};
 use tokio::{
     sync::oneshot,
     task::JoinSet,
@@ -27,10 +27,8 @@ use tokio::{
 
 use super::{pass_panic_on, shared::Shared};
 use crate::{
-    concurrent,
     context::{Interruption, RunningJob},
     driver::{Lease, LeaseOutcome, Reserved},
-    sorted::Order,
 };
 
 /// The maximum number of leases per call and of concurrent calls. Calls must complete long before
@@ -126,7 +124,7 @@ async fn extend_due(shared: &Shared, lease: Duration) -> bool {
             && job.interruption() != Some(Interruption::LeaseLost)
             && !job.is_in_place()
     });
-    due.order_by_key(|job| job.expires_at());
+    due.sort_by_cached_key(|job| job.expires_at());
 
     // Refused jobs get a call of their own: a lock on one of them must not cost the other jobs
     // their leases.
@@ -159,7 +157,8 @@ async fn extend_now(shared: &Shared, jobs: &[Arc<RunningJob>]) -> bool {
     let lease = shared.settings.lease;
     let calls = jobs.chunks(CHUNK).map(|jobs| extend(shared, jobs, lease));
     let calls: Vec<_> = calls.collect();
-    !concurrent::unordered(CALLS, calls).await.contains(&false)
+    let results: Vec<bool> = stream::iter(calls).buffer_unordered(CALLS).collect().await;
+    !results.contains(&false)
 }
 
 /// Extends leases with one call. Returns whether the call succeeded, even if leases were lost.

@@ -11,7 +11,6 @@ use crate::{
     job::{JobId, QueueName, RunOptions},
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
-    sorted::Order,
     store::WORKER,
     worker::Shared,
 };
@@ -42,9 +41,9 @@ pub struct WorkerInfo {
     /// The number of jobs that it held at its last report. This includes jobs without a slot, such
     /// as those that it had reserved ahead.
     pub running: u64,
-    /// How many of those jobs had a slot. Workers of 0.1.5 do not report it.
+    /// How many of those jobs had a slot.
     #[serde(default)]
-    pub slots_in_use: Option<u64>,
+    pub slots_in_use: u64,
     /// Its [`saturation`](crate::WorkerStats::saturation): the share of time in which it was fully
     /// loaded, from 0 to 1.
     pub saturation: f64,
@@ -63,7 +62,7 @@ pub struct WorkerInfo {
     /// slows down an idle worker.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rests_for: Option<u64>,
-    // Hidden from the generated reference of the JSON, since `Queue::workers` returns it empty.
+    // Hidden from the generated reference of the JSON, since `Queue::fleet` returns it empty.
     #[serde(flatten)]
     #[doc(hidden)]
     pub(super) internal: Internal,
@@ -112,16 +111,6 @@ fn deserialize_types<'de, D: Deserializer<'de>>(
 }
 
 impl WorkerInfo {
-    /// Returns how many of its jobs had a slot, and how many had none. For a worker of 0.1.5 this
-    /// is an estimate.
-    #[must_use]
-    pub fn jobs_with_and_without_slot(&self) -> (u64, u64) {
-        let with_slot = self
-            .slots_in_use
-            .unwrap_or(self.running.min(self.concurrency));
-        (with_slot, self.running.saturating_sub(with_slot))
-    }
-
     fn has_handler(&self, name: &str, queue: &QueueName) -> bool {
         self.queues.contains(queue)
             && choose(
@@ -139,19 +128,6 @@ impl WorkerInfo {
 }
 
 impl Queue {
-    /// Returns the workers of this backend that run now, by machine. Each one reports itself every
-    /// 15 seconds, for the first time after five. A worker that was killed disappears after a
-    /// minute, or later if it was dormant (`worker.idle_poll`).
-    ///
-    /// Prefer [`fleet`](Self::fleet), which also returns what they are running.
-    ///
-    /// # Errors
-    /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and
-    /// `state.url` is not set, or the error of the backend.
-    pub async fn workers(&self) -> Result<Vec<WorkerInfo>> {
-        Ok(self.fleet().await?.workers)
-    }
-
     /// Returns the reports of the live workers, and the time of the store.
     pub(super) async fn worker_reports(&self) -> Result<(Vec<WorkerInfo>, u64)> {
         let (mut workers, now) = self.all_worker_reports().await?;
@@ -169,7 +145,7 @@ impl Queue {
             .into_iter()
             .map(|(_, report)| report.value)
             .collect();
-        workers.order_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
+        workers.sort_by(|a, b| (&a.host, a.started_at).cmp(&(&b.host, b.started_at)));
         Ok((workers, now))
     }
 }

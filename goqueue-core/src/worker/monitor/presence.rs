@@ -1,6 +1,9 @@
 //! Stores the report of a worker at intervals, and deletes it when the worker ends.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,7 +16,6 @@ use crate::{
     driver::WriteCondition,
     error::Result,
     job::RunOptions,
-    sorted::set_of,
     store::{Clock, Store, Versioned, WORKER, Write, encode, millis},
     system::random_number,
     worker::{Mode, Shared, hooks::Background},
@@ -47,7 +49,7 @@ struct Places {
     unanswered: Option<Place>,
 }
 
-/// Reports the worker, so that [`Queue::workers`](crate::Queue::workers) lists it.
+/// Reports the worker, so that [`Queue::fleet`](crate::Queue::fleet) lists it.
 pub(crate) struct Presence {
     /// The names of the schedules that it declares, as they are reported.
     schedules: Vec<String>,
@@ -147,7 +149,7 @@ async fn report(
         queues: shared.settings.queue_names(),
         concurrency: shared.slots.size() as u64,
         running: stats.in_flight,
-        slots_in_use: Some(stats.in_flight.min(with_slot as u64)),
+        slots_in_use: stats.in_flight.min(with_slot as u64),
         saturation: stats.saturation,
         finished: stats.finished(),
         failed: stats.failed(),
@@ -251,7 +253,7 @@ fn choose(
         );
     }
 
-    let taken = set_of(reports.iter().map(|(number, _)| number));
+    let taken = BTreeSet::from_iter(reports.iter().map(|(number, _)| number));
     let numbers = (1_u64..).map(|number| number.to_string());
     let mut free = numbers.filter(|number| !taken.contains(number));
     let choice = any_below(conflicts * CHOICES + conflicts.min(1) * taken.len());

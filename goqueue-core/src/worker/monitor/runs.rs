@@ -16,7 +16,6 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, JobOptions, QueueName, RunOptions},
     queue::Queue,
-    sorted::{Order, set_of},
     store::millis,
     worker::Shared,
 };
@@ -79,7 +78,7 @@ pub(super) fn longest(shared: &Shared) -> (Vec<ReportedRun>, Vec<ReportedActivit
     let mut jobs = shared.running.matching(|_| true);
     let now = Instant::now();
     let since = |time| millis(now.saturating_duration_since(time));
-    jobs.order_by_key(|job| job.started);
+    jobs.sort_by_key(|job| job.started);
 
     let mut runs = Vec::new();
     let mut activities = Vec::new();
@@ -110,7 +109,7 @@ struct Build {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Fleet {
-    /// The workers, as from [`Queue::workers`].
+    /// The workers that run now, by machine.
     pub workers: Vec<WorkerInfo>,
     /// When this was read, in milliseconds since the Unix epoch, by the backend's clock.
     pub read_at: u64,
@@ -168,8 +167,7 @@ impl Fleet {
         self.suspects.contains(&job)
     }
 
-    /// Returns whether a running worker may declare the schedule with this name. Workers of 0.1.7
-    /// do not report theirs.
+    /// Returns whether a running worker may declare the schedule with this name.
     #[must_use]
     pub fn may_declare(&self, schedule: &str) -> bool {
         self.schedules.contains(schedule) || self.schedules.contains(MORE_SCHEDULES)
@@ -189,10 +187,14 @@ impl Fleet {
 }
 
 impl Queue {
-    /// Returns the [workers](Self::workers) together with the runs in their last reports.
+    /// Returns the workers of this backend, together with the runs in their last reports.
+    ///
+    /// Each worker reports itself every 15 seconds, for the first time after five. One that was
+    /// killed counts as lost after a minute, or later if it was dormant (`worker.idle_poll`).
     ///
     /// # Errors
-    /// As for [`workers`](Self::workers).
+    /// [`Error::Unsupported`](crate::Error::Unsupported) if the backend has no state store and
+    /// `state.url` is not set, or the error of the backend.
     #[doc(alias("ProcessSet", "getWorkers"))]
     pub async fn fleet(&self) -> Result<Fleet> {
         let (mut workers, now) = self.all_worker_reports().await?;
@@ -201,7 +203,7 @@ impl Queue {
         let lacking = workers
             .iter_mut()
             .flat_map(|worker| mem::take(&mut worker.internal.lacks));
-        let mut without_handler = set_of(lacking);
+        let mut without_handler = BTreeSet::from_iter(lacking);
         without_handler.retain(|name| {
             workers
                 .iter()
@@ -210,7 +212,7 @@ impl Queue {
 
         // A job that was released keeps its attempt, so the newest report counts.
         let mut by_report = Vec::from_iter(&mut workers);
-        by_report.order_by_key(|worker| worker.reported_at);
+        by_report.sort_by_key(|worker| worker.reported_at);
 
         let mut runs = BTreeMap::new();
         let mut suspects = BTreeSet::new();

@@ -2,7 +2,7 @@
 //! warnings about them.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     time::Duration,
 };
 
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{decision::shortened_to, leaving::Lack};
-use crate::{job::JobId, sorted::set_of};
+use crate::job::JobId;
 
 /// The minimum and maximum delay of a released job. During a deployment, a worker with the handler
 /// is often available within a second.
@@ -207,7 +207,7 @@ impl Unknown {
             .iter()
             .filter(|(_, known)| known.seen.elapsed() < FORGET);
         let names = recent.filter_map(|(key, _)| Some(key.strip_prefix(PAYLOAD)?.to_owned()));
-        set_of(names).into_iter().collect()
+        BTreeSet::from_iter(names).into_iter().collect()
     }
 
     /// Records a job with this name and age.

@@ -3,6 +3,7 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
@@ -16,7 +17,6 @@ use super::{
     finish,
 };
 use crate::{
-    concurrent,
     driver::Verdict,
     retry::TransientBackoff,
     telemetry::JobOutcome,
@@ -69,7 +69,7 @@ pub(in crate::worker) async fn record(shared: Arc<Shared>, receivers: Vec<mpsc::
         shared.settle.channel(next).close();
     });
 
-    concurrent::join_all(Vec::from_iter(tasks)).await;
+    join_all(tasks).await;
 }
 
 /// The rest of the way after a recorder.

@@ -10,10 +10,10 @@ use std::{
 use goqueue_core::{
     DeadLetters, Error, JobId, Result, async_trait,
     driver::{
-        Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver, DueRecords, Export,
-        FinishedStore, Inspect, JobInfo, JobState, Lease, LeaseOutcome, Maintenance, NewJob, Page,
-        PageRequest, PushOutcome, QueueStats, Record, RecordKey, RecordWrite, Removal, Routing,
-        Settlement, StateStore, Transfer, WriteOutcome,
+        AttemptsById, Capabilities, Claim, ClaimRequest, DeadLetterInfo, Dispatcher, Driver,
+        DueRecords, Export, FinishedStore, Inspect, JobInfo, JobState, Lease, LeaseOutcome,
+        Maintenance, NewJob, Page, PageRequest, PushOutcome, QueueStats, Record, RecordKey,
+        RecordWrite, Removal, Routing, Settlement, StateStore, Transfer, WriteOutcome,
     },
     job::Priority,
 };
@@ -250,6 +250,10 @@ impl StateStore for Interceptor {
     async fn list(&self, kind: &'static str, page: PageRequest) -> Result<Page<(String, Record)>> {
         self.records().list(kind, page).await
     }
+
+    async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
+        self.records().scan(page).await
+    }
 }
 
 #[async_trait]
@@ -318,6 +322,10 @@ impl Inspect for Interceptor {
 impl Transfer for Interceptor {
     async fn export(&self, queue: &QueueName) -> Result<Option<Box<dyn Export>>> {
         self.moves().export(queue).await
+    }
+
+    async fn import(&self, jobs: &[NewJob], attempts: &AttemptsById) -> Result<Vec<PushOutcome>> {
+        self.moves().import(jobs, attempts).await
     }
 
     fn sink(&self) -> Box<dyn DeadLetters> {

@@ -89,7 +89,6 @@ async fn a_review_finds_a_child_that_was_removed_unseen() {
     let stage = Stage::new(family);
     stage.start("child").await;
     let (id, envelope) = grandchild(&stage).await;
-    // Workers of earlier releases leave it alone.
     assert_eq!(envelope.requires, ["child"]);
     let driver = stage.queue.driver().inspect().unwrap();
     driver.remove(&queue("idle"), id).await.unwrap();

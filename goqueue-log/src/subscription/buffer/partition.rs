@@ -46,8 +46,7 @@ impl Ready {
     /// Returns whether the crash of another message would make it a dead letter.
     pub(super) fn needs_protection(&self, checked: &Checked) -> bool {
         let attempt = self.delivered.attempt;
-        let is_last =
-            attempt >= checked.config.retry.max_attempts || self.losses() >= checked.max_losses - 1;
+        let is_last = attempt >= checked.max_attempts || self.losses() >= checked.max_losses - 1;
         is_last && (self.is_suspect() || (self.timeouts > 0 && attempt > 1))
     }
 

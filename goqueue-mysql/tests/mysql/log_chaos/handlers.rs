@@ -2,11 +2,11 @@
 
 use std::{fs::OpenOptions, io::Write, path::Path, sync::Arc, time::Duration};
 
-use goqueue_core::{JobError, JobResult};
+use goqueue_core::{JobError, JobResult, RetryPolicy};
 use goqueue_log::{Consumer, Log, Message, MessageContext, SubscriptionConfig};
 use tokio::time::sleep;
 
-use super::{GROUP, PARTITIONS, TOPIC, deliveries};
+use super::{ATTEMPTS, GROUP, PARTITIONS, TOPIC, deliveries};
 
 /// So long that no process stalls between the last extension of a message and its effect.
 const VISIBILITY: Duration = Duration::from_secs(10);
@@ -14,7 +14,7 @@ const VISIBILITY: Duration = Duration::from_secs(10);
 /// Records an effect for each message, until the process is killed or its parent exits.
 pub(super) async fn consume(log: &Log, mut config: SubscriptionConfig, ledger: &Path) {
     config.visibility_timeout = VISIBILITY;
-    config.retry.initial_backoff = Duration::from_millis(20);
+    config.retry = RetryPolicy::exponential(Duration::from_millis(20)).max_attempts(ATTEMPTS);
     let file = OpenOptions::new().create(true).append(true).open(ledger);
     let file = Arc::new(file.unwrap());
     let handler = async move |message: Message, cx: MessageContext| {
@@ -34,6 +34,8 @@ pub(super) async fn consume(log: &Log, mut config: SubscriptionConfig, ledger: &
     let parent = tokio::task::spawn_blocking(|| std::io::read_to_string(std::io::stdin()));
     let consumer = Consumer::builder(log, TOPIC, GROUP)
         .configure(|own| *own = config)
+        // The kills may interrupt a slow message several times.
+        .max_lost_consumers(ATTEMPTS)
         .concurrency(32)
         .handle(handler);
     let stop = async { drop(parent.await) };

@@ -89,17 +89,12 @@ impl Old {
         }
     }
 
-    /// Leases the first ready job, and returns the lease.
-    pub async fn reserve(&mut self, time: Duration) -> Vec<u8> {
+    /// Leases the first ready job.
+    pub async fn reserve(&mut self, time: Duration) {
         let record: Vec<u8> = self.0.lpop(key("ready"), None).await.unwrap();
         let lease = [&record[7..23], b"token..3"].concat();
         let () = self.0.hset(key("running"), &lease, record).await.unwrap();
-        self.extend(&lease, time).await;
-        lease
-    }
-
-    pub async fn extend(&mut self, lease: &[u8], time: Duration) {
-        self.add("leases", lease, after(time)).await;
+        self.add("leases", &lease, after(time)).await;
     }
 
     /// Stores a dead letter with 7 attempts that died at the time 12,345.

@@ -126,10 +126,11 @@ impl Server {
         }
     }
 
-    /// Returns all keys, sorted, without the marks of waiting workers, which expire on their own.
+    /// Returns all keys, sorted, without the marks of waiting workers, which expire on their own,
+    /// and without the marker of the layout, which any connection may set.
     pub async fn keys(&self) -> Vec<String> {
         let mut keys: Vec<String> = redis::from_redis_value(self.ask("KEYS *").await).unwrap();
-        keys.retain(|key| !key.ends_with(":waiting"));
+        keys.retain(|key| !key.ends_with(":waiting") && !key.ends_with(":min_layout"));
         keys.sort();
         keys
     }

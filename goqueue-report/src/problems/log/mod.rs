@@ -2,19 +2,64 @@
 
 mod groups;
 
-use goqueue_core::{Queue, Result, driver::PageRequest};
+use goqueue_core::{Error, Queue, Result, driver::PageRequest};
 use goqueue_log::{DeadLetterFacts, GroupName, Log, Message, TopicName, store::TopicInfo};
+use tokio::sync::OnceCell;
 
 use self::groups::Group;
 use super::{Cure, Problem, Problems};
 use crate::{human::counted, secrets::hide_text, select::quoted};
 
-/// Checks the log, if it could be opened.
-pub async fn check(queue: &Queue, log: Result<&Log>) -> Problems {
-    let mut found = Problems::default();
-    let checked = async { check_topics(queue, log?, &mut found).await }.await;
-    found.unless_failed("read the message log", checked);
-    found
+/// The message log to report on. By default that is the log on the queue's backend, which is opened
+/// when it is first needed.
+#[derive(Clone, Debug, Default)]
+pub struct LogSource {
+    log: OnceCell<Log>,
+    is_given: bool,
+}
+
+impl LogSource {
+    /// Reports on this log instead.
+    pub fn given(log: &Log) -> Self {
+        Self {
+            log: log.clone().into(),
+            is_given: true,
+        }
+    }
+
+    /// Returns whether there is a log to report on.
+    pub fn exists(&self, queue: &Queue) -> bool {
+        self.is_given || queue.capabilities().driver == "mysql"
+    }
+
+    /// Returns the log, and connects to it the first time.
+    pub async fn open(&self, queue: &Queue) -> Result<&Log> {
+        if !self.exists(queue) {
+            return Err(Error::Unsupported {
+                driver: queue.capabilities().driver,
+                capability: "the message log",
+            });
+        }
+
+        self.log.get_or_try_init(|| Log::of_queue(queue)).await
+    }
+
+    /// Returns the problems of the log, if there is one.
+    pub async fn problems(&self, queue: &Queue) -> Problems {
+        let mut found = Problems::default();
+        if self.exists(queue) {
+            let checked =
+                async { check_topics(queue, self.open(queue).await?, &mut found).await }.await;
+            found.unless_failed("read the message log", checked);
+        }
+        found
+    }
+
+    /// Returns the id under which the gauge shares its result. That for a given log is of no use to
+    /// other processes.
+    pub(super) fn shared_id(&self) -> Option<&'static str> {
+        (!self.is_given).then_some("problems")
+    }
 }
 
 async fn check_topics(queue: &Queue, log: &Log, found: &mut Problems) -> Result<()> {

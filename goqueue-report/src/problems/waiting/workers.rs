@@ -65,7 +65,7 @@ pub(super) fn no_reader(name: &str, error: &str) -> Problem {
 }
 
 fn has_free_slot(worker: &WorkerInfo) -> bool {
-    worker.jobs_with_and_without_slot().0 < worker.concurrency
+    worker.slots_in_use < worker.concurrency
 }
 
 /// Reports a queue whose workers have only overdue runs, on a backend that cannot list jobs.

@@ -151,7 +151,7 @@ pub(crate) async fn change(
     action: &str,
     by: Option<&str>,
 ) -> Result<Reply> {
-    let log = cx.shared.log().await?;
+    let log = cx.shared.log.open(cx.queue()).await?;
     let topic = TopicName::new(form.get("topic").unwrap_or_default())?;
 
     let changed = if action == "requeue-messages" {

@@ -47,7 +47,7 @@ struct Group {
 }
 
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
-    let log = cx.shared.log().await?;
+    let log = cx.shared.log.open(cx.queue()).await?;
     if let Some(topic) = cx.params.get("letters") {
         return letters::show(cx, log, topic).await;
     }

@@ -1,7 +1,7 @@
 //! Incidents, as the first page and the command report them, and their cures.
 
 use goqueue_core::limit::Limit;
-use goqueue_web::report::{counts, problems::Overview};
+use goqueue_report::{counts, problems::Overview};
 
 use super::{work::has, *};
 use crate::outages::{Mail, Server, enqueue, hang_tenant, pass};
@@ -333,7 +333,7 @@ async fn a_read_only_dashboard_names_the_problems_and_offers_no_cure() {
     assert_eq!(browser.kinds().await, ["failing", "stalled"]);
     let worker = format!(
         "?view=workers&worker={}",
-        browser.queue.workers().await.unwrap()[0].id
+        browser.queue.fleet().await.unwrap().workers[0].id
     );
     for link in ["?", "?view=failures", "?queue=mail&state=running", &worker] {
         let page = browser.see(link).await;

@@ -32,7 +32,7 @@ async fn each_worker_links_to_its_own_jobs_and_one_of_them_can_be_stopped() {
     pass(30).await;
     let links = browser.get("?view=workers").await.links();
     let mut ids = Vec::new();
-    for worker in browser.queue.workers().await.unwrap() {
+    for worker in browser.queue.fleet().await.unwrap().workers {
         let link = format!("?view=workers&worker={}", worker.id);
         assert!(links.contains(&link), "{links:?}");
         let jobs = browser.json(&link).await["jobs"].take();

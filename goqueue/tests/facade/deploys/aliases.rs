@@ -247,8 +247,8 @@ async fn a_former_key_applies_in_a_transaction_that_has_written_to_sqlite() {
     let tx = file.transaction().unwrap();
     tx.execute("CREATE TABLE orders (id INTEGER)", []).unwrap();
 
-    let stored = goqueue_sqlite::EnqueueIn::enqueue_in(&queue, &tx, SendReminder(1));
-    assert_eq!(stored.store().unwrap(), Enqueued::Duplicate(first));
+    let stored = goqueue_sqlite::store_in(&tx, queue.enqueue(SendReminder(1)));
+    assert_eq!(stored.unwrap(), Enqueued::Duplicate(first));
 }
 
 #[tokio::test]

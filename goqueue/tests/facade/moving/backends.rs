@@ -263,8 +263,6 @@ async fn the_source_is_refused_as_the_target(source: End, _: End) {
 #[tokio::test]
 #[ignore = "needs a server: `cargo xtask test`"]
 async fn an_outbox_forwards_what_is_committed() {
-    use goqueue_postgres::EnqueueIn as _;
-
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Label(String);
     impl goqueue::Job for Label {

@@ -29,33 +29,36 @@ macro_rules! ensure {
     }};
 }
 
-/// Declares one test for each backend and each module of columns.
+/// Declares one test for each part of the table and each module of columns.
 macro_rules! tests {
     ($($group:ident),+) => {
-        tests!(memory, Memory, #[tokio::test(start_paused = true)]: $($group),+);
-        tests!(sqlite, Sqlite, #[tokio::test]: $($group),+);
-        tests!(postgres, Postgres, server: $($group),+);
-        tests!(mysql, Mysql, server: $($group),+);
-        tests!(redis, Redis, server: $($group),+);
-        tests!(sqs, Sqs, server: $($group),+);
+        tests!(memory, Memory, All, #[tokio::test(start_paused = true)]: $($group),+);
+        // Memory has no transactions, so these rows run in more checks than the other backends.
+        tests!(transactions, Postgres, Transactions, server: $($group),+);
+        tests!(postgres, Postgres, Others, server: $($group),+);
+        tests!(sqlite, Sqlite, All, #[tokio::test]: $($group),+);
+        tests!(mysql, Mysql, All, server: $($group),+);
+        tests!(redis, Redis, All, server: $($group),+);
+        tests!(sqs, Sqs, All, server: $($group),+);
     };
-    ($module:ident, $driver:ident, server: $($group:ident),+) => {
+    ($module:ident, $driver:ident, $rows:ident, server: $($group:ident),+) => {
         mod $module {
             $(tests!(
-                @ $driver, $group, #[tokio::test] #[ignore = "needs a server: `cargo xtask test`"]
+                @ $driver, $rows, $group,
+                #[tokio::test] #[ignore = "needs a server: `cargo xtask test`"]
             );)+
         }
     };
-    ($module:ident, $driver:ident, #[$test:meta]: $($group:ident),+) => {
+    ($module:ident, $driver:ident, $rows:ident, #[$test:meta]: $($group:ident),+) => {
         mod $module {
-            $(tests!(@ $driver, $group, #[$test]);)+
+            $(tests!(@ $driver, $rows, $group, #[$test]);)+
         }
     };
-    (@ $driver:ident, $group:ident, $(#[$attribute:meta])+) => {
+    (@ $driver:ident, $rows:ident, $group:ident, $(#[$attribute:meta])+) => {
         $(#[$attribute])+
         async fn $group() {
-            use super::{backend::Driver, columns, table};
-            table::run(Driver::$driver, columns::$group::COLUMNS).await;
+            use super::{backend::Driver, columns, rows::Rows, table};
+            table::run(Driver::$driver, Rows::$rows, columns::$group::COLUMNS).await;
         }
     };
 }

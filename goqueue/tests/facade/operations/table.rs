@@ -10,7 +10,7 @@ use super::{
     backend::{Backend, Driver},
     cell::Cell,
     refusals,
-    rows::Row,
+    rows::{Row, Rows},
 };
 
 /// How many cells run at a time, each with its own queues and its own worker. With many more, the
@@ -50,7 +50,7 @@ pub(super) fn only_if(applies: bool) -> Check {
 }
 
 /// Prints the refusals and the counts, and panics with all cells that fail.
-pub(super) async fn run(driver: Driver, columns: &[Column]) {
+pub(super) async fn run(driver: Driver, part: Rows, columns: &[Column]) {
     #[cfg(feature = "opentelemetry")]
     let _subscriber = super::columns::traces::record_spans();
 
@@ -60,7 +60,8 @@ pub(super) async fn run(driver: Driver, columns: &[Column]) {
     }
 
     let backend = Backend::connect(driver).await;
-    let rows = Row::all(backend.database.is_some());
+    let mut rows = Row::all(backend.database.is_some());
+    rows.retain(|row| part.contains(*row));
 
     let wanted = std::env::var("GOQUEUE_TEST_COLUMN").unwrap_or_default();
     let columns = columns

@@ -41,7 +41,7 @@ pub(crate) struct Contact {
 pub(crate) enum Listed {
     /// From `peek`.
     Jobs,
-    /// From `quick_peek`.
+    /// From `peek_containing`.
     JobsQuickly,
     Calls,
 }

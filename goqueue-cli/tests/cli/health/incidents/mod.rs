@@ -10,7 +10,8 @@ mod others;
 
 use std::collections::BTreeSet;
 
-use goqueue::{JobId, select::State, web::report::problems::Problems};
+use goqueue::{JobId, select::State};
+use goqueue_report::problems::Problems;
 use tokio::time::Instant;
 
 use super::{scene::Scene, service::pass};

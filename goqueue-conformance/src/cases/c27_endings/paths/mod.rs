@@ -10,9 +10,7 @@ mod row;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use goqueue_core::{
-    Job, JobId, JobStatus, Result, driver::PageRequest, select::JobSelection, state::Cancelled,
-};
+use goqueue_core::{Job, JobId, JobStatus, Result, select::JobSelection, state::Cancelled};
 use tokio::time::Instant;
 
 use self::{
@@ -299,13 +297,6 @@ impl Row<'_> {
     }
 
     async fn check_erased(&self, failures: &mut Failures) {
-        // Without a listing of all records, erasing cannot find the records of jobs that have
-        // ended.
-        let store = self.p.queue.state_store().expect("there is a store");
-        if store.scan(PageRequest::first(1)).await.is_err() {
-            return;
-        }
-
         let is_all_erased = async || {
             let erased = self.p.queue.erase(&self.tag).await;
             !erased.expect("the tag is erased").has_live()

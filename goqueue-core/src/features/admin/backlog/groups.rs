@@ -4,7 +4,11 @@
 //! first counts the jobs of many groups, each up to a small bound. The largest groups that reach
 //! this bound are counted again, with a larger bound.
 
-use std::{cmp::Reverse, collections::BTreeMap, iter};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use serde::Serialize;
 
@@ -14,7 +18,6 @@ use crate::{
     error::Result,
     job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, GroupId, QueueName, check_key},
     queue::Queue,
-    sorted::{Order, map_of, set_of},
 };
 
 /// The most groups that [`Queue::groups`] returns for their size.
@@ -143,12 +146,12 @@ impl Queue {
     ) -> Result<Groups> {
         let driver = self.with_groups(LISTING)?;
         let holds = holds.into_iter();
-        let mut holds = map_of(holds.map(|one| (GroupId::of(&one.0), one)));
+        let mut holds = BTreeMap::from_iter(holds.map(|one| (GroupId::of(&one.0), one)));
 
         let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
-        let ids = set_of(ids.into_iter().chain(holds.keys().copied()));
+        let ids = BTreeSet::from_iter(ids.into_iter().chain(holds.keys().copied()));
         let mut all = Vec::from_iter(count(driver, queue, Vec::from_iter(ids)).await?);
-        all.order_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
+        all.sort_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
 
         let mut listed = BTreeMap::new();
         for (rank, (id, counts)) in all.into_iter().enumerate() {
@@ -180,7 +183,7 @@ impl Queue {
             }
         }
 
-        groups.order_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
+        groups.sort_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
         Ok(Groups {
             groups,
             is_complete,

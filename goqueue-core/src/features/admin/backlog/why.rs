@@ -1,11 +1,13 @@
 //! Finds out why a job is not running.
 
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
 
 use super::Reason;
 use crate::{
     batch::end::workflow_job::WorkflowJob,
-    concurrent,
     control::PauseInfo,
     driver::{JobInfo, JobState, Standing},
     error::Result,
@@ -15,7 +17,6 @@ use crate::{
     queue::Queue,
     registry::{choose, endpoint::EndpointState},
     remote::heartbeat_key,
-    sorted::map_of,
     store::millis,
     system::unix_millis,
     wait::{StepInfo, StepKind, StepState},
@@ -123,12 +124,15 @@ impl Queue {
         &self,
         jobs: &[(QueueName, JobId)],
     ) -> Result<Vec<Option<Vec<Reason>>>> {
-        let all = map_of(jobs.iter().map(|(name, _)| (name, Surroundings::default())));
+        let all = BTreeMap::from_iter(jobs.iter().map(|(name, _)| (name, Surroundings::default())));
         let each = Vec::from_iter(
             jobs.iter()
                 .map(|(name, id)| self.why(name, *id, &all[name])),
         );
-        concurrent::try_buffered(AT_ONCE, each).await
+        stream::iter(each)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await
     }
 
     async fn why(

@@ -18,7 +18,6 @@ use crate::{
     job::{Envelope, JobId, QueueName, check_tag},
     outcome::outcome_key,
     queue::Queue,
-    sorted::set_of,
     step,
     store::{Pages, Write},
     wait::family,
@@ -133,7 +132,7 @@ impl Queue {
         erased.live_jobs = live;
 
         if self.has_finished_store() {
-            let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
+            let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
             erased.finished_jobs = self.erase_finished(tag, &live).await?;
         }
         self.erase_tagged_records(tag, &mut erased).await?;
@@ -229,7 +228,7 @@ impl Queue {
             return Ok(());
         };
 
-        let jobs = Vec::from_iter(set_of(jobs.iter().copied()));
+        let jobs = Vec::from_iter(BTreeSet::from_iter(jobs.iter().copied()));
         for job in step::index::indexed(store, &jobs).await? {
             family::delete_records(self, job).await?;
         }

@@ -7,10 +7,9 @@ use super::{CHUNK, Erased};
 use crate::{
     batch::{BatchId, records::head::Kind},
     driver::{RecordKey, RecordWrite},
-    error::{Error, Result},
+    error::Result,
     job::{DEFAULT_QUEUE, JobId, QueueName, status::JobStatus},
     queue::Queue,
-    sorted::set_of,
     step::index::{Index, index_key},
     store::{Owner, Pages, RecordKind, Store, Write, has_tag},
     wait::family::are_late_outputs,
@@ -66,15 +65,9 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(());
         };
-        let Tagged { mut jobs, batches } = match find(store, tag).await {
-            Err(error @ Error::Unsupported { .. }) => {
-                tracing::warn!(%error, "not erasing the records of jobs that are neither dead nor kept as finished");
-                return Ok(());
-            }
-            found => found?,
-        };
+        let Tagged { mut jobs, batches } = find(store, tag).await?;
 
-        let live = set_of(erased.live_jobs.iter().map(|(_, id)| *id));
+        let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
         jobs.retain(|job, _| !live.contains(job));
 
         let queues = self.inspect()?.queues().await?;

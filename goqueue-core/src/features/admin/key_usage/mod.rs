@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use crate::{
     batch::records::labels::{labels_of, labels_of_waiting},
     driver::{JobState, RecordKey, RecordWrite},
-    error::{Error, Result},
+    error::Result,
     job::{Envelope, QueueName},
     queue::Queue,
     store::{Labels, Pages, RecordKind, newer_format},
@@ -120,10 +120,7 @@ impl Queue {
             }
         }
 
-        match census.records().await {
-            Err(Error::Unsupported { .. }) => census.usage.is_complete = false,
-            done => done?,
-        }
+        census.records().await?;
         if self.has_finished_store() {
             census.finished().await?;
         }
@@ -158,8 +155,10 @@ impl Census<'_> {
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
             let mut pages = Pages::of(PAGE);
             while self.goes_on(&pages) {
-                let read =
-                    |page| queue.within_deadline(READ, inspect.quick_peek(name, state, page));
+                let read = |page| async move {
+                    let peek = inspect.peek_containing(name, state, "", page);
+                    Ok(queue.within_deadline(READ, peek).await?.page)
+                };
                 for job in pages.next(read).await?.unwrap_or_default() {
                     self.usage.count_job(&job.body, |uses| &mut uses.jobs);
                 }

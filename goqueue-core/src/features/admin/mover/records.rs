@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{Mover, batches::Batches};
 use crate::{
     driver::{Record, RecordKey, RecordWrite, WriteCondition},
-    error::{Error, Result},
+    error::Result,
     job::{Envelope, JobId, QueueName},
     outcome::outcome_key,
     store::{OnMove, Pages, RecordKind, Store, Write},
@@ -89,16 +89,8 @@ impl Mover {
                 return Ok(());
             }
 
-            let records = match pages.next(|page| source.scan(page)).await {
-                Err(error @ Error::Unsupported { .. }) => {
-                    self.calls.lock().do_move = false;
-                    self.not_carried(format!(
-                        "pauses, holds, steps, results, batches and schedules: {error}"
-                    ));
-                    break;
-                }
-                records => records?.unwrap_or_default(),
-            };
+            let records = pages.next(|page| source.scan(page)).await?;
+            let records = records.unwrap_or_default();
 
             let mut copied = Vec::new();
             let mut of_batches = Vec::new();

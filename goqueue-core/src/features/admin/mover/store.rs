@@ -4,7 +4,7 @@ use super::{Mover, prepare::Needs};
 use crate::{
     driver::{AttemptsById, Feature, NewJob, PushOutcome},
     ending::Cause,
-    error::{Error, Result},
+    error::Result,
     job::JobId,
 };
 
@@ -20,11 +20,10 @@ impl Mover {
         }
 
         let target = self.target.driver();
-        if let Some(transfer) = target.transfer().filter(|_| !attempts.is_empty()) {
-            match transfer.import(jobs, attempts).await {
-                Err(Error::Unsupported { .. }) => {}
-                outcomes => return Ok((outcomes?, true)),
-            }
+        if !attempts.is_empty()
+            && let Some(transfer) = target.transfer()
+        {
+            return Ok((transfer.import(jobs, attempts).await?, true));
         }
 
         Ok((target.push(jobs.to_vec()).await?, false))

@@ -21,7 +21,7 @@ use crate::{
 const CHUNK: usize = 200;
 
 // The text of a position has each stage as one digit (`position.rs`). Never lower the number of a
-// stage: a position that an earlier release has stored would then skip it.
+// stage: a position that a client has kept would then skip it.
 
 /// The stage of a job that need not wait for the change of any other. The first pass changes the
 /// jobs up to this stage.

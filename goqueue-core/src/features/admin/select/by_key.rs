@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+
 use super::reader::{AT_ONCE, not_a_position};
 use crate::{
-    concurrent::try_buffered,
     driver::{Feature, Inspect, JobInfo, KeySearch, Page, PageRequest, Routing},
     error::Result,
     job::{Envelope, JobId, QueueName, reserved::ordering_key_of},
@@ -65,7 +66,10 @@ fn parse(cursor: &str) -> Option<(usize, Option<JobId>)> {
 impl Lookup<'_> {
     async fn jobs(&self, keys: &[String]) -> Result<BTreeMap<Place, JobInfo>> {
         let lookups = Vec::from_iter(keys.iter().map(|key| self.by_index(key)));
-        let found = try_buffered(AT_ONCE, lookups).await?;
+        let found = stream::iter(lookups)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
 
         let mut jobs = BTreeMap::new();
         for (at, of_key) in found.into_iter().enumerate() {
@@ -99,7 +103,10 @@ impl Lookup<'_> {
         ids.retain(|id| Some(*id) != known);
 
         let lookups = Vec::from_iter(ids.iter().map(|id| self.inspect.job(self.queue, *id)));
-        let found = try_buffered(AT_ONCE, lookups).await?;
+        let found = stream::iter(lookups)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
         Ok(Vec::from_iter(found.into_iter().chain([holder]).flatten()))
     }
 }

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+
 use crate::{
-    concurrent,
     error::Result,
     job::{Envelope, JobId, QueueName, parent::Parent},
     queue::Queue,
@@ -168,11 +169,14 @@ async fn advice_on(
         {
             advice.extend(dead_ancestor(backend, store, id, &letter.body).await?);
         }
-        Result::Ok(advice)
+        Result::<_>::Ok(advice)
     };
 
     let all = Vec::from_iter(ids.iter().map(advise));
-    let all = concurrent::try_buffered(AT_ONCE, all).await?;
+    let all = stream::iter(all)
+        .buffered(AT_ONCE)
+        .try_collect::<Vec<_>>()
+        .await?;
     Ok(all.into_iter().flatten().collect())
 }
 

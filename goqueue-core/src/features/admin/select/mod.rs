@@ -109,7 +109,6 @@ use crate::{
     job::{JobId, Priority, shorten_key},
     queue::{Queue, former_keys},
     registry::note_linked_aliases,
-    sorted::set_of,
 };
 
 /// Jobs that meet conditions, from [`Queue::jobs`].
@@ -169,7 +168,7 @@ impl JobSelection {
 
     /// Selects the jobs with any of these ids.
     pub fn ids(self, ids: impl IntoIterator<Item = JobId>) -> Self {
-        let ids = Vec::from_iter(set_of(ids));
+        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
         self.with(Condition::Ids(Arc::from(ids)))
     }
 
@@ -188,7 +187,7 @@ impl JobSelection {
             forms
         };
 
-        let keys = set_of(keys.into_iter().map(Into::into).flat_map(stored_forms));
+        let keys = BTreeSet::from_iter(keys.into_iter().map(Into::into).flat_map(stored_forms));
         self.with(Condition::UniqueKeys(Arc::from(Vec::from_iter(keys))))
     }
 

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
@@ -14,7 +15,6 @@ use super::{
     chosen::{Entry, NO_KEY},
 };
 use crate::{
-    concurrent,
     control::{Cancellations, cancellations_key, exempt_from_names, is_requeued},
     driver::{JobState, MovedJob},
     error::Result,
@@ -158,7 +158,10 @@ async fn candidates(
     };
 
     let lookups = Vec::from_iter(jobs.iter().copied().map(candidate));
-    let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+    let found = stream::iter(lookups)
+        .buffered(AT_ONCE)
+        .try_collect::<Vec<_>>()
+        .await?;
     Ok(Vec::from_iter(found.into_iter().flatten()))
 }
 

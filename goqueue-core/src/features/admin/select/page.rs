@@ -77,16 +77,18 @@ impl JobSelection {
         request: PageRequest,
     ) -> Result<(Page<SelectedJob>, u64)> {
         let backend = &self.backend;
-        // Running jobs are few, and only `quick_peek` passes a bounded number of scheduled jobs to
-        // find them.
-        let text = text.filter(|_| state != JobState::Running);
+        // Running jobs are few, and only a listing without a text passes a bounded number of
+        // scheduled jobs to find them.
+        let text = match text {
+            Some(text) if state != JobState::Running => text,
+            _ => "",
+        };
 
         let mut skipped = 0;
-        let Page { mut items, next } = match (self.access(), text) {
-            (Access::Ids(ids), _) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
-            (Access::UniqueKeys(keys), _) => by_key::page(backend, name, keys, &request).await?,
-            (Access::Scan, None) => inspect.quick_peek(name, state, request).await?,
-            (Access::Scan, Some(text)) => {
+        let Page { mut items, next } = match self.access() {
+            Access::Ids(ids) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
+            Access::UniqueKeys(keys) => by_key::page(backend, name, keys, &request).await?,
+            Access::Scan => {
                 let found = inspect.peek_containing(name, state, text, request).await?;
                 skipped = found.skipped;
                 found.page

@@ -67,16 +67,12 @@ impl Position {
     }
 
     /// Parses a text from [`encode`](Self::encode) into the position and the cursor of the reader.
-    /// Positions of 0.1.4 have only the first digit.
     pub(super) fn decode(text: &str) -> Option<(Self, Option<&str>)> {
         let (began, rest) = text.split_once('/')?;
         let (state, cursor) = rest.split_once('/')?;
 
         let digits = state.split(',').next()?;
-        let digit = |at| match digits.chars().nth(at) {
-            Some(digit) => u8::try_from(digit.to_digit(10)?).ok(),
-            None => (at > 0).then_some(0),
-        };
+        let digit = |at| u8::try_from(digits.chars().nth(at)?.to_digit(10)?).ok();
         let pass = Pass {
             repeats: digit(0)? == 1,
             is_whole: digit(1)? == 1,
@@ -123,22 +119,13 @@ mod tests {
             "x",
             "7/",
             "7//",
-            "x/1/",
+            "x/10000/",
             "7/x/",
-            "7/009/",
-            "7/1,0 mail x/",
+            "7/1/",
+            "7/00900/",
+            "7/10000,0 mail x/",
         ] {
             assert_eq!(Position::decode(other), None, "{other}");
         }
-    }
-
-    #[test]
-    fn a_position_of_release_0_1_4_is_a_pass_that_has_changed_jobs() {
-        let (position, cursor) = Position::decode("1767000000000/1/mail/ready/12.3").unwrap();
-        let pass = Pass {
-            repeats: true,
-            ..Pass::default()
-        };
-        assert_eq!((position.pass, cursor), (pass, Some("mail/ready/12.3")));
     }
 }

@@ -5,7 +5,6 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use serde::{Deserialize, Serialize};
 
 use super::SelectedJob;
-use crate::sorted::Order;
 
 /// When there are more names or tags than this, the rarer half is forgotten.
 const MAX_COUNTED: usize = 10_000;
@@ -69,6 +68,6 @@ impl Summary {
 
 fn most_frequent(counts: &BTreeMap<String, u64>) -> Vec<(&str, u64)> {
     let mut all = Vec::from_iter(counts.iter().map(|(text, jobs)| (text.as_str(), *jobs)));
-    all.order_by_key(|(_, jobs)| Reverse(*jobs));
+    all.sort_by_key(|(_, jobs)| Reverse(*jobs));
     all
 }

@@ -34,10 +34,9 @@ impl JobContext {
             .workflow_by_id(self.workflow_ledger()?.id))
     }
 
-    /// Returns the value that an earlier job of the workflow has passed to
-    /// [`output`](Self::output). That is `null` if it has passed none or has not succeeded, so ask
-    /// for an `Option` after `after_end`. A job that has fanned out has its output even if its
-    /// batch has failed.
+    /// Returns the [output](crate::OutputHandler) of an earlier job of the workflow. That is `null`
+    /// if it has none or has not succeeded, so ask for an `Option` after `after_end`. A job that
+    /// has fanned out has its output even if its batch has failed.
     ///
     /// Prefer a field of type [`Input`](super::Input), whose type and wait the compiler checks.
     ///

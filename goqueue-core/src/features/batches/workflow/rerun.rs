@@ -195,7 +195,7 @@ impl Rerun<'_> {
             let job = match waiting.filter(|_| !has_run) {
                 Some(job) if job.envelope.is_packed() => Err(IS_PACKED.into()),
                 Some(job) => Ok(job.moved_to(&self.new)),
-                // A worker without `finished.keep`, or of 0.1.7, has deleted it at the success.
+                // A worker without `finished.keep` has deleted it at the success.
                 None if at == ON_FIRST_FAILURE && mark == Mark::Unset => continue,
                 None => self.like_finished(at, finished)?,
             };

@@ -16,7 +16,6 @@ use crate::{
     error::Result,
     job::JobId,
     queue::Queue,
-    sorted::Order,
     store::{Labels, OnMove, Owner, RecordKind, Versioned, Write},
     system::now_millis,
 };
@@ -83,7 +82,7 @@ impl Attempts {
         self.errors.extend(errors);
 
         // The worker of a later attempt may write first.
-        self.errors.order_by_key(|failed| failed.at);
+        self.errors.sort_by_key(|failed| failed.at);
         self.errors
             .drain(..self.errors.len().saturating_sub(MAX_ERRORS));
     }

@@ -276,9 +276,10 @@ impl JobContext {
         self.call(name, job).await
     }
 
-    /// Enqueues a child job once, waits for its end, and returns the value that it has passed to
-    /// [`output`](Self::output), or `null`. To set options, pass `cx.queue_handle().enqueue(job)`
-    /// without awaiting it. If the call loses a `select!`, the child is cancelled.
+    /// Enqueues a child job once, waits for its end, and returns its
+    /// [output](crate::OutputHandler), or `null`. To set options, pass
+    /// `cx.queue_handle().enqueue(job)` without awaiting it. If the call loses a `select!`, the
+    /// child is cancelled.
     ///
     /// Prefer [`child`](Self::child), whose output the compiler checks. This call is for a child
     /// that has options, or declares no output.

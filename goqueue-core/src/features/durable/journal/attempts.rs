@@ -1,6 +1,6 @@
 //! A step with a timeout and attempts of its own.
 
-use std::{iter, panic::AssertUnwindSafe, time::Duration};
+use std::{collections::BTreeSet, iter, panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
@@ -17,7 +17,6 @@ use crate::{
     error::Result,
     job::{JobError, JobErrorKind, JobId},
     retry::RetryPolicy,
-    sorted::set_of,
     step::{
         KEEP, MAX_STEPS,
         index::{Index, index_key},
@@ -184,7 +183,7 @@ impl StepBuilder<'_> {
 /// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their
 /// deadlines to the present.
 pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
-    let jobs = set_of(jobs.iter().copied());
+    let jobs = BTreeSet::from_iter(jobs.iter().copied());
     let indexes = Vec::from_iter(jobs.iter().copied().map(index_key));
 
     let mut starts = Vec::new();

@@ -1,9 +1,13 @@
 //! Pushes the child jobs of a run, cancels children that no call waits for, and retries (*takes
 //! up*) dead children. `mod.rs` defines the other terms.
 
-use std::{iter, mem, time::Duration};
+use std::{collections::BTreeSet, iter, mem, time::Duration};
 
-use futures_util::future::try_join;
+use futures_util::{
+    StreamExt, TryStreamExt,
+    future::{join_all, try_join},
+    stream,
+};
 
 use super::{
     Journals,
@@ -13,10 +17,8 @@ use super::{
     work::Work,
 };
 use crate::{
-    concurrent,
     error::{Error, Result},
     job::parent::Parent,
-    sorted::{Order, set_of},
     step::{KEEP, history::Id},
     store::Write,
     system::{now_millis, random_number},
@@ -60,7 +62,7 @@ impl Work<'_> {
                     state.leaves.place_of(leaf),
                 ))
             }));
-            new.order_by_key(|(.., place)| place.number);
+            new.sort_by_key(|(.., place)| place.number);
 
             for (name, child, place) in new {
                 let known = state
@@ -129,11 +131,8 @@ impl Work<'_> {
             callers.push(caller);
         }
 
-        self.note_pushes(
-            iter::zip(callers, concurrent::join_all(pushes).await).collect(),
-            now,
-        )
-        .await
+        self.note_pushes(iter::zip(callers, join_all(pushes).await).collect(), now)
+            .await
     }
 
     /// Registers the job as the caller of the children that are in their queues.
@@ -234,7 +233,7 @@ impl Work<'_> {
             }
 
             let mut callers = Vec::new();
-            for name in set_of(mem::take(&mut state.to_cancel)) {
+            for name in BTreeSet::from_iter(mem::take(&mut state.to_cancel)) {
                 let known = &state.known[&name];
                 match (&known.start, &known.ending) {
                     _ if state.leaves.get(&name).is_some() && !state.is_final => {}
@@ -256,7 +255,10 @@ impl Work<'_> {
         self.save(Vec::new(), None).await?;
 
         let cancels = Vec::from_iter(callers.iter().map(|caller| self.cancel(caller, is_final)));
-        concurrent::try_unordered(AT_ONCE, cancels).await.map(drop)
+        stream::iter(cancels)
+            .buffer_unordered(AT_ONCE)
+            .try_collect()
+            .await
     }
 
     async fn cancel(&self, caller: &Waiter, is_final: bool) -> Result<()> {
@@ -320,10 +322,13 @@ impl Work<'_> {
                 is_dead.is_some(),
             )),
         });
-        concurrent::try_unordered(AT_ONCE, Vec::from_iter(repairs)).await?;
+        stream::iter(Vec::from_iter(repairs))
+            .buffer_unordered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
 
         let names = calls.into_iter().map(|(caller, _)| caller.step);
-        let names = set_of(names.flat_map(|name| [start_name(&name), name]));
+        let names = BTreeSet::from_iter(names.flat_map(|name| [start_name(&name), name]));
         self.read(names.clone()).await?;
 
         let mut state = self.journal.lock();

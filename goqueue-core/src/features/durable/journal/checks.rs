@@ -5,7 +5,7 @@
 
 use std::{iter, time::Duration};
 
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join_all};
 use tokio::time::Instant;
 
 use super::{
@@ -16,7 +16,6 @@ use super::{
 };
 use crate::{
     codec::StoredValue,
-    concurrent,
     context::after,
     error::Result,
     store::{Reading, decode},
@@ -71,7 +70,7 @@ impl Work<'_> {
 
         let findings = iter::zip(&waits, records)
             .map(|(wait, (ending, signal))| self.find(wait, ending, signal, clock));
-        let mut findings = concurrent::try_join_all(Vec::from_iter(findings)).await?;
+        let mut findings = try_join_all(findings).await?;
 
         // Another wait may have ended while an inbox was read, and before its message was sent. So
         // the waits without a message are read again. Test: `no_later_result_overtakes_a_signal`.

@@ -2,7 +2,7 @@
 //! (*leaves*). A run is idle if no leaf can make progress. A job *lingers* while it stays in memory
 //! nevertheless. `mod.rs` defines the other terms.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::Instant;
 
@@ -16,7 +16,6 @@ use super::{
 use crate::{
     context::{JobContext, Polled, after},
     job::{JobError, JobErrorKind, JobResult},
-    sorted::set_of,
     step::{
         history::{Death, Id},
         shown,
@@ -86,7 +85,7 @@ impl State {
     /// Returns what the steps are doing. It probes the steps that the handler may have stopped
     /// polling, so the caller has to poll the handler after `Steps::Unknown`.
     pub(super) fn steps(&mut self) -> Steps {
-        let outer = set_of(self.leaves.all().flat_map(|leaf| &leaf.within));
+        let outer = BTreeSet::from_iter(self.leaves.all().flat_map(|leaf| &leaf.within));
         let mut stalled = Vec::new();
         let mut unpolled = Vec::new();
         let mut is_running = false;

@@ -25,7 +25,6 @@ use tokio::time::Instant;
 use super::phase::{Goal, Leaf, Origin, Phase};
 use crate::{
     context::Polled,
-    sorted::Order,
     step::{Place, history::Id},
 };
 
@@ -204,7 +203,7 @@ impl Leaves {
             waits.push(*leaf);
         }
 
-        waits.order_by_key(|leaf| leaf.number);
+        waits.sort_by_key(|leaf| leaf.number);
         waits
     }
 

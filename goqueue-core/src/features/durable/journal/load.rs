@@ -25,7 +25,6 @@ use crate::{
     context::{JobContext, after},
     driver::Record,
     error::Result,
-    sorted::{map_of, set_of},
     step::{
         KEEP,
         history::{self, History, Id},
@@ -185,7 +184,7 @@ impl Work<'_> {
     pub(super) async fn read(&self, names: BTreeSet<String>) -> Result<()> {
         let keys = Vec::from_iter(names.iter().map(|name| self.key(name)));
         let records = self.store.read_all_shared(keys).await?;
-        let records = map_of(iter::zip(names, records));
+        let records = BTreeMap::from_iter(iter::zip(names, records));
 
         let mut state = self.journal.lock();
         self.learn(&mut state, &records)?;
@@ -231,10 +230,10 @@ impl Work<'_> {
             .map(|(name, _)| name);
         let ahead = ReadAhead {
             asked,
-            missing: set_of(missing),
+            missing: BTreeSet::from_iter(missing),
             steps: 0,
         };
-        let mut records = map_of(iter::zip(names, records));
+        let mut records = BTreeMap::from_iter(iter::zip(names, records));
 
         // A history from before the last `restart_with` does not apply to this run.
         let restarts = self.cx.envelope().restarts;
@@ -309,7 +308,7 @@ impl Work<'_> {
             .take_if(|stored| !may_continue(self.cx, stored));
         state.log.load(history, retry_at);
 
-        // The histories of earlier releases do not name the step around a leaf, but the leaf's
+        // A stored history may not name the step around a leaf, but the leaf's
         // record does.
         let outer = Vec::from_iter(state.known.iter().filter_map(|(name, known)| {
             Some((Id::of(name), Id::of(known.place()?.within.as_ref()?)))

@@ -11,10 +11,7 @@ use super::{
     state::State,
     waits::later,
 };
-use crate::{
-    sorted::Order,
-    wait::record::{Ending, Start},
-};
+use crate::wait::record::{Ending, Start};
 
 /// How well a record matches a wait. The timeout counts for more than the site, since its field
 /// comes first.
@@ -46,8 +43,8 @@ impl State {
         self.leaves.skip_ended_waits(&origin.base);
 
         // In `loop { select! { wait(a, 1d), wait(a, 2s) } }`, the next short wait must not take the
-        // name of the long one that was just dropped, and with it its deadline. But releases before
-        // 0.1.5 let any wait continue a dropped one, and their records have no site.
+        // name of the long one that was just dropped, and with it its deadline. But any wait
+        // continues a dropped one whose record has no site.
         // Test: `two_waits_for_one_key_keep_their_results_in_any_order_of_polling`.
         let is_of_other_call = |name: &String| {
             let dropped = self.leaves.dropped(name);
@@ -115,7 +112,7 @@ impl State {
         // A lost worker may have stored only some of the waits for a key. The waits that match a
         // record then choose first.
         // Test: `waits_find_their_records_although_a_lost_worker_has_stored_only_some`.
-        waits.order_by_key(|leaf| {
+        waits.sort_by_cached_key(|leaf| {
             is_partial
                 && !leaf.origin.as_ref().is_some_and(|origin| {
                     let names = self.leaves.free_names(&origin.base);

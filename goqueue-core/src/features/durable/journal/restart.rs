@@ -17,7 +17,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::LeaseOutcome,
     error::{Error, Result},
-    job::{CODEC, FromType, Job, JobError, JobResult, RESTARTED, check_job_name, to_json},
+    job::{CODEC, FromType, Job, JobError, JobResult, check_job_name, to_json},
     step::{history, index::Index, restarts_in},
     store::Versioned,
     telemetry::JobOutcome,
@@ -100,13 +100,8 @@ impl JobContext {
         // Wraps to 1, since 0 stands for a job that has never started afresh.
         envelope.restarts = envelope.restarts.checked_add(1).unwrap_or(1);
 
-        // `seal` adds `CODEC` again if it encodes the new payload. `RESTARTED` keeps the job from
-        // older workers, which would read the steps from before the restart.
-        envelope
-            .requires
-            .retain(|word| word != CODEC && word != RESTARTED);
-        envelope.requires.push(RESTARTED.into());
-
+        // `seal` adds `CODEC` again if it encodes the new payload.
+        envelope.requires.retain(|word| word != CODEC);
         queue.codecs().seal(&mut envelope)?;
         let body = envelope.encode();
         if body.len() > can.max_payload {

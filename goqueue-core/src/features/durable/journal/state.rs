@@ -373,7 +373,7 @@ impl State {
     }
 }
 
-/// Returns when a leaf has ended. Earlier releases did not store that, but a deadline is in the
+/// Returns when a leaf has ended. A stored leaf may lack that, but a deadline is in the
 /// start.
 fn stamp_of(known: &Known) -> Stamp {
     match (&known.ending, known.start.as_ref().map(|start| &start.on)) {

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 
 use super::{
     Journal,
@@ -13,7 +13,6 @@ use super::{
     work::{self, Work},
 };
 use crate::{
-    concurrent,
     context::{JobContext, RunningJob},
     driver::RecordKey,
     error::{Result, capability},
@@ -160,9 +159,7 @@ async fn end_messages(queue: &Queue, job: JobId, waits: &[Left]) -> Result<()> {
                 None => inbox::use_up(queue.store(capability::MESSAGES)?, entry, job).await,
             });
 
-    concurrent::try_join_all(Vec::from_iter(ends))
-        .await
-        .map(drop)
+    try_join_all(ends).await.map(drop)
 }
 
 /// Deletes the waiters of the waits that are over, without delaying the handler. At the end of a
@@ -272,11 +269,7 @@ pub(super) async fn keep_or_delete(queue: Queue, jobs: Vec<(Arc<RunningJob>, Job
             .into_iter()
             .map(|update| queue.within_deadline("update steps", update)),
     );
-    for error in concurrent::join_all(updates)
-        .await
-        .into_iter()
-        .filter_map(Result::err)
-    {
+    for error in join_all(updates).await.into_iter().filter_map(Result::err) {
         tracing::debug!(%error, "failed to keep or delete steps; they will expire");
     }
 }

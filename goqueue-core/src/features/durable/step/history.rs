@@ -114,7 +114,7 @@ impl Event {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
     events: String,
-    /// Pairs of a step or wait and the step around it. Releases before 0.1.5 do not store them.
+    /// Pairs of a step or wait and the step around it. A stored history may lack them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) outer: Vec<(Id, Id)>,
     /// When the retry of the job is due, by the clock of the store. Signals and children may wake
@@ -123,8 +123,8 @@ pub(crate) struct History {
     /// For about how many milliseconds a run has awaited other things beside its steps and waits.
     #[serde(default)]
     pub(crate) busy_for: u64,
-    /// For up to how many milliseconds a run has lasted before it dropped a step or wait. Releases
-    /// before 0.1.5 do not store it.
+    /// For up to how many milliseconds a run has lasted before it dropped a step or wait. A stored
+    /// history may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dropped_after: Option<u64>,
     /// How often steps have failed beside a wait and were tried again.
@@ -138,7 +138,6 @@ pub(crate) struct History {
     /// branches wait. Only used to display the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kept_error: Option<String>,
-    /// Releases before 0.1.6 do not store it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) death: Option<Death>,
     /// How often the job had started afresh when this was stored.

@@ -122,7 +122,7 @@ async fn try_keep(
         renewed_at = now;
         renew_all(store, job, names.iter()).await?;
     } else {
-        // Older workers store steps for only a month.
+        // A stored step without an index may expire within a month.
         renew_all(store, job, names.difference(&known)).await?;
     }
 

@@ -140,7 +140,7 @@ pub(crate) fn is_name(name: &str) -> bool {
     (1..=MAX_STEP_NAME).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
-/// Where a step is among those of its job. Steps of earlier releases have the default.
+/// Where a step is among those of its job. A step that was stored without it has the default.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Place {
     /// Steps that began later have a higher number.

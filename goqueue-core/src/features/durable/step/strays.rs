@@ -1,5 +1,5 @@
-//! Finds steps that no index renews: steps from workers of older releases, which store them for
-//! only a month, and steps from workers that were lost.
+//! Finds steps that no index renews: those of workers that were lost, and stored steps from before
+//! the index, which expire after a month.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -84,7 +84,7 @@ async fn adopt(
         }
     }
 
-    // A step of an older worker may be recent, and its job on the way to another backend.
+    // A step without an index may be recent, and its job on the way to another backend.
     if expires_soon {
         return Ok(());
     }

@@ -18,7 +18,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::{JobState, Selection},
     error::{Error, Result, capability},
-    job::{AWAITED_BATCH, CHILD, Envelope, JobId, parent::Parent},
+    job::{CHILD, Envelope, JobId, parent::Parent},
     queue::{Enqueue, Enqueued, Queue, push},
     step,
     store::Write,
@@ -163,9 +163,6 @@ impl NewChild {
 
         (envelope.id, envelope.queue) = (child.id, child.queue.clone());
         envelope.requires.push(CHILD.into());
-        if envelope.is_packed() {
-            envelope.requires.push(AWAITED_BATCH.into());
-        }
         envelope.parent = Some(Box::new(parent));
         let prepared = queue.prepare_inheriting(envelope, delay, &inherited);
 

@@ -22,7 +22,6 @@ use crate::{
     job::parent::Parent,
     queue::Queue,
     retry::TransientBackoff,
-    sorted::map_of,
     step::{self, KEEP},
     store::{Clock, Store, Write},
     telemetry::JobOutcome,
@@ -202,7 +201,7 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     keys.sort_unstable();
     keys.dedup();
     let starts = store.get_all::<Start>(&keys).await?;
-    let starts = map_of(keys.into_iter().zip(starts));
+    let starts = BTreeMap::from_iter(keys.into_iter().zip(starts));
 
     let mut current = BTreeMap::new();
     let mut parents = Vec::new();

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
 
 use super::{
@@ -17,7 +17,6 @@ use super::{
     },
 };
 use crate::{
-    concurrent,
     driver::{JobState, Record, RecordKey},
     ending::{Cause, Ends, OnEnd, Ties, stage_of},
     error::{Result, capability},
@@ -117,7 +116,10 @@ pub(crate) async fn leave(
 }
 
 async fn for_each(work: Vec<impl Future<Output = Result<()>> + Send>) -> Result<()> {
-    let results = concurrent::unordered(AT_ONCE, work).await;
+    let results = stream::iter(work)
+        .buffer_unordered(AT_ONCE)
+        .collect::<Vec<_>>()
+        .await;
     results.into_iter().collect()
 }
 

@@ -5,20 +5,18 @@
 //! would go on with work that no longer exists. The command and the dashboard ask for confirmation
 //! first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 
 use super::{
     StepInfo, StepKind, StepState,
     failure::{Failed, failed_step},
 };
 use crate::{
-    concurrent,
     error::Result,
     job::JobId,
     queue::Queue,
-    sorted::{map_of, set_of},
     step::{
         self, Place,
         history::{self, Event, History, Id},
@@ -92,7 +90,10 @@ fn search<'a>(
             })
         });
 
-        let found = concurrent::try_buffered(AT_ONCE, Vec::from_iter(searches)).await?;
+        let found = stream::iter(Vec::from_iter(searches))
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
         Ok(found.into_iter().flatten().collect())
     })
 }
@@ -106,8 +107,8 @@ async fn find_in_children(
     steps: &[StepInfo],
     generations: u32,
 ) -> Result<Option<FollowedFailure>> {
-    let retried = set_of(history.with(|event| event == Event::Retry));
-    let calls = map_of(steps.iter().filter_map(|step| match step.kind {
+    let retried = BTreeSet::from_iter(history.with(|event| event == Event::Retry));
+    let calls = BTreeMap::from_iter(steps.iter().filter_map(|step| match step.kind {
         StepKind::Call { id, .. } if retried.contains(&Id::of(&step.name)) => {
             Some((id, &step.name))
         }
@@ -130,7 +131,7 @@ async fn find_in_children(
 fn results_after(history: &History, is_meant: impl Fn(Id) -> bool) -> BTreeSet<Id> {
     let rest =
         (history.events()).skip_while(|(event, id)| *event != Event::Again || !is_meant(*id));
-    set_of(rest.filter_map(|(event, id)| (event == Event::Result).then_some(id)))
+    BTreeSet::from_iter(rest.filter_map(|(event, id)| (event == Event::Result).then_some(id)))
 }
 
 async fn find(

@@ -1,7 +1,11 @@
 //! The steps and waits of a job, for operators.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::SystemTime,
+};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::value::RawValue;
 
 use super::{
@@ -14,12 +18,10 @@ use super::{
 use crate::{
     attempts::failed_attempts,
     codec::DecodeError,
-    concurrent,
     driver::{JobInfo, JobState, RecordKey, Selection},
     error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
-    sorted::{Order, map_of, set_of},
     step::{
         self, Place,
         history::{self, Event, History, Id},
@@ -40,7 +42,7 @@ pub struct StepInfo {
     pub kind: StepKind,
     /// How far it has come.
     pub state: StepState,
-    /// When it began. `None` for a step that has failed, or that a release before 0.1.4 has stored.
+    /// When it began. `None` for a step that has failed, or that was stored without a time.
     pub began_at: Option<SystemTime>,
     /// When it got its result, if that is known.
     pub ended_at: Option<SystemTime>,
@@ -142,9 +144,8 @@ impl Queue {
     /// keeps the error of a step.
     ///
     /// A job that is woken during its retry delay is put back with a delay, and drivers then clear
-    /// its error. The drivers of 0.1.4 and earlier never cleared it, so a job that has since begun
-    /// a wait may still have an old error. The error of a step beside a wait is only in the
-    /// history.
+    /// its error. A stored job that has begun a wait may still have the error of an earlier
+    /// attempt. The error of a step beside a wait is only in the history.
     #[doc(hidden)]
     pub async fn correct_errors(&self, jobs: &mut [JobInfo]) -> Result<()> {
         let scheduled = jobs.iter().filter(|job| job.state == JobState::Scheduled);
@@ -156,7 +157,7 @@ impl Queue {
         let with_steps = index::indexed(store, &ids).await?;
         let keys = Vec::from_iter(with_steps.iter().copied().map(history::key));
         let histories = store.get_all::<History>(&keys).await?;
-        let histories = map_of(with_steps.into_iter().zip(histories));
+        let histories = BTreeMap::from_iter(with_steps.into_iter().zip(histories));
 
         let correct = async |job: &mut JobInfo| {
             let history = histories[&job.id].as_ref();
@@ -188,7 +189,7 @@ impl Queue {
             job.state == JobState::Scheduled && histories.contains_key(&job.id)
         };
         let checks = Vec::from_iter(jobs.iter_mut().filter(is_meant).map(correct));
-        concurrent::try_buffered(16, checks).await.map(drop)
+        stream::iter(checks).buffered(16).try_collect().await
     }
 
     pub(crate) async fn step_summaries(&self, job: JobId) -> Result<Vec<StepSummary>> {
@@ -203,7 +204,7 @@ impl Queue {
             None
         };
         let history = history.unwrap_or_default();
-        let lost = set_of(history.with(|event| event == Event::Lost));
+        let lost = BTreeSet::from_iter(history.with(|event| event == Event::Lost));
 
         let (others, names): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|name| name.ends_with(START));
@@ -226,7 +227,7 @@ impl Queue {
             failed.map(|(name, one)| StepSummary::failed(name, one.place, &one.text, one.at)),
         );
 
-        steps.order_by_key(|step| step.place.number);
+        steps.sort_by_key(|step| step.place.number);
         Ok(steps)
     }
 
@@ -296,7 +297,7 @@ impl Queue {
             family::abandon(self, &waiter).await?;
         }
 
-        let ids = set_of(forgotten.iter().map(|step| Id::of(&step.name)));
+        let ids = BTreeSet::from_iter(forgotten.iter().map(|step| Id::of(&step.name)));
         let (given, others): (Vec<_>, _) = forgotten.into_iter().partition(|one| one.name == step);
         // The given step goes last, so that a call that has failed can be repeated.
         for steps in [others, given] {
@@ -306,8 +307,8 @@ impl Queue {
                     second_chance_name(&step.stored_name),
                 ]
             });
-            let starts = set_of(names.flatten());
-            let endings = set_of(steps.iter().map(|step| step.stored_name.clone()));
+            let starts = BTreeSet::from_iter(names.flatten());
+            let endings = BTreeSet::from_iter(steps.iter().map(|step| step.stored_name.clone()));
 
             index::delete_steps(store, job, &starts).await?;
             index::delete_steps(store, job, &endings).await?;
@@ -357,7 +358,7 @@ async fn failed_steps(
         _ => matches!(event, Event::Failure | Event::Held),
     };
     let failed = history.with(is_shown);
-    let failed = set_of(failed);
+    let failed = BTreeSet::from_iter(failed);
     names.retain(|(step, _)| failed.contains(&Id::of(step)));
 
     let keys = Vec::from_iter(names.iter().map(|(_, name)| step::key(job, name)));

@@ -88,12 +88,11 @@ pub(crate) struct Start {
     pub(crate) place: Place,
     pub(crate) since: u64,
     pub(crate) on: On,
-    /// Whether it gets a new deadline if the handler drops the wait and later begins it again. Not
-    /// so in earlier releases.
+    /// Whether it gets a new deadline if the handler drops the wait and later begins it again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_renew: bool,
-    /// For a signal or a message, a hash of the position of the call in the source code. Releases
-    /// before 0.1.5 do not store it.
+    /// For a signal or a message, a hash of the position of the call in the source code. A stored
+    /// wait may lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) site: Option<u32>,
     /// For a wait that has got a new deadline, the number of its place and the time when it first

@@ -3,7 +3,7 @@
 //! A sender ends the waits itself, instead of only waking the jobs. So a job gets the value even if
 //! it runs after the signal has expired.
 
-use std::{future::IntoFuture, time::Duration};
+use std::{collections::BTreeSet, future::IntoFuture, time::Duration};
 
 use futures_util::future::{BoxFuture, join};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,6 @@ use crate::{
     error::{Error, Result, capability},
     job::to_json,
     queue::Queue,
-    sorted::set_of,
     step::is_name,
     store::{Labels, OnMove, Owner, RecordKind, Write},
 };
@@ -277,7 +276,7 @@ pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
 /// Ends the waits for a signal, first those that are `known`.
 async fn deliver(queue: &Queue, key: &str, signal: &Ending, known: Vec<Waiter>) -> Result<()> {
     let store = queue.store(capability::SIGNALS)?;
-    let done = set_of(known.iter().map(Waiter::key));
+    let done = BTreeSet::from_iter(known.iter().map(Waiter::key));
     let mut waiters = Waiters::new(WAITER, waiter_prefix(key));
     let mut next = Some(known);
     let end = |one: &Waiter| {

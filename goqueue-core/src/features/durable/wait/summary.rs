@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     codec::{Codecs, Encoded, StoredValue},
-    sorted::Order,
     step::{Place, shown},
 };
 
@@ -21,7 +20,7 @@ use crate::{
 const KEPT_OF_ONE: usize = 1024;
 const KEPT_OF_ALL: usize = 32 * 1024;
 
-/// Times are in milliseconds since the Unix epoch. Records of earlier releases lack some.
+/// Times are in milliseconds since the Unix epoch. A stored record may lack some.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StepSummary {
     name: String,
@@ -36,8 +35,7 @@ pub(crate) struct StepSummary {
     pub(crate) ended_at: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     end: Option<End>,
-    /// Whether the handler has dropped it. Not a kind of end, since earlier releases could not read
-    /// that.
+    /// Whether the handler has dropped it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_dropped: bool,
 }
@@ -128,7 +126,7 @@ impl StepSummary {
     /// Sorts and shortens the steps for a finished job. `ended_at` is the end of the job, by the
     /// clock of its worker.
     pub(crate) fn for_keeping(mut steps: Vec<Self>, ended_at: u64) -> Vec<Self> {
-        steps.order_by_key(|step| step.place.number);
+        steps.sort_by_key(|step| step.place.number);
 
         let mut room = KEPT_OF_ALL;
         for step in &mut steps {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -14,13 +15,11 @@ use super::{
     signal::{Sent, deliver_late},
 };
 use crate::{
-    concurrent,
     driver::{JobState, RecordKey},
     ending::repair::finish_earlier,
     error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
-    sorted::set_of,
     step::{self, history},
     store::{Labels, OnMove, Owner, Pages, RecordKind, Write},
     system::random_uuid,
@@ -157,7 +156,7 @@ pub(super) async fn wake(queue: &Queue, sleepers: &[Sleeper]) -> Result<()> {
 async fn wake_later(queue: &Queue, sleepers: &[&Sleeper]) -> Result<()> {
     let timer = |sleepers: &[&Sleeper]| {
         let id = |one: &&Sleeper| (one.waiter.kind.to_owned(), one.waiter.id.clone());
-        let waiters = Vec::from_iter(set_of(sleepers.iter().map(id)));
+        let waiters = Vec::from_iter(BTreeSet::from_iter(sleepers.iter().map(id)));
         let timer = Timer {
             waiters,
             ..Timer::default()
@@ -213,11 +212,7 @@ pub(super) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
             .timers
             .into_iter()
             .map(|(key, timer)| fire(queue, key, timer.value));
-        for error in concurrent::join_all(Vec::from_iter(fires))
-            .await
-            .into_iter()
-            .filter_map(Result::err)
-        {
+        for error in join_all(fires).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "failed to wake waiting jobs; retrying");
         }
     }
@@ -248,7 +243,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
             .iter()
             .filter_map(|(kind, id)| Some(RecordKind::named(kind)?.key(id))),
     );
-    for job in set_of(timer.copied) {
+    for job in BTreeSet::from_iter(timer.copied) {
         keys.extend(ended_waits(queue, job).await?);
     }
 
@@ -279,7 +274,7 @@ pub(super) async fn fire(queue: &Queue, key: RecordKey, timer: Timer) -> Result<
 async fn ended_waits(queue: &Queue, job: JobId) -> Result<BTreeSet<RecordKey>> {
     let steps = queue.steps(job).await?.into_iter();
     let ended = steps.filter(|step| !matches!(step.state, StepState::Waiting));
-    let mut keys = set_of(ended.filter_map(|step| step.waiter_key(job)));
+    let mut keys = BTreeSet::from_iter(ended.filter_map(|step| step.waiter_key(job)));
 
     // The list of steps is not stored again after an error. Calls can be found without it.
     let store = queue.store(capability::WAITS)?;

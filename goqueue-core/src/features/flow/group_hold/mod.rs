@@ -16,10 +16,9 @@ use tokio::time::Instant;
 pub(crate) use worker::HeldGroups;
 
 use crate::{
-    config::rate::LONGEST,
     driver::{Blocking, Feature, MAX_RECORD, RecordKey},
     error::{Error, Result},
-    job::{GroupId, QueueName, check_key},
+    job::{GroupId, QueueName, check_key, rate::LONGEST},
     queue::Queue,
     store::{
         Entry, Labels, OnMove, Owner, RecordKind, Setting, Store, Write, decode, encode, millis,

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     driver::RecordKey,
     error::Result,
-    job::{Envelope, JobId, MAX_GROUP_CONCURRENCY, hash_key},
+    job::{Envelope, JobId, MAX_GROUP_CONCURRENCY, hash_key, rate::Rate},
     queue::Queue,
     store::{Attempt, Labels, OnMove, Owner, RecordKind, Store, until_written},
     window::{MICROS_PER_MILLI, Refund, Window},
@@ -60,15 +60,15 @@ enum Turn {
 }
 
 impl GroupRate {
-    fn new(queue: &Queue, job: &Envelope, group: &str, (most, time): (u32, Duration)) -> Self {
+    fn new(queue: &Queue, job: &Envelope, group: &str, rate: Rate) -> Self {
         let hash = hash_key(group);
-        let period = time.as_micros();
+        let period = rate.window().as_micros();
 
         Self {
             queue: queue.clone(),
             key: KIND.key(format!("{} {hash:032x} {period}", job.queue)),
-            most,
-            time,
+            most: rate.count(),
+            time: rate.window(),
         }
     }
 

@@ -7,13 +7,13 @@ use serde::Serialize;
 use super::{
     LIMITS, Limit,
     catalog::{Catalog, catalog_key},
-    rate::LONGEST,
     units::record::{Units, units_key},
     usage::{self, Usage, usage_key},
 };
 use crate::{
     context::JobContext,
     error::{Error, Result},
+    job::rate::LONGEST,
     queue::Queue,
     registry::linked_queues,
     store::{Entry, Store, millis},

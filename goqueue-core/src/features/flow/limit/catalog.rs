@@ -46,8 +46,8 @@ pub(super) struct Declared {
 
 /// The stored form of the catalog.
 ///
-/// When version 0.1.7 rewrites `set` or `declared`, it drops the `units` of all their limits. It
-/// keeps the top-level fields that it does not know, so the units are also in such fields.
+/// The units are also in fields of their own, which 0.1.8 reads. A stored catalog may have them only
+/// there.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {

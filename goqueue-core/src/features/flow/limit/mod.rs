@@ -113,14 +113,11 @@ mod units;
 mod usage;
 mod worker;
 
-pub use crate::config::{limit::Limit, rate::Rate};
+pub use crate::{config::limit::Limit, job::rate::Rate};
 pub use admin::{LimitHolder, LimitInfo};
 pub use units::Spent;
 
-use crate::{
-    config::{limit::check_all, rate},
-    error::capability::LIMITS,
-};
+use crate::{config::limit::check_all, error::capability::LIMITS};
 pub(crate) use catalog::CATALOG;
 use permit::Permit;
 pub(crate) use units::record::UNITS;

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
@@ -23,13 +23,11 @@ use super::{
     worker::Limited,
 };
 use crate::{
-    concurrent,
     context::Attachment,
     dispatch::{ClaimOptions, Quota, Weights},
     driver::{Claim, QueueShare, ReserveRequest, Reserved},
     error::{Error, Result},
     job::QueueName,
-    sorted::Order,
     worker::{
         Shared,
         hooks::{BeforeClaim, Grants, Rationing},
@@ -66,7 +64,7 @@ impl Limited {
     async fn ask(&self, jobs: u32) -> Vec<Pinned<'_>> {
         let mut pools = Vec::from_iter(&*self.pools);
         let mut pins = Vec::new();
-        pools.order_by_key(|pool| !pool.lock().was_full());
+        pools.sort_by_cached_key(|pool| !pool.lock().was_full());
 
         for pool in pools {
             pins.push(pool.pin());
@@ -238,7 +236,7 @@ impl Limits {
                 let jobs = self.wanted(queue, request);
                 (jobs > 0).then(|| queue.ask(jobs))
             });
-        let asks = concurrent::join_all(Vec::from_iter(asks));
+        let asks = join_all(asks);
         let _pins = request.cancel.run_until_cancelled(asks).await;
 
         if limited.len() > 1 {
@@ -249,7 +247,7 @@ impl Limits {
             .await?;
 
         let probed = (round.0.iter_mut()).filter(|entry| entry.probe == Probe::Found);
-        let refused = concurrent::join_all(Vec::from_iter(probed.map(Entry::take_permit))).await;
+        let refused = join_all(probed.map(Entry::take_permit)).await;
         for queue in Vec::from_iter(refused.into_iter().flatten()) {
             if let Some(at) = jobs.iter().position(|job| job.lease.queue == queue.name) {
                 shared.give_back(vec![jobs.remove(at)], now).await;
@@ -293,7 +291,7 @@ impl Limits {
     fn shuffle(&self, shares: &mut [QueueShare]) {
         let Some(weights) = &self.weights else { return };
         let seed = self.shuffles.fetch_add(1, Ordering::Relaxed);
-        shares.order_by_key(|share| {
+        shares.sort_by_cached_key(|share| {
             let mut hasher = DefaultHasher::new();
             (seed, &share.queue).hash(&mut hasher);
             let uniform = hasher.finish() as f64 / u64::MAX as f64;

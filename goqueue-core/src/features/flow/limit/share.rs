@@ -17,7 +17,7 @@ use super::{
     allowance::Allowance,
     usage::{Amount, MAX_WAITING, PARTS, Usage, WAITS_FOR, sum},
 };
-use crate::{job::QueueName, sorted::set_of};
+use crate::job::QueueName;
 
 /// The time between two exchanges of a busy worker, with a margin.
 const AHEAD: Duration = Duration::from_millis(1_500);
@@ -142,7 +142,7 @@ pub(super) fn divide(
         (MAX_WAITING / own.limit.queues.len()).max(1),
     );
 
-    let queues = set_of(shares.iter().map(|share| &share.queue));
+    let queues = BTreeSet::from_iter(shares.iter().map(|share| &share.queue));
     let of_own = |own: &Share| {
         let workers = shares
             .iter()

@@ -14,7 +14,6 @@ use crate::{
     driver::{Routing, is_extra},
     error::Result,
     job::{Envelope, JobId, QueueName},
-    sorted::Order,
 };
 
 /// The most jobs per call.
@@ -54,7 +53,7 @@ fn redundant(bodies: &[Bytes], starting: &Envelope, now: u64) -> Vec<JobId> {
     jobs.retain(|job| job.unique_key == starting.unique_key && job.name == starting.name);
     jobs.retain(|job| job.tracked_for.is_none() && job.not_understood().is_none());
 
-    jobs.order_by_key(|job| Reverse(job.id));
+    jobs.sort_by_key(|job| Reverse(job.id));
     jobs.dedup_by_key(|job| job.id);
 
     let mut delays = BTreeSet::new();

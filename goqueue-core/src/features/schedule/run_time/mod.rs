@@ -9,8 +9,6 @@
 //! The worker that holds the timer is the only one that fires the schedule. A timer that is due is
 //! therefore replaced by no other process. A timer that is early does no harm: the worker finds
 //! nothing to run, and moves it.
-//!
-//! Earlier releases do not know these kinds of records, and leave them alone.
 
 // `set.rs` creates schedules, `change.rs` writes a record with its timer, and `firing.rs` serves
 // the due timers.

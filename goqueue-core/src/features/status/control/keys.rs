@@ -19,9 +19,14 @@
 //! Taking only the key away would not do: a worker that has not read the cancellation yet could
 //! start the job beside the new one.
 
-use std::{collections::BTreeMap, iter, slice, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter, slice,
+    sync::Arc,
+    time::Duration,
+};
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Cancellations, cancellations_key, is_requeued};
@@ -31,13 +36,11 @@ use crate::{
         end::removal::member_in,
         records::{head::Head, ledger::Ledger},
     },
-    concurrent,
     driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
     ending::{Cause, Ties},
     error::{Error, Result, capability},
     job::{JobId, QueueName},
     queue::Queue,
-    sorted::set_of,
     store::decode,
 };
 
@@ -89,11 +92,11 @@ impl Queue {
     /// holders of their keys that are cancelled by id or by name.
     async fn push_past_listed(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
         let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
-        for queue in set_of(with_keys().map(|job| &job.queue)) {
+        for queue in BTreeSet::from_iter(with_keys().map(|job| &job.queue)) {
             let known = self.cancellations(queue, &[]).await;
             if known.has_recent_names || known.list.has_jobs() {
                 let own = with_keys().filter(|job| job.queue == *queue);
-                let keys = Vec::from_iter(set_of(own.filter_map(key_of)));
+                let keys = Vec::from_iter(BTreeSet::from_iter(own.filter_map(key_of)));
                 self.end_holders(&known, queue, keys).await?;
             }
         }
@@ -140,7 +143,9 @@ impl Queue {
             }
 
             let jobs = Vec::from_iter(again.iter().map(|one| one.job.clone()));
-            let keys = Vec::from_iter(set_of(again.iter().filter_map(|one| key_of(&one.job))));
+            let keys = Vec::from_iter(BTreeSet::from_iter(
+                again.iter().filter_map(|one| key_of(&one.job)),
+            ));
             let pushed = match self.end_holders(&known, &queue, keys).await {
                 Ok(()) => self.push_jobs(jobs).await,
                 Err(error) => Err(error),
@@ -194,7 +199,8 @@ impl Queue {
             return Known::default();
         };
 
-        let batches = set_of(jobs.iter().filter_map(|id| Some(BatchId::of_job(*id)?.0)));
+        let batches =
+            BTreeSet::from_iter(jobs.iter().filter_map(|id| Some(BatchId::of_job(*id)?.0)));
         let mut keys = vec![cancellations_key(queue)];
         keys.extend(batches.iter().map(|id| Ledger::new(self, *id).head_key()));
         let Ok(Ok(records)) = timeout(PATIENCE, store.read(&keys)).await else {
@@ -238,7 +244,10 @@ impl Queue {
                 for key in &keys {
                     lookups.push(self.cancelled_holder(known, queue, key));
                 }
-                let holders = concurrent::try_buffered(AT_ONCE, lookups).await?;
+                let holders = stream::iter(lookups)
+                    .buffered(AT_ONCE)
+                    .try_collect::<Vec<_>>()
+                    .await?;
 
                 // `taken` gets the keys that cancelled jobs hold, and `waiting` those of the jobs
                 // that can be removed now.

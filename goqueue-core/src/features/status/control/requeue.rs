@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
@@ -16,12 +17,10 @@ use crate::{
     batch::{
         BatchId, end::removal::member_in, records::ledger::Ledger, running::packed_retry::Permit,
     },
-    concurrent,
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
     job::{JobId, QueueName},
     queue::Queue,
-    sorted::set_of,
     store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, newer_format},
 };
 
@@ -231,7 +230,7 @@ impl DeadLetters<'_> {
         mut visit: impl FnMut(DeadLetterInfo),
     ) -> Result<()> {
         let selected = match which {
-            Selection::Ids(ids) => Some(set_of(ids.iter().copied())),
+            Selection::Ids(ids) => Some(BTreeSet::from_iter(ids.iter().copied())),
             _ => None,
         };
 
@@ -245,7 +244,7 @@ impl DeadLetters<'_> {
                     ids.iter()
                         .map(|id| self.inspect.dead_letter(self.name, *id)),
                 );
-                concurrent::try_join_all(lookups)
+                try_join_all(lookups)
                     .await?
                     .into_iter()
                     .flatten()

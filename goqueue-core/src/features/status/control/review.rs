@@ -369,10 +369,9 @@ async fn pass_in(
 ) -> Result<()> {
     let mut pages = Pages::of(FIRST_PAGE);
     let inspect = shared.queue.inspect()?;
-    let peek = |page| {
-        shared
-            .patient
-            .within_deadline(REVIEW, inspect.quick_peek(queue, state, page))
+    let peek = |page| async move {
+        let peek = inspect.peek_containing(queue, state, "", page);
+        Ok(shared.patient.within_deadline(REVIEW, peek).await?.page)
     };
 
     while let Some(page) = pages.next(peek).await? {

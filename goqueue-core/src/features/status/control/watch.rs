@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -22,7 +22,6 @@ use super::{
     review::{self, Returned},
 };
 use crate::{
-    concurrent,
     context::{Interruption, JobContext, RunningJob},
     driver::{Record, RecordKey},
     ending::repair::finish_due,
@@ -190,7 +189,7 @@ impl Watch for Controls {
                 }
                 Result::<()>::Ok(())
             };
-            let stopped = concurrent::join_all(Vec::from_iter(listed.into_iter().map(stop))).await;
+            let stopped = join_all(listed.into_iter().map(stop)).await;
             stopped.into_iter().collect::<Result<()>>()?;
 
             super::stop::apply(shared, &lists).await?;

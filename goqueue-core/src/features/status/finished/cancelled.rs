@@ -1,6 +1,6 @@
 //! Stores the end of jobs that are removed while they wait, which no worker sees.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
@@ -18,7 +18,6 @@ use crate::{
     error::Result,
     job::Envelope,
     queue::Queue,
-    sorted::set_of,
     store::within,
     system::{now_millis, random_number},
     telemetry::JobOutcome,
@@ -91,7 +90,7 @@ async fn add(queue: &Queue, ends: &Ends, jobs: &[Ties]) -> Result<()> {
     // queue.
     ended.retain(|job| job.outcome != FinishedOutcome::Dead || !ends.is_certain);
 
-    let mut known = set_of(ended.iter().map(|job| job.id));
+    let mut known = BTreeSet::from_iter(ended.iter().map(|job| job.id));
     let new = Vec::from_iter(jobs.iter().filter(|job| known.insert(job.id)));
     if new.is_empty() {
         return Ok(());

@@ -13,7 +13,6 @@ use crate::{
     error::Error,
     job::{Envelope, JobId, MAX_TAGS, QueueName, membership::BatchId},
     queue::{Enqueue, Queue},
-    sorted::Order,
     wait::StepInfo,
 };
 
@@ -217,7 +216,7 @@ pub(super) struct Runs(Vec<(StoredRun, Details)>);
 
 impl Runs {
     pub(super) fn new(mut runs: Vec<StoredRun>) -> Self {
-        runs.order_by_key(|run| run.head.position.seq);
+        runs.sort_by_key(|run| run.head.position.seq);
         let mut all: Vec<(StoredRun, Details)> = Vec::with_capacity(runs.len());
         for run in runs {
             let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
@@ -248,7 +247,7 @@ impl Runs {
 
         let mut runs = Vec::from_iter(self.0.iter().filter_map(attempt));
         // A worker that could not reach the store adds its attempts after later ones.
-        runs.order_by_key(|run| run.started_at);
+        runs.sort_by_key(|run| run.started_at);
 
         let mut attempts = Vec::<FinishedAttempt>::new();
         for run in runs {

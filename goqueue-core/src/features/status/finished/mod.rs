@@ -36,8 +36,7 @@
 //! A worker stores a run before it settles the job, so the entry is there when `result` or a
 //! batch's `wait` returns. If that call fails or takes more than two seconds, jobs go on, and the
 //! worker keeps up to 16 MiB of runs in memory until the store is back. Further runs, and those
-//! left when it stops, are logged as `missed` and counted in
-//! [`Queue::missed_finished`](crate::Queue::missed_finished).
+//! left when it stops, are logged as `missed`.
 //!
 //! A job is still found if its attempts are stored after its end, unless 4,096 or more attempts are
 //! stored that late. A program starts even while `finished.url` is unreachable.

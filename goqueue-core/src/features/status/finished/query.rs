@@ -1,7 +1,11 @@
 //! Finds finished jobs. The store lists runs by one field, and the other filters are applied here.
 
 use std::{
-    collections::BTreeMap, fmt, future::IntoFuture, sync::atomic::Ordering, time::SystemTime,
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    future::IntoFuture,
+    sync::atomic::Ordering,
+    time::SystemTime,
 };
 
 use futures_util::future::BoxFuture;
@@ -15,7 +19,6 @@ use crate::{
     error::{Error, Result},
     job::{JobId, QueueName, check_job_name, check_tag},
     queue::Queue,
-    sorted::{Order, set_of},
     system::unix_millis,
 };
 
@@ -110,8 +113,7 @@ impl Queue {
 
     /// Returns how many runs this handle, its clones and their workers have not stored, since the
     /// store was away for too long.
-    ///
-    /// This is for monitoring. A program that only enqueues and runs jobs does not need it.
+    #[doc(hidden)]
     #[must_use]
     pub fn missed_finished(&self) -> u64 {
         self.finished_backend().missed.load(Ordering::Relaxed)
@@ -125,7 +127,7 @@ impl Queue {
     /// Returns the last runs of each job, among them its end and its last attempts.
     pub(super) async fn last_runs(&self, ids: &[JobId]) -> Result<BTreeMap<JobId, Vec<StoredRun>>> {
         let store = self.finished_store().await?;
-        let mut ids = Vec::from_iter(set_of(ids.iter().copied()));
+        let mut ids = Vec::from_iter(BTreeSet::from_iter(ids.iter().copied()));
         let mut jobs = BTreeMap::<_, Vec<_>>::new();
 
         for most in [MAX_ATTEMPTS, MAX_SEARCHED / 16, MAX_SEARCHED] {
@@ -312,7 +314,7 @@ impl FinishedQuery {
             let mut jobs = queue.finished_jobs(&ids).await?;
             // A job that has ended twice is listed at its later end.
             jobs.retain(|job| ends.iter().any(|run| run.position == job.position));
-            jobs.order_by_key(|job| std::cmp::Reverse(job.position));
+            jobs.sort_by_key(|job| std::cmp::Reverse(job.position));
             items.append(&mut jobs);
 
             if is_last && !runs.any(|run| self.is_matching_end(&run)) {

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 
 use super::writer::PATIENCE;
-use crate::{
-    concurrent, error::Result, job::JobId, queue::Queue, sorted::map_of, step::index,
-    wait::summary::StepSummary,
-};
+use crate::{error::Result, job::JobId, queue::Queue, step::index, wait::summary::StepSummary};
 
 const AT_ONCE: usize = 16;
 
@@ -25,7 +23,11 @@ pub(super) async fn stored_steps(
     let read = async {
         let of_job = async |job| Result::<_>::Ok((job, queue.step_summaries(job).await?));
         let reads = Vec::from_iter(index::indexed(store, jobs).await?.into_iter().map(of_job));
-        concurrent::try_buffered(AT_ONCE, reads).await.map(map_of)
+        stream::iter(reads)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await
+            .map(BTreeMap::from_iter)
     };
 
     let read = timeout(PATIENCE, read).await;

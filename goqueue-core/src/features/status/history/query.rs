@@ -12,7 +12,6 @@ use crate::{
     error::{Result, capability},
     job::QueueName,
     queue::Queue,
-    sorted::Order,
     store::Versioned,
 };
 
@@ -267,7 +266,7 @@ impl HistoryQuery {
             points: sums.points,
             refusal: sums.all.refusal,
         }));
-        jobs.order_by_key(|job| Reverse(job.runs.finished()));
+        jobs.sort_by_key(|job| Reverse(job.runs.finished()));
 
         Ok(History {
             period,

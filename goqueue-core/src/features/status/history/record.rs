@@ -13,7 +13,6 @@ use super::{Period, backlogs::MAX_QUEUES, histogram::Histogram};
 use crate::{
     driver::{MAX_RECORD, Record, RecordWrite},
     error::Result,
-    sorted::Order,
     store::{Store, Versioned, Write, newer_format},
 };
 
@@ -109,7 +108,7 @@ impl Table {
             return None;
         }
 
-        rows.order_by_key(|(.., totals)| {
+        rows.sort_by_cached_key(|(.., totals)| {
             Reverse(
                 totals
                     .runs()

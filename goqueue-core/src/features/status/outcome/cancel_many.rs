@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+
 use super::Cancelled;
 use crate::{
-    concurrent,
     driver::{JobState, Removal},
     ending::{Cause, Ties, stage_of},
     error::Result,
     job::{JobId, QueueName},
     queue::Queue,
-    sorted::set_of,
 };
 
 const AT_ONCE: usize = 16;
@@ -30,12 +30,15 @@ impl Queue {
         ids: &[JobId],
         were_live: bool,
     ) -> Result<Vec<(JobId, Cancelled)>> {
-        let mut left = set_of(ids.iter().copied());
+        let mut left = BTreeSet::from_iter(ids.iter().copied());
         let mut rounds = BTreeMap::<_, (Vec<JobId>, Vec<Ties>)>::new();
 
         if self.can_look_up() {
             let lookups = Vec::from_iter(left.iter().map(|id| self.look_up(name, *id)));
-            let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+            let found = stream::iter(lookups)
+                .buffered(AT_ONCE)
+                .try_collect::<Vec<_>>()
+                .await?;
 
             let mut keys = BTreeSet::new();
             for info in found.into_iter().flatten() {
@@ -82,7 +85,10 @@ impl Queue {
         let mut moved = Vec::new();
         for target in self.move_targets(std::slice::from_ref(name)).await? {
             let lookups = Vec::from_iter(ids.iter().map(|id| self.look_up(&target, *id)));
-            let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+            let found = stream::iter(lookups)
+                .buffered(AT_ONCE)
+                .try_collect::<Vec<_>>()
+                .await?;
             moved.extend(found.into_iter().flatten().map(|job| job.id));
         }
 
@@ -96,6 +102,9 @@ impl Queue {
     ) -> Result<Vec<(JobId, Cancelled)>> {
         let cancel = async |id| Ok((id, self.job(name.as_str(), id).cancel().await?));
         let all = Vec::from_iter(ids.into_iter().map(cancel));
-        concurrent::try_buffered(AT_ONCE, all).await
+        stream::iter(all)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await
     }
 }

@@ -10,7 +10,6 @@ use crate::{
     ending::{Ends, OnEnd, Ties},
     error::{Result, capability},
     queue::Queue,
-    sorted::Order,
     store::{Write, decode},
     system::now_millis,
 };
@@ -26,7 +25,7 @@ impl OnEnd for CancelledOutcomes {
         Box::pin(async move {
             let mut jobs = Vec::from_iter(ends.live().iter().filter(|job| self.wants(queue, job)));
             // The copies of a job have its id.
-            jobs.order_by_key(|job| job.id);
+            jobs.sort_by_key(|job| job.id);
             jobs.dedup_by_key(|job| job.id);
 
             let write = |job: &&Ties, stored: Option<&Record>| write(ends, job, stored);

@@ -11,10 +11,12 @@ impl JobContext {
     /// succeeds; see [`JobRef::result`](crate::JobRef::result). In a workflow, later jobs get it
     /// from [`output_of`](Self::output_of). A later value replaces it.
     ///
-    /// Prefer an [`OutputHandler`](crate::OutputHandler), whose value the compiler checks.
+    /// Programs implement [`OutputHandler`](crate::OutputHandler), whose value the compiler checks.
+    /// This is for handlers without a type, such as those of forwarded jobs.
     ///
     /// # Errors
     /// A permanent error if the value cannot be serialized or is too large.
+    #[doc(hidden)]
     pub fn output<T: Serialize>(&self, output: &T) -> Result<(), JobError> {
         self.keep_output(output);
 

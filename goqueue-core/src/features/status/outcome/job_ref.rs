@@ -209,7 +209,7 @@ impl JobRef {
     /// succeeds, the run counts as a failed attempt with the error
     /// `the run was stopped by an operator`. So the job is retried after its backoff, or becomes a
     /// dead letter if that was its last attempt. A job with a [thread](crate::JobContext::blocking)
-    /// waits for that to end. Workers of 0.1.5 ignore the request.
+    /// waits for that to end.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`] if there is no state store,
@@ -385,8 +385,8 @@ impl JobRef {
 
     /// Returns the outcome in a record.
     ///
-    /// For a packed job, its batch decides while that is kept: a retry may have healed it, or a
-    /// worker of an earlier release may have ended the job too soon. The job may then be waiting.
+    /// For a packed job, its batch decides while that is kept: a retry may have healed it, and
+    /// old data has a success from the moment of the unpacking. The job may then be waiting.
     async fn outcome_in(&self, record: Option<JobRecord>) -> Result<Option<JobStatus>> {
         let Some(record) = record.filter(|record| !record.is_requeued) else {
             return Ok(None);
@@ -422,10 +422,10 @@ impl JobRef {
         Ok((outcome, records[1].as_ref().map(running)))
     }
 
-    /// Waits for the result of a tracked job: the value that its handler passed to
-    /// [`JobContext::output`](crate::JobContext::output), or `null` if it passed none. Returns
-    /// after `wait` at the latest, and immediately if the outcome is stored. A job without an
-    /// outcome is only looked for at the end, since it may still be in a transaction or an outbox.
+    /// Waits for the result of a tracked job: the [output](crate::OutputHandler) of its handler,
+    /// or `null` if it has none. Returns after `wait` at the latest, and immediately if the outcome
+    /// is stored. A job without an outcome is only looked for at the end, since it may still be in
+    /// a transaction or an outbox.
     ///
     /// If a job is not tracked but its type has an [output](crate::HasOutput), its worker tries to
     /// keep the value of a success for ten minutes.

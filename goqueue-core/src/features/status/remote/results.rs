@@ -12,13 +12,13 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::sleep};
 
 use super::kinds::{NEW_NOTES, NOTE};
 use crate::{
-    concurrent,
     driver::{JobState, Record, RecordKey},
     error::Result,
     job::{JobId, QueueName},
@@ -146,7 +146,10 @@ async fn take_notes(shared: &Shared, queue: &QueueName) -> Result<()> {
         let notes = notes.into_iter().zip(store.write(claims).await?);
         let notes = notes.filter_map(|(note, is_own)| is_own.then_some(note));
         let follow = |note| follow(shared, store, queue, note);
-        concurrent::unordered(AT_ONCE, Vec::from_iter(notes.map(follow))).await;
+        stream::iter(Vec::from_iter(notes.map(follow)))
+            .buffer_unordered(AT_ONCE)
+            .collect::<()>()
+            .await;
 
         store.forget(&keys).await?;
         if !pages.position().is_some_and(|id| id.starts_with(&prefix)) {

@@ -5,13 +5,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::{BoxFuture, join, join_all};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::results::Results;
 use crate::{
-    concurrent,
     driver::{Record, RecordKey},
     job::QueueName,
     registry::{Pattern, Registry},
@@ -98,7 +97,7 @@ impl Background for Endpoints {
             let endpoints = self.all.iter().filter_map(|one| one.handler.remote());
             let follow = endpoints.map(|endpoint| endpoint.follow(&shared.queue, &changed));
             let results = shared.stop.run_until_cancelled(self.results.run(shared));
-            let all = join(concurrent::join_all(Vec::from_iter(follow)), results);
+            let all = join(join_all(follow), results);
             shared.until_settled(all).await;
         })
     }

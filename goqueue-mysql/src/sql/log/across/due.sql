@@ -2,7 +2,7 @@
 -- of `due` in order, with one lookup in the messages' primary key per row.
 -- The index breaks ties by offset, the rest of the primary key. MySQL sorts if the statement names it.
 -- `new_at`: the same as `at`, or 0 to select only the released messages among those of kind 0, and no delayed ones.
-SELECT due.`offset`, due.attempt - (due.unconfirmed <=> due.receipt) AS attempt, due.receipt,
+SELECT due.`offset`, due.attempt - (due.unconfirmed <=> due.receipt) AS attempt,
     due.timeouts + (due.receipt <> 0) AS timeouts,
     CAST(due.receipt <> 0 AND NOT (due.unconfirmed <=> due.receipt) AS UNSIGNED) AS interrupted,
     message.partition_key, id, published_at, LENGTH(payload) + COALESCE(LENGTH(metadata), 0) AS size,

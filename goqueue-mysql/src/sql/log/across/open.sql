@@ -4,7 +4,7 @@ INSERT INTO {prefix}_queue_delivery_state
     (topic, partition_key, consumer_group, `offset`, kind, attempt, receipt, visible_after, unconfirmed)
 SELECT topic, partition_key, {group}, `offset`, visible_after <= {at}, visible_after <= {at},
     IF(visible_after <= {at}, {receipt}, 0), IF(visible_after <= {at}, {now} + {visibility}, visible_after),
-    {unconfirmed}
+    {receipt}
 FROM {prefix}_queue_messages message FORCE INDEX (PRIMARY)
 WHERE topic = {topic} AND ({ranges})
 ON DUPLICATE KEY UPDATE kind = VALUES(kind), receipt = VALUES(receipt),

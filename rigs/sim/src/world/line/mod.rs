@@ -307,6 +307,11 @@ impl Polling for Line {
         polling.is_some_and(|polling| polling.is_notified(queue))
     }
 
+    fn last_claim_finds_empty(&self) -> bool {
+        let polling = self.inner.polling();
+        polling.is_some_and(Polling::last_claim_finds_empty)
+    }
+
     fn announce(&self, text: String) {
         if let Some(polling) = self.inner.polling() {
             polling.announce(text);
@@ -347,14 +352,10 @@ forward! {
         self.process.list_jobs(Listed::Jobs, peek).await
     }
 
-    async fn quick_peek(&self, queue: &QueueName, state: JobState, page: PageRequest) -> Result<Page<JobInfo>> {
-        let peek = self.looks_up()?.peek(queue, state, page);
-        self.process.list_jobs(Listed::JobsQuickly, peek).await
-    }
-
     // The memory driver leaves out no job, so this does what the SQL drivers do.
     async fn peek_containing(&self, queue: &QueueName, state: JobState, text: &str, page: PageRequest) -> Result<FilteredPage> {
-        let mut page = self.quick_peek(queue, state, page).await?;
+        let peek = self.looks_up()?.peek(queue, state, page);
+        let mut page = self.process.list_jobs(Listed::JobsQuickly, peek).await?;
         let compared = page.items.len();
 
         page.items.retain(|job| str::from_utf8(&job.body).map_or(true, |body| body.contains(text)));

@@ -1,7 +1,7 @@
 //! Stores a new batch or workflow, and deals with a creator that is lost on the way.
 //! `records/mod.rs` explains the terms.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{FutureExt, future::try_join};
 use tokio::{runtime::Handle, time::Instant};
@@ -12,7 +12,7 @@ use crate::{
         BatchState,
         records::{
             documents::document,
-            head::{CALLBACKS, Head, Kind, LONGEST_WAIT},
+            head::{CALLBACKS, Head, Kind},
             ledger::Ledger,
             marks::Mark,
             shape::Shape,
@@ -21,7 +21,6 @@ use crate::{
     },
     driver::RecordKey,
     error::{Error, Result},
-    sorted::map_of,
     store::{Write, sharing},
     system::random_number,
 };
@@ -57,9 +56,6 @@ impl Ledger {
 
         let timer = self.first_timer(head).await?;
         head.patience = Some(head.deadline);
-        // A worker of an earlier release may push a job without noting its delay.
-        let longest = dependents.iter().flatten().map(|job| job.delay).max();
-        head.deadline += longest.unwrap_or_default().min(LONGEST_WAIT);
 
         let mut writes = Vec::from_iter(head.key.is_none().then(|| self.listing(head.kind)));
         writes.extend(
@@ -175,7 +171,7 @@ impl Ledger {
         let decided = Decided {
             head,
             stored: self.take_known(),
-            jobs: map_of(released.iter().filter_map(job)),
+            jobs: BTreeMap::from_iter(released.iter().filter_map(job)),
             released,
             has_ended: false,
             repairs: NO_REPAIR,

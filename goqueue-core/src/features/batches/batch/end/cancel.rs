@@ -269,7 +269,8 @@ impl Ledger {
         match (ledger.head().await?, start) {
             // The batch was unpacked meanwhile, or has joined another one.
             (Some(head), _) if head.kind == kind => ledger.cancel().await,
-            // Workers of an earlier release only understand the head.
+            // The job may wait long for a worker, behind a backlog or a pause. The status and
+            // `on_end` must not wait for that, and the record of the cancellation expires.
             (None, Some(start)) => start.unpack_early(self).await.map(|()| true),
             // The worker that unpacks it will find the record.
             (None, None) if may_come && joined.is_none() => Ok(true),

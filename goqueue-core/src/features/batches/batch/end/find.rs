@@ -1,13 +1,15 @@
 //! Finds the jobs of a batch in the queues by their ids, so that other jobs cost nothing.
 //!
-//! Only the members of an earlier release, and those beyond the first four million, have random
-//! ids. For them the queues are read.
+//! A member's id usually follows from that of its batch (`records/ids.rs`). It is random in a
+//! stored batch with an old form of id, and beyond the first four million. Then the queues are
+//! read.
 
 use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
 };
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -20,7 +22,6 @@ use crate::{
             pages::{FAN_PARENT, FIRST_ADDED, PAGE},
         },
     },
-    concurrent,
     driver::{JobInfo, JobState},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
@@ -221,7 +222,7 @@ impl Ledger {
         let last = [head.initial, FIRST_ADDED + head.added]
             .map(|number| self.id.job(Role::Member(number)));
 
-        // An earlier release may not have noted the job that unpacks the batch.
+        // A stored head may not name the job that unpacks the batch.
         let has_unknown_start =
             head.parent.is_none() && self.id.is_packed(head.kind) && head.unpacked_by.is_none();
 
@@ -367,7 +368,10 @@ impl Ledger {
         };
 
         let lookups = Vec::from_iter(places.into_iter().map(find));
-        let found = concurrent::try_buffered(AT_ONCE, lookups).await?;
+        let found = stream::iter(lookups)
+            .buffered(AT_ONCE)
+            .try_collect::<Vec<_>>()
+            .await?;
         Ok(Vec::from_iter(found.into_iter().flatten()))
     }
 
@@ -392,8 +396,7 @@ impl Ledger {
             }
         }
 
-        // The id of an earlier release tells neither whether the batch was packed, nor into which
-        // job.
+        // The old form of id tells neither whether the batch was packed, nor into which job.
         let mut search = Search::from(0, SHORT_SEARCH);
         while !self.id.names_its_jobs()
             && let Some(jobs) = self.next_listed(None, &mut search).await?

@@ -1,9 +1,9 @@
 //! Records the end of members and packed jobs that are removed from their queue, which no worker
 //! sees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -15,13 +15,11 @@ use crate::{
             member::AT_ONCE,
         },
     },
-    concurrent,
     driver::PageRequest,
     ending::{Cause, Ends, OnEnd, Ties},
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
-    sorted::set_of,
     store::Store,
 };
 
@@ -92,7 +90,7 @@ async fn cancel_batches(
         Ledger::new(queue, id).cancel_packed(job, name, cause).await
     };
     let calls = Vec::from_iter(packed.into_iter().map(cancel));
-    concurrent::try_buffered(AT_ONCE, calls).await.map(drop)
+    stream::iter(calls).buffered(AT_ONCE).try_collect().await
 }
 
 /// Gives the jobs that were removed this mark in their batches, and then deletes the payloads of the
@@ -129,15 +127,15 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
             _ => None,
         });
         ledger
-            .delete_documents(&Vec::from_iter(set_of(payloads)))
+            .delete_documents(&Vec::from_iter(BTreeSet::from_iter(payloads)))
             .await?;
     }
 
     Ok(())
 }
 
-/// Returns the batch that a packed job stands for. An intention of an earlier release has only the
-/// job's role.
+/// Returns the batch that a packed job stands for. A stored intention may have only the job's
+/// role.
 fn packed_id(job: &Ties) -> Option<BatchId> {
     let start = job.batch.as_ref().filter(|of| of.role == Role::Start);
     job.packed.or(start.map(|of| of.id))
@@ -168,7 +166,8 @@ pub(crate) async fn has_batches(store: Store<'_>) -> Result<bool> {
     Ok(!timers.items.is_empty() || timers.next.is_some())
 }
 
-/// The jobs that a program of an earlier release was about to remove, in a timer of their batch.
+/// The jobs that a caller was about to remove. Only stored timers have them: `ending/` now keeps
+/// such intentions.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Removing {
     queue: QueueName,

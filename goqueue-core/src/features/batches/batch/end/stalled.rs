@@ -54,8 +54,7 @@ impl Batch {
     /// ends such a batch, and runs `on_end`.
     ///
     /// Looks up the pending jobs by id until it finds one. Returns false if it cannot tell: on SQS,
-    /// for a batch that is incomplete, and for one of an earlier release whose jobs have random
-    /// ids.
+    /// for a batch that is incomplete, and for one whose jobs have random ids.
     ///
     /// # Errors
     /// As for [`status`](Self::status), or the error of the backend.

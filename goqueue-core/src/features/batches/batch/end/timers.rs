@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -26,7 +27,6 @@ use crate::{
             member::AT_ONCE,
         },
     },
-    concurrent,
     driver::RecordKey,
     error::Result,
     queue::Queue,
@@ -35,8 +35,8 @@ use crate::{
     worker::Shared,
 };
 
-/// How often a worker checks at least for due timers.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// How often a worker reads the timers although the alarm has not changed.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 /// How long a due timer belongs to one worker.
 const HOLD: Duration = Duration::from_secs(15);
 
@@ -89,7 +89,7 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
                 }
             });
         }
-        concurrent::join_all(fires).await;
+        join_all(fires).await;
 
         // Keys begin with their time, so no timer on a later page is due.
         if pages.position() > Some(&format!("{:015}~", due.clock.time)) {
@@ -163,8 +163,8 @@ impl Ledger {
             if !head.is_sealed && head.key.is_some() && self.key_removal(&head).await?.is_none() {
                 return self.drop_unclaimed(key, owns, &head, now).await;
             }
-            // An earlier release sets other timers only when it has told the creator that the
-            // workflow will start.
+            // A head without `patience` is in an old format. It has other timers only if its
+            // creator was told that the workflow will start.
             if owns.is_some() || head.patience.is_some() {
                 self.abandon_if_late(&head, now).await?;
             }
@@ -184,8 +184,7 @@ impl Ledger {
                         self.set_timer(now, None, state.zip(search.rest())).await?;
                     }
                 }
-                // For jobs that have come back into their queues, or that an earlier release has
-                // left there.
+                // For jobs that have come back into their queues, or were never removed.
                 (Phase::Cancelled, Some(_)) if from.is_none() => {
                     self.end_jobs(head, &mut Search::from(0, SHORT_SEARCH), usize::MAX)
                         .await?;

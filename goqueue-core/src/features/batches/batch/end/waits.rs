@@ -21,7 +21,6 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName},
     retry::whole_millis,
-    sorted::set_of,
     step::index,
     wait::StepState,
 };
@@ -169,7 +168,7 @@ impl Ledger {
         }
 
         until = until.max(self.blocked_until(head, ordering, now).await?);
-        for queue in set_of(groups.iter().map(|(queue, _)| queue)) {
+        for queue in BTreeSet::from_iter(groups.iter().map(|(queue, _)| queue)) {
             let mut held = self.queue.group_holds(queue).await?.into_keys();
             is_held |= held.any(|key| groups.contains(&(queue.clone(), key)));
         }

@@ -24,7 +24,7 @@ use crate::{
     transaction::Connection,
 };
 
-/// How many workflows of an earlier release are searched for a job: those that were begun last
+/// How many workflows are searched for a job with a random id: those that were begun last
 /// before its id was made.
 const SEARCHED: usize = 100;
 /// How much older than the job's id such a workflow may be, in milliseconds.
@@ -111,7 +111,7 @@ pub(crate) struct WorkflowJob {
 }
 
 impl WorkflowJob {
-    /// Finds a job by its id. Those of an earlier release are only found with `searches`, which
+    /// Finds a job by its id. One with a random id is only found with `searches`, which
     /// takes more calls. Returns `None` if no workflow has the job, or the state of its workflow is
     /// final.
     pub(crate) async fn find(
@@ -228,7 +228,7 @@ impl WorkflowJob {
     }
 }
 
-/// Returns the workflows of an earlier release to which a job may belong.
+/// Returns the workflows to which a job with a random id may belong.
 async fn begun_before(queue: &Queue, job: JobId) -> Result<Vec<BatchId>> {
     let kind = Kind::Workflow;
     let own = BatchId(job.as_uuid());

@@ -1,7 +1,11 @@
 //! Chooses one of the copies of a job. A push is repeated if it is unknown whether it took effect,
 //! and backends store both. So each push has a token, and the first token that is stored here wins.
 
-use std::{collections::BTreeSet, iter, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +20,6 @@ use crate::{
     driver::RecordKey,
     error::Result,
     job::{Envelope, JobId, QueueName, membership::JobCopy},
-    sorted::{map_of, set_of},
     store::{Pages, Write},
 };
 
@@ -56,11 +59,11 @@ impl Ledger {
 
     /// Returns the copies that were chosen for these keys.
     pub(crate) async fn chosen(&self, keys: &[String]) -> Result<Vec<Option<Chosen>>> {
-        let distinct = set_of(keys);
+        let distinct = BTreeSet::from_iter(keys);
         let records = Vec::from_iter(distinct.iter().map(|key| self.copy_key(key)));
         let found = self.store()?.get_all(&records).await?;
 
-        let found = map_of(distinct.into_iter().zip(found));
+        let found = BTreeMap::from_iter(distinct.into_iter().zip(found));
         Ok(keys.iter().map(|key| *found.get(key)?).collect())
     }
 
@@ -185,8 +188,8 @@ impl Ledger {
         let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
         let dependents = (0..head.dependents.0.len()).filter(is_used);
         let mut keys: Vec<_> = dependents.map(|at| format!("d{at}")).collect();
-        // The creator's members only have a choice if they were unpacked. An earlier release does
-        // not say whether they were.
+        // The creator's members only have a choice if they were unpacked. A stored head may lack
+        // `is_accepted` although they were.
         if head.is_accepted || (head.initial > 0 && self.chosen(&["m0".into()]).await?[0].is_some())
         {
             keys.extend((0..head.initial).map(|number| format!("m{number}")));

@@ -90,7 +90,7 @@ impl Ledger {
             None => vec![Write::insert(discarded, &failure)],
         };
 
-        // They expire, since a worker of an earlier release deletes the batch without them.
+        // They expire, since a job of a cancelled batch may end after the batch was deleted.
         let keep = head.keeps_choices();
         let writes = writes
             .into_iter()
@@ -121,8 +121,7 @@ impl Ledger {
             }
         }
 
-        // The job has ended outside a worker or on one of an earlier release, or its error was
-        // erased.
+        // The job has ended outside a worker, or its error has expired or was erased.
         Ok(positions().find_map(|(at, job)| {
             let end = match head.dependents.get(at) {
                 Mark::Dead => "is dead",

@@ -29,7 +29,7 @@ pub(crate) const ON_SUCCESS: usize = 1;
 pub(crate) const ON_END: usize = 2;
 
 /// Longer waits count as ten years, so that expiries stay within what stores accept.
-pub(crate) const LONGEST_WAIT: u64 = 10 * 365 * 24 * 3_600_000;
+const LONGEST_WAIT: u64 = 10 * 365 * 24 * 3_600_000;
 
 /// How long a cancelled batch waits for its members, in milliseconds. Running ones are stopped by
 /// then.
@@ -65,8 +65,8 @@ impl Kind {
 pub(crate) struct Head {
     pub(crate) kind: Kind,
     pub(crate) name: String,
-    /// The [`patience`](Self::patience) plus the planned waits, since earlier releases know only
-    /// this field.
+    /// The [`patience`](Self::patience) plus the longest planned wait. The expiry of chosen copies
+    /// and of errors follows from it, so that they last through such a wait.
     pub(crate) deadline: u64,
     pub(crate) keep: u64,
     /// The workflow and its job that has fanned out into this batch. That job is member 0.
@@ -101,7 +101,7 @@ pub(crate) struct Head {
     /// Whether a queue of its jobs was paused at the last check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_paused: bool,
-    /// The queues of its jobs, unless they are too many or an earlier release has created it.
+    /// The queues of its jobs, if they are known and few enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) queues: Option<BTreeSet<QueueName>>,
     /// Whether a job has a unique or ordering key.
@@ -123,11 +123,10 @@ pub(crate) struct Head {
     /// How many callbacks were duplicates. Their marks are those of callbacks that were not set.
     #[serde(default)]
     pub(crate) duplicate_callbacks: u64,
-    /// The dependencies of a workflow, unless they are too long or an earlier release has created
-    /// it.
+    /// The dependencies of a workflow, if they are known and short enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shape: Option<Shape>,
-    /// The number of jobs once all have succeeded, unless an earlier release has ended the batch.
+    /// The number of jobs once all have succeeded. Without it, they are counted from the pages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) succeeded: Option<u64>,
     /// The tags, which its jobs inherit.

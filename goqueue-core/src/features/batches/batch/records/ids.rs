@@ -1,5 +1,6 @@
 //! The id of a job is that of its batch, with its role in the last bits. So an id alone leads to
-//! the batch, also while the job is in no queue. Jobs of earlier releases have random ids.
+//! the batch, also while the job is in no queue. A stored batch may have an old form of id,
+//! which is random in those bits. The ids of its jobs are then random too.
 
 use uuid::Uuid;
 

@@ -117,7 +117,8 @@ pub(crate) const FAILURE: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The last batch of a schedule whose batches do not overlap. Only releases before 0.1.8 store it.
+/// The last batch of a schedule whose batches do not overlap. No longer written, but stored
+/// data may have it.
 pub(crate) const SCHEDULE_TURN: RecordKind = RecordKind {
     name: "batchturn",
     owner: Owner::None,

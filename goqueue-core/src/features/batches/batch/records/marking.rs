@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A patch checks the texts before `TIME` and `MARKS`, and fails on a page that differs, such as
-//! one of an earlier release. That page is then rewritten whole. A new field has to come before
+//! one with fewer fields. That page is then rewritten whole. A new field has to come before
 //! `marks`, so that the patches of this release fail.
 
 use std::collections::BTreeMap;

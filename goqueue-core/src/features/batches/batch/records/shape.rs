@@ -4,6 +4,8 @@
 //! Without names and ids, the dependencies are mostly short enough for the head. Then workers need
 //! not read the graph.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -11,7 +13,7 @@ use super::{
     head::{CALLBACKS, Head},
     marks::{Counts, Mark},
 };
-use crate::{batch::BatchState, sorted::set_of};
+use crate::batch::BatchState;
 
 /// The most bytes of a shape in a head.
 const MAX_STORED: usize = 1_024;
@@ -25,7 +27,7 @@ pub(crate) struct Shape(Vec<(usize, Ranges, Ranges)>);
 
 fn ranges(positions: &[usize]) -> Ranges {
     let mut ranges = Ranges::new();
-    for at in set_of(positions) {
+    for at in BTreeSet::from_iter(positions) {
         match ranges.last_mut() {
             Some((_, end)) if end == at => *end += 1,
             _ => ranges.push((*at, at + 1)),

@@ -1,14 +1,19 @@
 //! Finds out whether jobs are the chosen copies, and whether they have ended before. Jobs that
 //! start together share the calls. `records/mod.rs` explains the terms.
 
-use std::{collections::BTreeMap, iter, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::try_join4;
 
 use crate::{
     batch::{
         BatchState,
-        end::{phase::DAY, phase::KEEP_CANCELLED},
+        end::phase::{DAY, KEEP_CANCELLED},
         records::{copies::Chosen, head::Head, ledger::Ledger, marks::Mark, pages::Page},
     },
     error::Result,
@@ -16,7 +21,6 @@ use crate::{
         JobId,
         membership::{JobCopy, Membership, Role},
     },
-    sorted::{map_of, set_of},
     store::{decode, sharing},
 };
 
@@ -186,9 +190,9 @@ impl Ledger {
         }
 
         let copies = Vec::from_iter(copies.iter().map(|(copy, _)| self.copy_key(&copy.key)));
-        let keys = set_of(members.keys().chain(&copies).cloned());
+        let keys = BTreeSet::from_iter(members.keys().chain(&copies).cloned());
         let keys = Vec::from_iter(keys);
-        let records = map_of(iter::zip(&keys, self.store()?.read(&keys).await?));
+        let records = BTreeMap::from_iter(iter::zip(&keys, self.store()?.read(&keys).await?));
 
         let mut marks = BTreeMap::new();
         for (key, members) in &members {

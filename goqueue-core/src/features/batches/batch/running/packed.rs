@@ -5,8 +5,7 @@
 //! So all that works for a job works for the batch: its keys, its outcome, a parent or a schedule
 //! that waits for it, and each way to cancel it.
 //!
-//! Every delivery decides by the head alone. A worker of an earlier release that gets the waiting
-//! job finds the batch complete and acknowledges the job, and the batch goes on without it.
+//! Every delivery decides by the head alone.
 
 use std::{
     sync::{Arc, Weak},
@@ -44,8 +43,8 @@ use crate::{
     },
 };
 
-/// The bounds of the time after which a job checks its batch although nothing has woken it. A worker
-/// of an earlier release ends a batch without waking its job.
+/// The bounds of the time after which a job checks its batch although nothing has woken it. A
+/// worker may be lost between the end of a batch and waking its job.
 pub(super) const CHECKS: (Duration, Duration) =
     (Duration::from_secs(60), Duration::from_secs(24 * 3600));
 /// The shortest pause of a job that cannot be woken.

@@ -24,7 +24,7 @@ use crate::{
     context::JobContext,
     driver::{JobState, Selection, Standing},
     error::{Error, Result},
-    job::{AWAITED_BATCH, Envelope, Headers, JobId, QueueName},
+    job::{Envelope, Headers, JobId, QueueName},
     queue::{Enqueued, answer},
     store::Write,
     worker::{
@@ -137,7 +137,7 @@ impl Ledger {
 
     /// Pushes the packed job that has ended. Returns false if another live job has its unique key.
     async fn push_again(&self) -> Result<bool> {
-        // A worker of an earlier release has not stored it.
+        // The record has expired or was erased, or the job has ended without storing one.
         let Some(Ended { packed: mut job }) = self.store()?.get(&self.ended_key()).await? else {
             return Ok(true);
         };
@@ -216,7 +216,7 @@ impl Ledger {
             return Ok(());
         }
 
-        let mut ended = Envelope {
+        let ended = Envelope {
             queue: queue.clone(),
             // The head exists for as long as this job does, so it is never unpacked again.
             payload: serde_json::value::RawValue::NULL.to_owned(),
@@ -224,10 +224,6 @@ impl Ledger {
             unique_for: None,
             ..job.clone()
         };
-        // A worker of an earlier release would make it a dead letter, for lack of a payload.
-        if !ended.requires.iter().any(|word| word == AWAITED_BATCH) {
-            ended.requires.push(AWAITED_BATCH.into());
-        }
 
         let write = Write::set(self.ended_key(), &Ended { packed: ended }).tagged(&job.tags);
         let write = write.expires_in(head.keeps_choices());

@@ -1,7 +1,10 @@
 //! Pushes the jobs of a batch. A job only counts as a duplicate if the holder of its unique key
 //! does the work instead.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep};
@@ -18,7 +21,6 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, membership::Role},
     queue::{Enqueued, Prepared},
-    sorted::set_of,
     system::random_number,
 };
 
@@ -156,7 +158,7 @@ impl Ledger {
         let ids = duplicates
             .iter()
             .filter_map(|one| BatchId::of_job(one.holder));
-        let ids = set_of(ids.map(|(id, _)| id));
+        let ids = BTreeSet::from_iter(ids.map(|(id, _)| id));
 
         let keys: Vec<_> = ids.iter().map(|id| self.other(*id).head_key()).collect();
         let heads = self.store()?.get_all(&keys).await?;

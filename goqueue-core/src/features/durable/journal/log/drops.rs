@@ -286,8 +286,8 @@ impl Log {
             && (!leaf.goal.is_wait() || !self.entries.iter().any(is_own_drop))
     }
 
-    /// Returns for how long the handler may need to drop a leaf again. `None` if an earlier release
-    /// has stored the drop.
+    /// Returns for how long the handler may need to drop a leaf again. `None` if the stored history
+    /// does not say.
     pub(in crate::features::durable::journal) fn dropped_after(&self) -> Option<Duration> {
         self.saved.history.dropped_after.map(Duration::from_millis)
     }

@@ -28,7 +28,10 @@ mod saving;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
@@ -47,7 +50,6 @@ use super::{
 };
 use crate::{
     job::JobError,
-    sorted::map_of,
     step::{
         Place,
         history::{CatchUp, Event, History, Id},
@@ -200,7 +202,7 @@ impl Log {
     /// whose last event was a drop. A deploy must not bring back a step that was given up.
     pub(super) fn diverge(&mut self) {
         self.has_diverged = true;
-        let last = map_of(self.expected.iter().map(|(event, id, _)| (*id, *event)));
+        let last = BTreeMap::from_iter(self.expected.iter().map(|(event, id, _)| (*id, *event)));
         self.expected
             .retain(|(event, id, _)| event.is_result() || (event.is_drop() && last[id].is_drop()));
     }

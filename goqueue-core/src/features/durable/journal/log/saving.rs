@@ -1,10 +1,12 @@
 //! Turns the log into records.
 
-use std::{collections::BTreeMap, iter};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use super::{Log, denials::denials_in, drops::KEPT_DROPS, failures::Failure};
 use crate::{
-    sorted::{map_of, set_of},
     step::history::{CatchUp, Event, History, Id},
     wait::failure::Failed,
 };
@@ -108,7 +110,7 @@ impl Log {
         // Each later run has to wait for the stored drops, so keep only the first drops of each
         // pending wait.
         // Test: `a_resumed_loop_around_a_timer_is_suspended_and_repeats_few_rounds`.
-        let mut drops = map_of(pending.iter().map(|id| (*id, 0)));
+        let mut drops = BTreeMap::from_iter(pending.iter().map(|id| (*id, 0)));
         events.retain(|(event, id)| {
             let count = drops.get_mut(id).filter(|_| event.is_drop());
             count.is_none_or(|count| {
@@ -160,7 +162,8 @@ impl Log {
         let inner = events
             .iter()
             .flat_map(|(_, id)| self.outer_steps(*id).chain([*id]));
-        let outer = map_of(inner.filter_map(|id| Some((id, *self.nesting.outer.get(&id)?))));
+        let outer =
+            BTreeMap::from_iter(inner.filter_map(|id| Some((id, *self.nesting.outer.get(&id)?))));
 
         let retries = self
             .retries
@@ -192,7 +195,7 @@ impl Log {
             self.saved.history = history;
         }
 
-        let written = set_of(changes.failures.into_iter().map(|(name, _)| name));
+        let written = BTreeSet::from_iter(changes.failures.into_iter().map(|(name, _)| name));
         let entries = self.entries.iter_mut();
         for failure in entries.filter_map(|entry| entry.failure.as_mut()) {
             failure.unwritten.take_if(|name| written.contains(name));

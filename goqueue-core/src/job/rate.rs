@@ -4,10 +4,8 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::{
-    config::{duration_warning, parse_duration},
-    error::{Error, Result},
-};
+use super::duration;
+use crate::error::{Error, Result};
 
 /// The longest window of a rate, and the longest hold.
 pub(crate) const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -65,11 +63,11 @@ impl FromStr for Rate {
             unit if unit.starts_with(char::is_alphabetic) => format!("1{unit}"),
             window => window.into(),
         };
-        if duration_warning(&window).is_some() {
+        if duration::warning(&window).is_some() {
             return Err(invalid(text, "`m` for minutes or `month`, not `M`"));
         }
 
-        let rate = || Self::new(count.trim().parse().ok()?, parse_duration(&window)?).ok();
+        let rate = || Self::new(count.trim().parse().ok()?, duration::parse(&window)?).ok();
         rate().ok_or_else(|| invalid(text, FORM))
     }
 }
