@@ -102,13 +102,13 @@ enum Task {
     Arm,
     /// Build the guides as a site and check its links; needs mdBook
     Book,
-    /// Check that programs of the releases keep compiling and running; installs cargo-semver-checks
+    /// Check the programs in the docs of the last release, a rolling deploy from it and a rollback
     Compat {
         /// Run only these checks
         #[arg(value_name = "CHECK")]
         only: Vec<compat::Check>,
     },
-    /// Write the missing fixtures in `rigs/compat`, with programs built from the releases
+    /// Write the fixtures of the last release in `rigs/compat`, with its own code
     Fixtures,
     /// Test the recipes for SQL clients and for existing applications
     Recipes,

@@ -24,6 +24,11 @@ const SECOND_TIER: [&str; 2] = [
 /// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
 const NOT_INCREMENTAL: &str = "--config=profile.dev.incremental=false";
 
+/// Returns the arguments with which another command of cargo reuses the build of the second tier.
+pub(crate) fn second_tier_args() -> Vec<&'static str> {
+    [&[FACADE_FEATURES, NOT_INCREMENTAL][..], &SECOND_TIER].concat()
+}
+
 /// The kinds of tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -41,6 +46,8 @@ pub(super) struct Test {
     pub(super) kind: Kind,
     /// Whether it repeats a test of the first tier.
     pub(super) is_repetition: bool,
+    /// Whether it takes too much processor time for the first tier.
+    pub(super) is_slow: bool,
     pub(super) dir: PathBuf,
     pub(super) program: OsString,
     pub(super) args: Vec<String>,
@@ -54,6 +61,7 @@ impl Test {
             package: package.into(),
             kind,
             is_repetition: false,
+            is_slow: false,
             dir: PathBuf::new(),
             program: OsString::new(),
             args: Vec::new(),
@@ -111,6 +119,7 @@ pub(super) async fn tests(
             package: String::new(),
             kind: Kind::Documentation,
             is_repetition: false,
+            is_slow: false,
             dir: workspace.workspace_root.clone().into(),
             program: cargo(),
             args,
@@ -168,6 +177,7 @@ async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<d
         package: package.name.to_string(),
         kind,
         is_repetition: false,
+        is_slow: false,
         dir: dir.into(),
         program: program.into(),
         args: [path, "--exact", "--nocapture", "--include-ignored"]

@@ -15,15 +15,15 @@ use clap::builder::PossibleValuesParser;
 
 use crate::{services, session};
 use build::Test;
-pub(crate) use build::programs_with_servers;
+pub(crate) use build::{programs_with_servers, second_tier_args};
 use passes::{PASSES, Pass};
 use results::Results;
 
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask test", no_binary_name = true)]
 pub(crate) struct Options {
-    /// Run the second tier instead of the first: repetitions, other servers, the rigs, the examples
-    /// and the documentation
+    /// Run the second tier instead of the first: repetitions, slow tests, other servers, the rigs,
+    /// the examples and the documentation
     #[arg(long, conflicts_with = "pass")]
     extended: bool,
     /// Run only these passes
@@ -65,10 +65,10 @@ async fn selected(options: &Options, workspace: &Metadata) -> Result<Vec<Test>, 
     let is_whole = options.package.is_empty() && options.filters.is_empty();
     if is_whole && let Some(text) = repetitions::outdated(&tests) {
         return Err(
-            format!("`{text}` is listed as a repetition, but no test has that name").into(),
+            format!("`{text}` is listed for the second tier, but no test has that name").into(),
         );
     }
-    // The first tier also runs the repetitions that are asked for by crate or name.
+    // The first tier also runs the repetitions and slow tests that are asked for by crate or name.
     if is_whole || is_second_tier {
         repetitions::mark(tests.iter_mut().filter(|test| !passes::is_extra(test)));
     }

@@ -56,7 +56,7 @@ pub(super) const PASSES: [Pass; 6] = [
         name: "main",
         services: &["redis", "mariadb", "postgres", "sqs"],
         aliases: &[],
-        runs: |test| !is_extra(test) && !test.is_repetition,
+        runs: |test| !is_extra(test) && !test.is_repetition && !test.is_slow,
     },
     Pass {
         name: "extras",
@@ -77,7 +77,8 @@ pub(super) const PASSES: [Pass; 6] = [
         ],
         aliases: &[],
         runs: |test| {
-            (is_extra(test) || test.is_repetition) && !needs_mysql9(test) && !repeats_table(test)
+            let is_left = is_extra(test) || test.is_repetition || test.is_slow;
+            is_left && !needs_mysql9(test) && !repeats_table(test)
         },
     },
     // Each of these tests needs about a third of a core. Beside the tests of `extras` and the builds
@@ -180,8 +181,19 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_test_still_runs_on_each_version_of_its_server() {
+        let name = "mysql shared::copies_of_rows_are_current_at_read_committed";
+        let expected = ["extras", "oldest", "newest", "mariadb"];
+        assert_eq!(passes("goqueue-mysql", Kind::Integration, name), expected);
+    }
+
+    #[test]
     fn each_part_of_the_table_runs_in_one_pass() {
-        for (backend, expected) in [("memory", "main"), ("postgres", "main"), ("sqs", "table")] {
+        for (backend, expected) in [
+            ("memory", "main"),
+            ("transactions", "extras"),
+            ("postgres", "table"),
+        ] {
             let name = format!("facade operations::{backend}::keys");
             assert_eq!(passes("goqueue", Kind::Integration, &name), [expected]);
         }

@@ -1,4 +1,4 @@
-//! The tests that repeat what the first tier has checked, and so run in the second.
+//! The tests that run in the second tier, since they repeat what the first has checked or are slow.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -88,8 +88,9 @@ const REPETITIONS: &[&str] = &[
     "sweeps::the_count_may_be_too_high",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
-    // The table of operations, after it has run in memory and on PostgreSQL.
+    // The table of operations, after it has run in memory and in transactions.
     "facade operations::mysql::",
+    "facade operations::postgres::",
     "facade operations::redis::",
     "facade operations::sqlite::",
     "facade operations::sqs::",
@@ -98,9 +99,11 @@ const REPETITIONS: &[&str] = &[
     "shared::copies_of_rows_are_current_at_serializable",
     "shared::copies_of_rows_are_current_through_an_outbox",
     // The conformance suite once more, on the drivers that check the suite itself.
-    "log defaults::subscriptions_work_without_active_and_ready",
     "suite mutants::every_",
 ];
+
+/// The starts of the names of slow tests, one on each line.
+const SLOW: &str = include_str!("slow.txt");
 
 /// The clauses of the conformance suite for features that the core builds on the driver's calls.
 const OF_THE_CORE: &[&str] = &[
@@ -118,7 +121,11 @@ const BACKENDS: &[&str] = &[
     "sqs_with_state",
 ];
 
-/// Marks the repetitions among these tests of the first tier.
+fn slow() -> impl Iterator<Item = &'static str> {
+    SLOW.lines().filter(|line| !line.starts_with('#'))
+}
+
+/// Marks the repetitions and the slow tests among these tests of the first tier.
 ///
 /// A test of the command or of the core's features that is declared for several backends stays in
 /// the first tier on one of them. Its name decides on which, so all backends get a share.
@@ -126,6 +133,7 @@ pub(super) fn mark<'a>(tests: impl Iterator<Item = &'a mut Test>) {
     let mut alike = HashMap::<String, Vec<&mut Test>>::new();
     for test in tests {
         test.is_repetition = REPETITIONS.iter().any(|text| test.name.contains(text));
+        test.is_slow = slow().any(|start| test.name.starts_with(start));
         if let Some(subject) = subject(&test.name) {
             alike.entry(subject.into()).or_default().push(test);
         }
@@ -149,10 +157,10 @@ pub(super) fn subject(name: &str) -> Option<&str> {
     BACKENDS.contains(&backend).then_some(subject)
 }
 
-/// Returns a text of the list that none of these tests has in its name.
+/// Returns a text of the lists that none of these tests has in its name.
 pub(super) fn outdated(tests: &[Test]) -> Option<&'static str> {
     let is_unused = |text: &&str| !tests.iter().any(|test| test.name.contains(text));
-    REPETITIONS.iter().copied().find(is_unused)
+    REPETITIONS.iter().copied().chain(slow()).find(is_unused)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ const RULES: &[Rule] = &[
     ("goqueue-log", &["goqueue-core"]),
     ("goqueue-macros", &[]),
     ("goqueue-macros-ui", &[]),
-    ("goqueue-memory", &["goqueue-core", "goqueue-log"]),
+    ("goqueue-memory", &["goqueue-core"]),
     ("goqueue-redis", &["goqueue-core"]),
     ("goqueue-sql", &["goqueue-core"]),
     (
@@ -64,7 +64,7 @@ const RULES: &[Rule] = &[
             "goqueue-serve",
         ],
     ),
-    ("goqueue-cli", &["goqueue"]),
+    ("goqueue-cli", &["goqueue", "goqueue-report"]),
     // Core only for its feature `simulation`.
     ("goqueue-sim", &["goqueue", "goqueue-core"]),
     // Tests the public crate with the servers and proxies of the conformance suite.

@@ -77,6 +77,43 @@ fn both_tiers_of_tests_build_dependencies_with_the_same_features() {
 }
 
 #[test]
+fn only_the_feature_log_builds_the_log() {
+    assert!(!crates(&format!("{OTHERS},serve,opentelemetry")).contains("goqueue-log"));
+    assert!(crates("log").contains("goqueue-log"));
+}
+
+/// Otherwise a program with the feature would lack the log on MySQL, or its page in the dashboard.
+#[test]
+fn the_feature_log_reaches_each_crate_that_has_a_part_of_the_log() {
+    let tree = Command::new(env!("CARGO"))
+        .args([
+            "tree",
+            "--locked",
+            "--edges=normal",
+            "--prefix=none",
+            "--depth=1",
+        ])
+        .args([
+            "--package=goqueue",
+            "--features=log,mysql,serve",
+            "--invert=goqueue-log",
+        ])
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+        .current_dir(root())
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{tree:?}");
+
+    let tree = String::from_utf8_lossy(&tree.stdout);
+    for part in ["middleware", "mysql", "report", "serve", "web"] {
+        assert!(
+            tree.contains(&format!("goqueue-{part} v")),
+            "{part}: {tree}"
+        );
+    }
+}
+
+#[test]
 fn the_metrics_build_no_dashboard() {
     let crates = crates("metrics");
     assert!(crates.contains("goqueue-report"));
