@@ -179,9 +179,6 @@ mod guides {
     #[doc = include_str!("src/providers.md")]
     mod providers {}
 
-    #[doc = include_str!("src/upgrade-steps.md")]
-    mod upgrade_steps {}
-
     #[doc = include_str!("src/dead-letter-storage.md")]
     mod dead_letter_storage {}
 
