@@ -20,7 +20,7 @@ jobs:
         command:
           - .ci/run
           - cargo xtask check --builds && cargo xtask recipes
-          - cargo xtask test --pass table
+          - cargo xtask test --pass repetitions,table
           - cargo xtask test --pass newest,mariadb
           - cargo xtask oldest && cargo xtask arm && cargo xtask test --pass oldest
     runs-on: ubuntu-24.04

@@ -51,7 +51,7 @@ const EXTRA_CRATES: &[&str] = &[
 ];
 
 /// The first pass is the first tier, and the others are the second.
-pub(super) const PASSES: [Pass; 6] = [
+pub(super) const PASSES: [Pass; 7] = [
     Pass {
         name: "main",
         services: &["redis", "mariadb", "postgres", "sqs"],
@@ -76,10 +76,13 @@ pub(super) const PASSES: [Pass; 6] = [
             "promtool",
         ],
         aliases: &[],
-        runs: |test| {
-            let is_left = is_extra(test) || test.is_repetition || test.is_slow;
-            is_left && !needs_mysql9(test) && !repeats_table(test)
-        },
+        runs: |test| (is_extra(test) || test.is_slow) && !test.is_repetition && !needs_mysql9(test),
+    },
+    Pass {
+        name: "repetitions",
+        services: &["redis", "mariadb", "postgres", "sqs"],
+        aliases: &[],
+        runs: |test| test.is_repetition && !repeats_table(test),
     },
     // Each of these tests needs about a third of a core. Beside the tests of `extras` and the builds
     // of `.ci/run`, a slow machine gives them so little that their waits time out.
