@@ -93,7 +93,9 @@ pub async fn claim<Kind>(
     for invalid in [String::new(), "x".repeat(129), "a\0".into()] {
         let error = cx.once_in(tx, &invalid).await.err().ok_or("no error")?;
         assert!(
-            error.to_string().contains(&format!("`{invalid}`")),
+            error
+                .to_string()
+                .contains(&format!("`{}`", invalid.replace('\0', r"\u{0}"))),
             "{error}"
         );
     }

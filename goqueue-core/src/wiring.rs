@@ -45,7 +45,9 @@ use crate::{
         Children, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
     },
-    worker::{Presence, TestMode, UnservedQueues, Worker, WorkerBuilder, hooks::Hooks},
+    worker::{
+        EncryptionMark, Presence, TestMode, UnservedQueues, Worker, WorkerBuilder, hooks::Hooks,
+    },
 };
 
 impl RecordKind {
@@ -70,6 +72,7 @@ impl RecordKind {
         crate::control::CANCELLATIONS,
         crate::control::PAUSE,
         crate::control::REQUEUED,
+        crate::queue::ENCRYPTED,
         crate::queue::TARGETS,
         crate::ending::KIND,
         crate::group_hold::GROUP_HOLDS,
@@ -254,6 +257,7 @@ impl WorkerBuilder {
                 attempts,
                 presence,
                 Arc::new(UnservedQueues),
+                Arc::new(EncryptionMark),
                 history,
             ],
         };

@@ -50,6 +50,17 @@ impl Codecs {
         self.0.is_empty()
     }
 
+    /// Returns whether the program has made a choice about encryption: it has keys, even if they
+    /// only decrypt, or it has set `encryption.write = "none"`.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.0.iter().any(|codec| codec.encrypts())
+    }
+
+    /// Returns whether new values are encrypted.
+    pub(crate) fn encrypts(&self) -> bool {
+        matches!(self.encrypt(NO_JOB, &mut Vec::new()), Ok(Some(_)))
+    }
+
     /// Returns the codec for a label.
     pub(crate) fn find(&self, label: &str) -> Result<&dyn PayloadCodec, DecodeError> {
         let own = self.0.iter().rev().map(|codec| &**codec);
@@ -69,12 +80,7 @@ impl Codecs {
             labels.extend(codec.encode(name, data)?);
         }
 
-        for codec in self.0.iter().rev().filter(|codec| codec.encrypts()) {
-            if let Some(label) = codec.encode(name, data)? {
-                labels.push(label);
-                break;
-            }
-        }
+        labels.extend(self.encrypt(name, data)?);
 
         if !labels.iter().all(|label| is_label(label)) {
             return Err(
@@ -82,6 +88,20 @@ impl Codecs {
             );
         }
         Ok(labels)
+    }
+
+    /// Encrypts `data` in place with the last codec that does, and returns its label.
+    pub(super) fn encrypt(
+        &self,
+        name: &str,
+        data: &mut Vec<u8>,
+    ) -> Result<Option<&str>, EncodeError> {
+        for codec in self.0.iter().rev().filter(|codec| codec.encrypts()) {
+            if let Some(label) = codec.encode(name, data)? {
+                return Ok(Some(label));
+            }
+        }
+        Ok(None)
     }
 
     fn decode(&self, name: &str, text: &str) -> Result<String, DecodeError> {

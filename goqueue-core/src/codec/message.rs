@@ -1,4 +1,4 @@
-//! Keeps the values of jobs out of error messages, which are stored and shown as they are.
+//! Keeps the values of jobs out of error messages, which are logged and shown as they are.
 
 use serde_json::Error;
 
@@ -35,6 +35,20 @@ pub fn undecodable_payload(
     JobError::undecodable(format!(
         "failed to deserialize payload as `{wanted}`: {error}"
     ))
+}
+
+/// Returns the error of a job as goqueue logs it: without the body of an endpoint's reply, which
+/// often quotes the payload. Also for layers; not part of the public API.
+///
+/// It goes by the text, since a parent or a packed job repeats the stored error of another job.
+#[doc(hidden)]
+#[must_use]
+pub fn without_reply(error: &str) -> &str {
+    let end = || {
+        let start = error.find("endpoint answered ")?;
+        Some(start + error[start..].find(": ")?)
+    };
+    &error[..end().unwrap_or(error.len())]
 }
 
 /// Returns the message of a failed deserialization without the value that it quotes. The custom

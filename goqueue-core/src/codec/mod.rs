@@ -21,8 +21,9 @@
 //!
 //! A codec applies to payloads, outputs, progress texts, the values of steps, signals and messages,
 //! and the jobs that schedules, batches and workflows keep. That includes dead letters and finished
-//! jobs. All names and keys stay readable, and so do tags, headers, errors, reasons, logs, times,
-//! counts, the size of each value, and the messages of the message log.
+//! jobs. A codec that encrypts also applies to the errors and the logs of jobs. All names and keys
+//! stay readable, and so do tags, headers, times, counts, the size of each value, and the messages
+//! of the message log.
 //!
 //! An encrypted value is a third larger, plus about 100 bytes, and the size limit of the backend
 //! applies to that form. If a payload or an output does not fit its type, the error says what was
@@ -32,38 +33,44 @@
 //!
 //! | program | what happens |
 //! | --- | --- |
+//! | one that enqueues a job, sets a schedule or sends a signal or a message | It gets `Error::Codec`, unless it has other keys or `encryption.write = "none"`. See [`Queue::stop_requiring_encryption`](crate::Queue::stop_requiring_encryption). |
+//! | one that reads an error or a log | It gets a text that names the missing key. |
 //! | a worker that lacks the key, or has other bytes under its name | It leaves the job to other workers, and logs a warning once a minute. That spends no attempt, except on SQS FIFO queues. |
 //! | a worker that can read the payload, but not a step, signal, message or output | It snoozes the job for 30 seconds. |
 //! | a worker with the key, if the data or the name of the job was changed | The job becomes a dead letter with the reason `undecodable`. |
 //! | one that requeues, cancels or moves jobs, or fires a schedule | It needs no key. The stored bytes stay the same. |
 //! | a caller of `JobRef::result` | It gets `Error::Codec`. The status needs no key. |
-//! | a sink for dead letters | It gets the stored bytes, which [`Queue::payload_of`](crate::Queue::payload_of) decodes. |
+//! | a sink for dead letters | It gets the stored bytes and error, which [`Queue::payload_of`](crate::Queue::payload_of) and [`Queue::error_of`](crate::Queue::error_of) decode. |
 //!
 //! Likewise, a worker without the feature `compression` leaves compressed jobs to others.
 
 // An encoded value is always marked from outside: by a word in `requires`, or by a field of its own
-// in a record. It is encoded once, where the program hands it over, and is passed on unchanged from
+// in a record. Only errors and logs carry their own mark (`text.rs`). A value is encoded once, where the program hands it over, and is passed on unchanged from
 // there. So only its final reader needs the key.
 
 mod chain;
 #[cfg(feature = "compression")]
 mod compression;
+mod demand;
 mod encoded;
 #[cfg(feature = "encryption")]
 mod keys;
 mod message;
+mod text;
 mod value;
 
 pub(crate) use chain::{Codecs, EncodeError};
 #[cfg(feature = "compression")]
 pub use compression::Compression;
+pub(crate) use demand::{Demand, Pace};
 pub(crate) use encoded::Encoded;
 #[cfg(feature = "encryption")]
 pub use keys::Keys;
 #[cfg(feature = "encryption")]
 pub(crate) use keys::{KEY_NAME, is_key_name};
-pub use message::undecodable_payload;
 pub(crate) use message::without_values;
+pub use message::{undecodable_payload, without_reply};
+pub(crate) use text::{Texts, label_of_text, labels_of_texts};
 pub use value::MAX_OUTPUT;
 pub(crate) use value::{MAX_ENCODED, StoredValue, present};
 
@@ -117,7 +124,8 @@ pub trait PayloadCodec: Send + Sync + 'static {
     fn decode(&self, label: &str, name: &str, data: &mut Vec<u8>) -> Result<(), BoxError>;
 
     /// Returns whether this codec encrypts. Such codecs encode after all others, and only one of
-    /// them encodes a value.
+    /// them encodes a value. They also encode errors and logs, and make the backend refuse programs
+    /// that have no such codec.
     fn encrypts(&self) -> bool {
         false
     }

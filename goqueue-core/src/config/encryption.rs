@@ -8,14 +8,16 @@ use std::{collections::BTreeMap, path::PathBuf};
 use serde::Deserialize;
 
 use super::ConfigError;
-use crate::codec::Codecs;
+use crate::{
+    codec::{Codecs, PayloadCodec},
+    error::BoxError,
+};
+
+/// The value of `write` that stores new values as they are.
+const NONE: &str = "none";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-#[cfg_attr(
-    not(feature = "encryption"),
-    expect(dead_code, reason = "the table is refused")
-)]
 pub(super) struct RawEncryption {
     /// The names of the keys and their files, such as `{ "2026-12" = "/run/secrets/key" }`. Each
     /// file has 32 bytes in base64. All keys decrypt. There is one variable for each key:
@@ -23,7 +25,8 @@ pub(super) struct RawEncryption {
     #[serde(default)]
     keys: BTreeMap<String, PathBuf>,
     /// The name of the key that encrypts new values, or `"none"` to store them as they are.
-    /// Required with keys.
+    /// `"none"` needs no key, and also lets a program enqueue where others encrypt. Required with
+    /// keys.
     write: Option<String>,
 }
 
@@ -35,22 +38,50 @@ pub(crate) struct Encryption {
     pub(super) settings: Vec<(String, String)>,
 }
 
-#[cfg(not(feature = "encryption"))]
+/// Stands for `write = "none"` without keys. It encodes nothing, but counts as the program's choice
+/// about encryption.
+struct NoKeys;
+
+impl PayloadCodec for NoKeys {
+    fn encode(&self, _: &str, _: &mut Vec<u8>) -> Result<Option<&str>, BoxError> {
+        Ok(None)
+    }
+
+    fn knows(&self, _: &str) -> bool {
+        false
+    }
+
+    fn decode(&self, _: &str, _: &str, _: &mut Vec<u8>) -> Result<(), BoxError> {
+        Err("no keys".into())
+    }
+
+    fn encrypts(&self) -> bool {
+        true
+    }
+}
+
 impl RawEncryption {
     pub(super) fn read(self) -> Result<Encryption, ConfigError> {
+        if !self.keys.is_empty() || self.write.as_deref() != Some(NONE) {
+            return self.read_keys();
+        }
+
+        Ok(Encryption {
+            codecs: Codecs::of(NoKeys),
+            settings: vec![("encryption.write".into(), NONE.into())],
+        })
+    }
+
+    #[cfg(not(feature = "encryption"))]
+    fn read_keys(self) -> Result<Encryption, ConfigError> {
         let problem =
             "encryption is not compiled in: enable the Cargo feature `encryption` of `goqueue`";
         Err(ConfigError::new("encryption", problem))
     }
-}
 
-#[cfg(feature = "encryption")]
-impl RawEncryption {
-    pub(super) fn read(self) -> Result<Encryption, ConfigError> {
+    #[cfg(feature = "encryption")]
+    fn read_keys(self) -> Result<Encryption, ConfigError> {
         use crate::codec::{KEY_NAME, Keys, is_key_name};
-
-        /// The value of `write` that stores new values as they are.
-        const NONE: &str = "none";
 
         let mut keys = Vec::new();
         let mut settings = Vec::new();

@@ -55,7 +55,7 @@ pub use password::{Login, Password, PasswordError};
 pub use secrets::redact;
 pub use settings::Setting;
 pub(crate) use text::bare;
-pub use text::{decode_text, parse_flag, unexpanded};
+pub use text::{decode_text, is_this_machine, parse_flag, unexpanded};
 
 /// The file that [`Config::load`] reads unless `GOQUEUE_CONFIG` names another one.
 pub const DEFAULT_FILE: &str = "goqueue.toml";

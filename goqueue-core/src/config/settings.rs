@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use serde_json::Value;
 
 use super::{
-    Config, Password,
+    Config, Limit, Password,
     secrets::{is_secret, redact},
 };
 
@@ -172,12 +172,23 @@ impl Config {
 
     fn put_limits(&self, list: &mut List<'_>) {
         for (name, limit) in &self.limits {
-            list.put(&format!("limits.{name}.queues"), &limit.queues.join(", "));
-            if let Some(concurrency) = limit.concurrency {
+            // Destructured, so that a new field cannot be forgotten here.
+            let Limit {
+                queues,
+                concurrency,
+                rate,
+                units,
+            } = limit;
+
+            list.put(&format!("limits.{name}.queues"), &queues.join(", "));
+            if let Some(concurrency) = concurrency {
                 list.put(&format!("limits.{name}.concurrency"), &concurrency);
             }
-            if let Some(rate) = limit.rate {
+            if let Some(rate) = rate {
                 list.put(&format!("limits.{name}.rate"), &rate);
+            }
+            if let Some(units) = units {
+                list.put(&format!("limits.{name}.units"), units);
             }
         }
     }

@@ -29,6 +29,15 @@ pub(crate) fn bare(text: &str) -> &str {
     unquoted('"').or_else(|| unquoted('\'')).unwrap_or(text)
 }
 
+/// Returns whether the host of a URL is a loopback address, `localhost`, or the path of a socket.
+#[must_use]
+pub fn is_this_machine(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+    host.eq_ignore_ascii_case("localhost")
+        || host.starts_with('/')
+        || address.is_ok_and(|address| address.is_loopback())
+}
+
 /// Parses `true`, `yes`, `on`, `1` and their opposites, in any case.
 #[must_use]
 pub fn parse_flag(text: &str) -> Option<bool> {

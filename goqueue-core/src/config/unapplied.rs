@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{BY_PROGRAM, Config, Setting};
-use crate::telemetry::warn_once;
+use crate::{error::Error, telemetry::warn_once};
 
 impl Config {
     /// Warns once in a process if the backend is memory only because no URL is set. Connecting a
@@ -27,13 +27,7 @@ impl Config {
     pub fn warn_of_unread(&self, call: &str, cure: &str) {
         static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
-        let is_loaded = |setting: &Setting| {
-            setting
-                .source
-                .as_ref()
-                .is_some_and(|source| source != BY_PROGRAM)
-        };
-        if self.settings().iter().any(is_loaded) {
+        if self.is_loaded() {
             return;
         }
 
@@ -52,6 +46,23 @@ impl Config {
         if !unread.is_empty() && !HAS_WARNED.swap(true, Ordering::Relaxed) {
             tracing::warn!("`{call}` does not read {unread}; `{cure}` does");
         }
+    }
+
+    /// Returns whether the program has not loaded this configuration, and would encrypt with the one
+    /// that [`load`](Self::load) returns.
+    pub(crate) fn misses_encryption(&self) -> bool {
+        !self.is_loaded()
+            && match Self::load() {
+                Ok(loaded) => loaded.encryption.codecs.encrypts(),
+                // The program lacks the Cargo feature or the file of a key.
+                Err(Error::Config(error)) => error.key.starts_with("encryption"),
+                Err(_) => false,
+            }
+    }
+
+    fn is_loaded(&self) -> bool {
+        let mut sources = self.settings().into_iter().filter_map(|one| one.source);
+        sources.any(|source| source != BY_PROGRAM)
     }
 
     /// Warns if this configuration differs from `used` in the URL, the driver's table or these

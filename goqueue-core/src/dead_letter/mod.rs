@@ -54,7 +54,8 @@ pub struct DeadLetter {
     pub queue: QueueName,
     /// The reason.
     pub reason: DeadReason,
-    /// The last error.
+    /// The last error. If the worker encrypts, so is this, and
+    /// [`Queue::error_of`](crate::Queue::error_of) decrypts it.
     pub error: String,
     /// The total number of deliveries.
     pub attempts: u32,

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
+    codec::Demand,
     driver::{Driver, Setup},
     job::QueueName,
 };
@@ -52,6 +53,7 @@ pub struct Dispatcher {
     /// of `Driver`, because a wrapper has to pass on the dispatcher. If a wrapper left out such a
     /// method, its queue would store payloads without encryption.
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
+    pub(crate) demand: Demand,
 }
 
 impl Dispatcher {
@@ -74,6 +76,7 @@ impl Dispatcher {
             alarms: self.alarms.clone(),
             overdraft: Overdraft::default(),
             setup: Mutex::default(),
+            demand: Demand::default(),
         }
     }
 

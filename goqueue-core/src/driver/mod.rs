@@ -34,6 +34,7 @@ mod quick_stats;
 mod routing;
 mod setup;
 mod state;
+mod texts;
 mod token;
 pub(crate) mod transaction;
 mod transfer;
@@ -259,6 +260,15 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// # Errors
     /// If the backend cannot be reached.
     async fn maintain(&self, queues: &[QueueName]) -> Result<Maintenance>;
+
+    /// Removes what is left of deleted data from the backend's files, as far as a client can.
+    /// [`Queue::erase`](crate::Queue::erase) calls this last. The default does nothing.
+    ///
+    /// # Errors
+    /// If the files could not be cleaned.
+    async fn wipe_deleted(&self) -> Result<()> {
+        Ok(())
+    }
 
     /// Rejects new calls, wakes waiting reservations, and waits for calls in flight.
     ///

@@ -250,7 +250,8 @@ impl Queue {
 
     pub(crate) async fn look_up(&self, name: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         let job = self.driver_inspect()?.job(name, id);
-        self.within_deadline("look up a job", job).await
+        let job = self.within_deadline("look up a job", job).await?;
+        Ok(self.codecs().reveal(job))
     }
 
     /// Ends a job if it is waiting.

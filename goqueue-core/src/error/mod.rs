@@ -100,7 +100,7 @@ pub enum Error {
     },
 
     /// A name, key or header is invalid. The rules are the same for all backends.
-    #[error("invalid {what} `{given}`: expected {allowed}")]
+    #[error("invalid {what} `{}`: expected {allowed}", excerpt(given))]
     Invalid {
         /// The kind of value, such as "queue name".
         what: &'static str,
@@ -222,7 +222,10 @@ pub enum Error {
     EmptyRegistry,
 
     /// A setting of a worker or a queue is out of range.
-    #[error("invalid setting `{setting}`: expected {allowed}, got {given}")]
+    #[error(
+        "invalid setting `{setting}`: expected {allowed}, got {}",
+        excerpt(given)
+    )]
     InvalidSetting {
         /// The builder method or option.
         setting: &'static str,
@@ -427,6 +430,25 @@ fn in_brackets(set_by: &Option<String>) -> String {
     set_by
         .as_ref()
         .map_or_else(String::new, |set_by| format!(" ({set_by})"))
+}
+
+/// Returns invalid input in a form that is safe to log: short, and on one line.
+fn excerpt(given: &str) -> String {
+    const MOST: usize = 300;
+
+    let mut shown = String::new();
+    for c in given.chars().take(MOST) {
+        if c.is_control() {
+            shown.extend(c.escape_default());
+        } else {
+            shown.push(c);
+        }
+    }
+
+    if given.chars().nth(MOST).is_some() {
+        shown += &format!("… ({} bytes)", given.len());
+    }
+    shown
 }
 
 /// Prints the same message as `Display`: a `main` that returns an error prints its `Debug` output.

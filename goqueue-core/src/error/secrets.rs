@@ -17,6 +17,8 @@ pub(crate) fn is_secret(key: &str) -> bool {
     .iter()
     .any(|word| last.contains(word))
         || key.starts_with("serve.tokens.")
+        // Any header may carry a credential, and a value may be given in place of its file.
+        || (key.starts_with("forward.") && key.contains(".header"))
 }
 
 /// Replaces the credentials and query strings of all URLs in `text` with `***`, for quoting values

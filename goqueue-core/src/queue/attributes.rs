@@ -1,6 +1,6 @@
 //! Finds the attributes of a job type that the backend would refuse.
 
-use super::Queue;
+use super::{Queue, request::Origin};
 use crate::{error::Error, job::JobOptions};
 
 /// Copies the option of one attribute from the second argument to the first.
@@ -50,7 +50,7 @@ impl Queue {
             let mut job = self.enqueue_raw("sample", "null");
             job.draft.options = options.clone();
             // The program's codecs must not see the sample.
-            job.over.is_encoded = true;
+            job.over.origin = Origin::Encoded;
 
             match job.into_template() {
                 Ok(_) => accepted = options,

@@ -33,6 +33,14 @@ impl Queue {
         }
     }
 
+    /// Returns the error of a job as its handler returned it, given the stored form that a sink of
+    /// dead letters or the driver has. Without the key, returns a text that names it. All other
+    /// calls return errors decrypted.
+    #[must_use]
+    pub fn error_of(&self, stored: impl Into<String>) -> String {
+        self.codecs().reveal(stored.into())
+    }
+
     pub(crate) fn codecs(&self) -> &Codecs {
         &self.0.codecs
     }

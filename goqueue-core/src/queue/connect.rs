@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Hooks, Inner, Queue, finished::FinishedBackend};
+use super::{Hooks, Inner, Queue, encryption::learn_demand, finished::FinishedBackend};
 use crate::{
     config::{Config, ConfigError},
     driver::{Driver, PageRequest, Setup, StateStore},
@@ -24,13 +24,15 @@ impl Queue {
             config.warn_of_missing_driver();
 
             let setup = Setup::connect(&*driver, config).await?.keep_in(&*driver);
+            learn_demand(&*driver, &setup).await?;
             Ok(Self::with_setup(driver, &setup))
         })
         .await
     }
 
     /// Connects to a URL with default settings. It does not apply `goqueue.toml` or the `GOQUEUE_*`
-    /// variables, and logs one warning if they have a setting. To apply them, pass
+    /// variables, and logs one warning if they have a setting. If they ask for encryption, it refuses
+    /// to enqueue without keys. To apply them, pass
     /// `Config::load()?.with_driver(url)` to [`connect`](Queue::connect).
     ///
     /// # Errors
@@ -95,8 +97,7 @@ pub async fn keep_config(driver: &dyn Driver, config: &Config) -> Result<()> {
         return Err(config.located(ConfigError::new("state.url", problem).into()));
     }
 
-    setup.keep_in(driver);
-    Ok(())
+    learn_demand(driver, &setup.keep_in(driver)).await
 }
 
 /// Returns whether a store has a record whose kind matches `is_meant`. Returns `None` if the store

@@ -74,6 +74,11 @@ impl Queue {
         }
     }
 
+    /// Returns the backend that is configured as `finished.url`, once it is connected.
+    pub(crate) fn finished_lender(&self) -> Option<&dyn Driver> {
+        self.0.finished.other.get().map(|driver| &**driver)
+    }
+
     pub(crate) fn finished_backend(&self) -> &FinishedBackend {
         &self.0.finished
     }

@@ -21,6 +21,7 @@ mod bulk;
 mod codec;
 mod connect;
 mod each;
+mod encryption;
 mod enqueue;
 mod expiry;
 mod finished;
@@ -55,6 +56,7 @@ use crate::{
 pub use crate::{error::bulk::BulkError, job::enqueued::Enqueued};
 pub use bulk::EnqueueAll;
 pub use connect::keep_config;
+pub(crate) use encryption::ENCRYPTED;
 pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
 pub(crate) use expiry::{EXPIRES_AT, RELATIVE, postpone_expiry};
@@ -149,7 +151,8 @@ pub(crate) use watch::Watched;
 /// - What has run and how long it took: [`history`](Self::history).
 /// - The workers, and what they are running: [`fleet`](Self::fleet).
 /// - Schedules that have missed a time: [`late_schedules`](Self::late_schedules).
-/// - Which encryption keys are still in use: [`key_usage`](Self::key_usage).
+/// - Which encryption keys are still in use: [`key_usage`](Self::key_usage). Turn encryption off:
+///   [`stop_requiring_encryption`](Self::stop_requiring_encryption).
 ///
 /// The other methods are variants of these, or serve layers, drivers and tools.
 #[derive(Clone, Debug)]
@@ -164,7 +167,7 @@ pub(crate) struct Inner {
     finished: Arc<finished::FinishedBackend>,
     config: Config,
     hooks: Hooks,
-    codecs: Codecs,
+    pub(crate) codecs: Codecs,
     combiners: Arc<Combiners>,
     pub(crate) fires_schedules: bool,
     /// Whether handlers get this handle, so that a full backend takes its jobs.
@@ -349,6 +352,7 @@ impl Queue {
     /// # Errors
     /// If the connection could not be closed cleanly.
     pub async fn close(&self) -> Result<()> {
+        self.finish_marking().await;
         self.0.combiners.changes.close();
 
         let state = match &self.0.state {

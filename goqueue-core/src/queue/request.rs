@@ -63,10 +63,22 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
-    /// Whether the payload is taken from a stored job in its encoded form.
-    pub(super) is_encoded: bool,
+    pub(super) origin: Origin,
     /// Whether the job is stored, and a worker pushes it later.
     pub(crate) is_deferred: bool,
+}
+
+/// Where a payload comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// From the program.
+    #[default]
+    New,
+    /// From a stored job. A handle without keys can only read one that the backend has in plain
+    /// text anyway, so it is not refused.
+    Decoded,
+    /// From a stored job, in its encoded form.
+    Encoded,
 }
 
 impl Overrides {
@@ -245,9 +257,12 @@ fn encode(
     envelope.batch = options.batch;
 
     // The jobs inside a `BatchStart` are encoded already, and any worker may unpack them.
-    if over.is_encoded {
+    if over.origin == Origin::Encoded {
         envelope.requires.push(CODEC.into());
     } else if !envelope.is_packed() {
+        if over.origin == Origin::New {
+            queue.check_encryption(|| format!("the payload of job `{}`", envelope.name))?;
+        }
         queue.codecs().seal(&mut envelope)?;
     }
 

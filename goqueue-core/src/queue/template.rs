@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 use super::{
     Enqueue, Hooks, Queue,
-    request::{Due, prepare},
+    request::{Due, Origin, prepare},
 };
 use crate::{
     error::{Error, Result},
@@ -39,11 +39,11 @@ impl Queue {
         // If this handle can decode the payload, hooks see it and it is encoded again with the
         // current encryption key. Otherwise it stays in its encoded form.
         let plain = self.payload_of(&template);
-        let is_encoded = plain.is_err();
+        let origin = plain.as_ref().map_or(Origin::Encoded, |_| Origin::Decoded);
         let until_started = template.is_unique_until_started();
 
         let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
-        job.over.is_encoded = is_encoded;
+        job.over.origin = origin;
         job.draft.options = of_type;
         job.over.options = of_call;
         job.over.queue = Some(template.queue.into());

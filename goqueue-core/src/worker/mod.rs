@@ -48,6 +48,7 @@
 mod alarm;
 mod builder;
 mod dormancy;
+mod encryption;
 mod fetch;
 mod handle;
 pub(crate) mod hooks;
@@ -81,6 +82,7 @@ use self::run::Ready;
 use crate::{context::after, error::Result, queue::Queue};
 
 pub use builder::{LayerRole, WorkerBuilder};
+pub(crate) use encryption::EncryptionMark;
 pub use handle::WorkerHandle;
 pub use monitor::{
     health::{Health, HealthStatus},

@@ -76,8 +76,8 @@ async fn the_pages_of_a_single_list_have_each_job_once() {
 async fn a_job_that_cannot_be_decrypted_is_counted_and_not_selected_by_its_payload() {
     let queue = Rig::new().queue;
     let secret = queue.with_codec(Keys::new("k", [1; 32]));
-    secret.enqueue(task()).await.unwrap();
     queue.enqueue(task()).await.unwrap();
+    secret.enqueue(task()).await.unwrap();
     let mut change = queue.jobs().payload("0", "a").cancel();
     while change.step().await.unwrap() {}
     let unreadable = change.details.summary.unreadable;

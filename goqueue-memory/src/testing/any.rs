@@ -167,7 +167,7 @@ pub(super) async fn stored(of: &Queue) -> Result<Vec<Stored>> {
                 queue: queue.clone(),
                 state,
                 job: Envelope::decode(&job.body).ok().and_then(open),
-                last_error: job.last_error,
+                last_error: job.last_error.map(|error| of.error_of(error)),
             }));
         }
     }
@@ -183,6 +183,9 @@ pub(super) async fn dead_letters(of: &Queue) -> Result<Vec<DeadLetterInfo>> {
         letters.extend(all(|page| inspect.dead_letters(&queue, page)).await?);
     }
 
+    for letter in &mut letters {
+        letter.error = of.error_of(&letter.error);
+    }
     letters.sort_by_key(|letter| letter.id);
     Ok(letters)
 }

@@ -29,7 +29,8 @@ mod layer;
 use std::future::Future;
 
 use goqueue_core::{
-    JobContext, JobId, JobOutcome, JobResult, middleware::JobRequest, telemetry::field,
+    JobContext, JobId, JobOutcome, JobResult, codec::without_reply, middleware::JobRequest,
+    telemetry::field,
 };
 use tokio::time::Instant;
 use tracing::{
@@ -114,7 +115,10 @@ impl Entry {
         let (job, name, queue, attempt) = self.subject();
         let took = self.started.elapsed();
         let outcome = outcome_of(answer, self.cx.is_last_attempt());
-        let reason = answer.as_ref().err().map(|error| error.message());
+        let reason = answer
+            .as_ref()
+            .err()
+            .map(|error| without_reply(error.message()));
 
         // The level of a `tracing` event is static, so each level needs its own call.
         match outcome {

@@ -71,6 +71,7 @@ use std::future::Future;
 
 use goqueue_core::{
     JobErrorKind, JobResult,
+    codec::without_reply,
     job::{Headers, TRACEPARENT},
     middleware::JobRequest,
     telemetry::{field, span},
@@ -185,9 +186,10 @@ impl Run {
             _ => Some("retry"),
         };
 
-        self.span.record(field::ERROR, error.message());
+        let message = without_reply(error.message());
+        self.span.record(field::ERROR, message);
         if let Some(error_type) = error_type {
-            self.failed(error_type, error.message());
+            self.failed(error_type, message);
         }
     }
 

@@ -24,7 +24,7 @@ use crate::{
 };
 
 impl Queue {
-    /// Returns the administrative calls. Unlike those of the driver itself, they lift the
+    /// Returns the administrative calls. Unlike those of the driver itself, they decrypt errors, and lift the
     /// cancellations of dead letters that they requeue. The dead letters of a cancelled batch stay,
     /// and so do those whose deadline has passed. Selecting only such ones returns
     /// [`Error::CancelledBatch`] or [`Error::Expired`].
@@ -160,7 +160,8 @@ impl Inspect for Inner {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
-        self.of_driver()?.peek(queue, state, page).await
+        let page = self.of_driver()?.peek(queue, state, page).await?;
+        Ok(self.codecs.reveal(page))
     }
 
     async fn peek_containing(
@@ -171,11 +172,12 @@ impl Inspect for Inner {
         page: PageRequest,
     ) -> Result<FilteredPage> {
         let inspect = self.of_driver()?;
-        inspect.peek_containing(queue, state, text, page).await
+        let page = inspect.peek_containing(queue, state, text, page).await?;
+        Ok(self.codecs.reveal(page))
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        self.of_driver()?.job(queue, id).await
+        Ok(self.codecs.reveal(self.of_driver()?.job(queue, id).await?))
     }
 
     async fn run_now(&self, queue: &QueueName, ids: &[JobId]) -> Result<u64> {
@@ -218,7 +220,8 @@ impl Inspect for Inner {
         queue: &QueueName,
         page: PageRequest,
     ) -> Result<Page<DeadLetterInfo>> {
-        self.of_driver()?.dead_letters(queue, page).await
+        let page = self.of_driver()?.dead_letters(queue, page).await?;
+        Ok(self.codecs.reveal(page))
     }
 
     async fn newest_dead_letters(
@@ -226,11 +229,13 @@ impl Inspect for Inner {
         queue: &QueueName,
         page: PageRequest,
     ) -> Result<Page<DeadLetterInfo>> {
-        self.of_driver()?.newest_dead_letters(queue, page).await
+        let page = self.of_driver()?.newest_dead_letters(queue, page).await?;
+        Ok(self.codecs.reveal(page))
     }
 
     async fn dead_letter(&self, queue: &QueueName, id: JobId) -> Result<Option<DeadLetterInfo>> {
-        self.of_driver()?.dead_letter(queue, id).await
+        let letter = self.of_driver()?.dead_letter(queue, id).await?;
+        Ok(self.codecs.reveal(letter))
     }
 
     async fn delete_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {

@@ -27,6 +27,7 @@ use super::{
     suspects::excuses,
 };
 use crate::{
+    codec::without_reply,
     context::{Interruption, JobContext, RunningJob},
     job::{JobError, JobErrorKind, JobResult},
     middleware::JobRequest,
@@ -347,15 +348,17 @@ fn log_error(context: &JobContext, error: &JobError, outcome: JobOutcome) {
     let job = context.id();
     let name = context.name();
     let attempt = context.attempt();
+    let kind = error.kind();
+    let error = without_reply(error.message());
 
-    match error.kind() {
+    match kind {
         JobErrorKind::Discard => {
             tracing::info!(%job, name, attempt, reason = %error, "job discarded by its handler");
         }
         JobErrorKind::Snooze(delay) => tracing::debug!(%job, name, ?delay, "job snoozed"),
         _ if !matches!(outcome, JobOutcome::Dead(_)) && !context.is_failure_logged() => {
             let queue = context.queue();
-            let error = shortened(error.message().into());
+            let error = shortened(error.into());
             tracing::warn!(%job, name, queue, attempt, error, %outcome, "job failed");
         }
         _ => tracing::debug!(%job, name, attempt, %error, "job failed"),

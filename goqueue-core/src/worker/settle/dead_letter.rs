@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use tokio::time::sleep;
 
 use crate::{
+    codec::without_reply,
     context::RunningJob,
     dead_letter::{DeadLetter, DeadLetterMode, DeadLetters, DeadReason},
     job::Remains,
@@ -38,15 +39,17 @@ pub(crate) async fn dead_letter(
         Err(_) => Remains::of(running.body()).name,
     };
 
+    let logged = without_reply(error);
     if shared.settings.dead_letter == DeadLetterMode::Discard {
         tracing::error!(
-            job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error,
+            job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error = logged,
             "dead job discarded, since `dead_letter.mode` is `discard`"
         );
         return DeadLettered::Done;
     }
     tracing::error!(
-        job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error, "job is dead"
+        job = %lease.id, name = name.as_deref(), queue = %lease.queue, %reason, error = logged,
+        "job is dead"
     );
 
     // A job that ran in place has no lease to settle, so its dead letter goes through the driver's
@@ -62,7 +65,7 @@ pub(crate) async fn dead_letter(
         name,
         queue: lease.queue.clone(),
         reason,
-        error: error.into(),
+        error: shared.queue.codecs().conceal(error.into()),
         attempts: running.attempt(),
         died_at: unix_millis(shared.queue.now()),
         body: running.body().clone(),

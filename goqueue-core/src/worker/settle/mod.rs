@@ -292,7 +292,8 @@ async fn try_settle(shared: &Shared, group: &mut Vec<Run>) -> Result<()> {
         run.running.is_settling.store(true, Relaxed);
     }
 
-    let settlements = group.iter().map(Run::settlement).collect();
+    let codecs = shared.queue.codecs();
+    let settlements = group.iter().map(|run| run.settlement(codecs)).collect();
     let asked = Instant::now();
     let outcomes = shared.driver().settle(settlements).await;
     // Some jobs may have been settled, even if the error is permanent.

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 use crate::{
+    codec::Codecs,
     context::{JobContext, RunningJob},
     driver::Settlement,
     system::unix_millis,
@@ -95,7 +96,7 @@ impl Run {
         self
     }
 
-    pub(super) fn settlement(&self) -> Settlement {
+    pub(super) fn settlement(&self, codecs: &Codecs) -> Settlement {
         let lease = self.running.lease().clone();
         Settlement {
             lease: if self.keeps_place {
@@ -103,7 +104,7 @@ impl Run {
             } else {
                 lease.without_place()
             },
-            verdict: self.decision.verdict.clone(),
+            verdict: codecs.conceal(self.decision.verdict.clone()),
         }
     }
 }

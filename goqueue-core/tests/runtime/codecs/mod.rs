@@ -4,6 +4,7 @@
 
 mod incomplete;
 mod payloads;
+mod refusals;
 mod repeats;
 mod settings;
 mod values;
@@ -100,12 +101,22 @@ impl App {
     }
 
     async fn dead_letters(&self) -> Vec<DeadLetterInfo> {
+        self.dead_letters_of(&self.plain).await
+    }
+
+    async fn dead_letters_of(&self, queue: &Queue) -> Vec<DeadLetterInfo> {
         let (name, all) = (
             QueueName::new("default").unwrap(),
             PageRequest::first(1_000),
         );
-        let letters = self.plain.inspect().unwrap().dead_letters(&name, all).await;
+        let letters = queue.inspect().unwrap().dead_letters(&name, all).await;
         letters.unwrap().items
+    }
+
+    /// Returns the errors of the dead letters, as `queue` reads them.
+    async fn errors(&self, queue: &Queue) -> Vec<String> {
+        let letters = self.dead_letters_of(queue).await.into_iter();
+        letters.map(|letter| letter.error).collect()
     }
 
     /// Returns the keys and the values of all records.

@@ -39,7 +39,10 @@ async fn plain_jobs_and_jobs_under_two_keys_drain_together() {
         .unwrap();
     // It only looks like an encoded one.
     let look_alike: String = serde_json::from_str(app.stored(id).await.0.payload.get()).unwrap();
-    app.plain.enqueue(text(&look_alike)).await.unwrap();
+    app.with(new().read_only())
+        .enqueue(text(&look_alike))
+        .await
+        .unwrap();
 
     let usage = app.with(old()).key_usage(DAY).await.unwrap();
     let uses = Vec::from_iter(usage.labels.values().map(|uses| (uses.jobs, uses.is_known)));
@@ -198,6 +201,8 @@ async fn compression_comes_first_in_any_order_and_leaves_small_values() {
         assert!(data.len() < 10_000);
         assert!(app.drain(&app.with(new())).await == [payload]);
     }
+
+    app.plain.stop_requiring_encryption().await.unwrap();
     let small = app
         .plain
         .with_codec(zlib())
@@ -228,7 +233,7 @@ async fn the_error_for_a_payload_of_another_type_has_no_value() {
         queue.enqueue_raw("text", "4711").await.unwrap();
     }
     app.drain(&app.with(new())).await;
-    let errors = Vec::from_iter(app.dead_letters().await.into_iter().map(|one| one.error));
+    let errors = app.errors(&app.with(new())).await;
     let error = "failed to deserialize payload as `text`: invalid type: integer, expected a string at line 1 column 4";
     assert_eq!(errors, [error; 2]);
 }

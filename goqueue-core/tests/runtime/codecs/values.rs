@@ -165,7 +165,7 @@ async fn an_encrypted_value_of_45_kib_fits_its_record_and_a_larger_one_is_refuse
             .unwrap()
             == value(45)
     );
-    let error = &app.dead_letters().await[0].error;
+    let error = &app.errors(&queue).await[0];
     assert!(
         error.ends_with("bytes once encoded, limit is 62464"),
         "{error}"

@@ -476,10 +476,13 @@ async fn payloads_and_outputs_are_stored_encrypted_and_read_only_with_the_key() 
         .unwrap();
     let again = goqueue_core::Envelope::decode(&again.body).unwrap();
     assert!(again.is_encoded() && queue.payload_of(&again).unwrap().get() == r#"{"Output":20}"#);
+
+    // Three payloads, an output and an error.
+    assert_eq!(jobs.iter().filter(|job| job.error.is_some()).count(), 1);
     let usage = plain.key_usage(HOUR).await.unwrap();
     assert_eq!(
         Vec::from_iter(usage.labels.values().map(|uses| uses.values)),
-        [4]
+        [5]
     );
     for job in plain.finished_jobs(&ids).await.unwrap() {
         assert!(job.payload.is_none() && job.output.is_none() && !job.can_run_again());

@@ -375,7 +375,7 @@ async fn bad_input_is_an_error_that_names_it() {
     let expected = [
         "invalid step ``: expected a name of 1 to 128 bytes",
         "invalid step `nap`: expected each name once",
-        "invalid signal key `a\nb`: expected 1 to 128 bytes",
+        r"invalid signal key `a\nb`: expected 1 to 128 bytes",
         "failed to deserialize value of signal `text`",
         "invalid signal key `LONG`",
         "invalid setting `value`: expected at most 49152 bytes as JSON, got 49153 bytes for signal `large`",

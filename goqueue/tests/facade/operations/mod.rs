@@ -77,6 +77,7 @@ mod work;
 tests!(
     administration,
     deploys,
+    encryption,
     endings,
     fan_in,
     hooks,

@@ -1,25 +1,27 @@
-//! With a key, no dump of any backend has a value of a job. The same run without one shows that the
+//! With a key, no dump of any backend has a value, an error or a log line of a job. The same run without one shows that the
 //! search would find them.
 
 use std::time::Duration;
 
 use goqueue::{
-    Schedule,
+    JobLogs, Schedule,
     codec::Keys,
     mysql::sqlx::{Connection, PgConnection},
     prelude::*,
 };
 use goqueue_compat::{Backend, Store, scenario};
 use serde::{Deserialize, Serialize};
+use tracing_subscriber::prelude::*;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A queue that no worker serves.
 const IDLE: &str = "idle";
 
 /// Each is stored with `marker-` before it.
-const PLACES: [&str; 15] = [
+const PLACES: [&str; 22] = [
     "waiting", "many", "dead", "step", "signal", "result", "output", "progress", "schedule",
-    "node", "passed", "fanned", "member", "callback", "packed",
+    "node", "passed", "fanned", "member", "callback", "packed", "error", "retry", "discard",
+    "handled", "orphan", "broken", "inner",
 ];
 
 fn marker(place: &str) -> String {
@@ -37,7 +39,23 @@ fn marked(place: &str) -> Marked {
 impl Handler for Marked {
     async fn handle(self, cx: JobContext) -> JobResult {
         match self.0.trim_start_matches("marker-") {
-            "dead" => Err(JobError::permanent("as planned")),
+            "dead" => Err(JobError::permanent(marker("error"))),
+            "retried" => Err(JobError::retry_in(DAY, marker("retry"))),
+            "dropped" => Err(JobError::discard(marker("discard"))),
+            "dying child" => Err(JobError::permanent(marker("orphan"))),
+            "dying node" => Err(JobError::permanent(marker("broken"))),
+            "dying member" => Err(JobError::permanent(marker("inner"))),
+            "careful" => {
+                let fails = async || Err::<(), _>(JobError::from(marker("handled")));
+                let error = cx.step("fails", fails).await.unwrap_err();
+                assert_eq!(error.message(), marker("handled"));
+                let child = cx.call::<()>("dies", marked("dying child")).await;
+                if let Err(error) = &child {
+                    assert!(error.message().contains(&marker("orphan")), "{error}");
+                    cx.sleep("stay", DAY).await?;
+                }
+                child
+            }
             "parent" => {
                 cx.step("step", async || Ok::<_, JobError>(marker("step")))
                     .await?;
@@ -52,6 +70,7 @@ impl Handler for Marked {
             }
             "leaf" => cx.output(&marker("fanned")),
             _ => {
+                tracing::info!("{}", marker("log"));
                 cx.progress(1, 2, marker("progress"));
                 cx.output(&marker("output"))
             }
@@ -65,8 +84,14 @@ async fn fill(queue: &Queue) -> scenario::Result {
     queue.enqueue_all([marked("many")]).queue(IDLE).await?;
     queue.signal("signal", marker("signal")).await?;
     queue
-        .enqueue_all([marked("dead"), marked("parent")])
+        .enqueue_all(["dead", "parent", "retried", "careful"].map(marked))
         .await?;
+    queue.enqueue(marked("dropped")).tracked(DAY).await?;
+    let mut failing = queue.workflow("failing");
+    let _ = failing.add("only", marked("dying node"));
+    failing.enqueue().await?;
+    let packed = queue.batch("failing").into_job([marked("dying member")])?;
+    queue.enqueue(packed).tracked(DAY).await?;
     queue
         .set_schedule("schedule", Schedule::every(9_999 * DAY), marked("schedule"))
         .await?;
@@ -89,7 +114,9 @@ async fn found(
     is_encrypted: bool,
 ) -> scenario::Result<(Vec<&'static str>, usize)> {
     let store = Store::with_state(backend).await?;
-    let plain = Queue::connect(&Config::from_toml(&store.settings())?).await?;
+    let mut config = Config::from_toml(&store.settings())?;
+    config.finished.keep = (!backend.is_sqs()).then_some(DAY);
+    let plain = Queue::connect(&config).await?;
     let with = |keys| {
         if is_encrypted {
             plain.with_codec(keys)
@@ -101,8 +128,13 @@ async fn found(
         with(Keys::new("old", [1; 32])),
         with(Keys::new("new", [2; 32]).also("old", [1; 32])),
     );
+    // Once a program encrypts, a handle without keys can no longer enqueue.
+    let mut tracked = vec![plain.enqueue(marked("tracked")).tracked(DAY).await?.id()];
     fill(&old).await?;
     let mut places = PLACES.to_vec();
+    if !backend.is_sqs() {
+        places.push("log");
+    }
     if backend == Backend::Postgres {
         let mut connection = PgConnection::connect(plain.config().driver.expose()).await?;
         let mut tx = connection.begin().await?;
@@ -115,8 +147,7 @@ async fn found(
         tx.commit().await?;
         places.extend(["committed", "sent"]);
     }
-    let mut tracked = Vec::new();
-    for queue in [&plain, &old, &new] {
+    for queue in [&old, &new] {
         tracked.push(queue.enqueue(marked("tracked")).tracked(DAY).await?.id());
     }
     let worker = Worker::builder(&new).only_registered().register::<Marked>();
@@ -132,7 +163,7 @@ async fn found(
         let letters = Vec::from_iter(usage.labels.values().map(|uses| uses.dead_letters));
         assert_eq!(
             (letters, usage.is_complete),
-            (if is_encrypted { vec![0, 1] } else { vec![] }, true)
+            (if is_encrypted { vec![0, 4] } else { vec![] }, true)
         );
     }
     plain.close().await?;
@@ -149,6 +180,7 @@ macro_rules! on {
     ($($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
         async fn $test() -> scenario::Result {
+            let _ = tracing_subscriber::registry().with(JobLogs::new()).try_init();
             let runs = [false, true].map(|is_encrypted| found(Backend::$backend, is_encrypted));
             let [plain, encrypted] = runs;
             let ((plain, all), (encrypted, _)) = tokio::try_join!(plain, encrypted)?;

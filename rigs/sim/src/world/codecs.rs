@@ -4,16 +4,17 @@
 use goqueue::{
     Envelope, Queue,
     codec::{Compression, Keys},
-    driver::RecordWrite,
+    driver::{RecordWrite, Verdict},
     memory::MemoryDriver,
 };
 
-use super::{Process, schedules::TICKS};
+use super::{Process, SCRIPTED, Site, schedules::TICKS};
 
 const KEYS: [(&str, [u8; 32]); 2] = [("even", [2; 32]), ("odd", [1; 32])];
 
-/// How a plain payload begins, also inside a document, and the plain values of records.
-const PLAIN: [&str; 4] = [
+/// How a plain payload begins, also inside a document, and the plain values and errors of records.
+const PLAIN: [&str; 5] = [
+    SCRIPTED,
     "{\"job\":{",
     "{\\\"job\\\":{",
     "\"output\":",
@@ -65,6 +66,32 @@ impl Process {
             let has_value =
                 ["step", "signal", "message", "batchoutput", "waketimer"].contains(&write.key.kind);
             self.report_plain(&record.value, has_value && text.contains("\"value\":"));
+        }
+    }
+
+    /// Reports an error that is stored in a readable form.
+    pub(super) fn check_verdict_is_encrypted(&self, verdict: &Verdict) {
+        if let Verdict::Retry { error, .. } | Verdict::Dead { error, .. } = verdict
+            && self.world.program.setup.encrypts
+        {
+            self.report_plain(error.as_bytes(), !error.starts_with("encrypted:"));
+        }
+    }
+
+    /// Checks that the workers have closed their backend to a producer without keys if they encrypt,
+    /// and that it can be opened again.
+    pub(super) async fn check_producer_without_keys(&self) {
+        let layout = *self.world.layout.lock();
+        let queue = self.bare_queue_at(layout.jobs, layout.store, &self.world.sites[&Site::Server]);
+
+        for is_closed in [self.world.program.setup.encrypts, false] {
+            // Connecting would do this.
+            self.expect(queue.requires_encryption().await);
+            if queue.enqueue_raw("plain", "1").into_new_job().is_err() != is_closed {
+                let text = format!("expected a producer without keys to be refused: {is_closed}");
+                self.report("not encrypted", text);
+            }
+            self.expect(queue.stop_requiring_encryption().await);
         }
     }
 

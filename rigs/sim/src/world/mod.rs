@@ -243,6 +243,10 @@ impl World {
         }
         self.finish().await;
         self.stop_fleet().await;
+        // A real server may have lost its data.
+        if !self.host.is_real() {
+            observer.check_producer_without_keys().await;
+        }
         self.history()
     }
 
@@ -399,13 +403,18 @@ impl Process {
         }
     }
 
-    fn queue_at(&self, jobs: Site, store: Site, server: &Arc<dyn Driver>) -> Queue {
+    /// Returns a handle without settings, hooks or codecs.
+    fn bare_queue_at(&self, jobs: Site, store: Site, server: &Arc<dyn Driver>) -> Queue {
         let queue = Queue::from_shared(self.line(jobs, server));
-        let queue = if store == jobs {
+        if store == jobs {
             queue
         } else {
             queue.with_state(self.line(store, server))
-        };
+        }
+    }
+
+    fn queue_at(&self, jobs: Site, store: Site, server: &Arc<dyn Driver>) -> Queue {
+        let queue = self.bare_queue_at(jobs, store, server);
         let mut config = Config::default();
         let configured = self
             .world

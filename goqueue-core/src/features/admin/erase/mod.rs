@@ -136,6 +136,15 @@ impl Queue {
             erased.finished_jobs = self.erase_finished(tag, &live).await?;
         }
         self.erase_tagged_records(tag, &mut erased).await?;
+
+        // Also if nothing was found, since a job that has succeeded has left only deleted rows.
+        let others = self
+            .state_lender()
+            .into_iter()
+            .chain(self.finished_lender());
+        for backend in Vec::from_iter(others.chain([&**self.driver()])) {
+            backend.wipe_deleted().await?;
+        }
         Ok(erased)
     }
 

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use crate::{
     batch::records::labels::{labels_of, labels_of_waiting},
+    codec::{label_of_text, labels_of_texts},
     driver::{JobState, RecordKey, RecordWrite},
     error::Result,
     job::{Envelope, QueueName},
@@ -55,7 +56,7 @@ pub struct Uses {
     pub jobs: u64,
     /// Dead letters.
     pub dead_letters: u64,
-    /// Outputs, steps, signals, schedules, what finished jobs keep, and the like.
+    /// Outputs, errors, steps, signals, schedules, what finished jobs keep, and the like.
     pub values: u64,
     /// Whether this handle can decode them.
     pub is_known: bool,
@@ -79,9 +80,19 @@ impl KeyUsage {
         }
     }
 
+    fn count_error(&mut self, error: &str) {
+        self.count(label_of_text(error).unwrap_or_default(), |uses| {
+            &mut uses.values
+        });
+    }
+
     /// Counts the values of a record. Adds its key to `waiting` if it may be a part of a job.
     fn count_record(&mut self, write: RecordWrite, waiting: &mut Vec<RecordKey>) {
         let Some(record) = write.record else { return };
+        for label in labels_of_texts(str::from_utf8(&record.value).unwrap_or_default()) {
+            self.count(label, |uses| &mut uses.values);
+        }
+
         match RecordKind::named(write.key.kind).map(|kind| kind.labels) {
             Some(Labels::Nowhere) => {}
             Some(Labels::InWaitingJob) => waiting.push(write.key),
@@ -149,7 +160,7 @@ impl Census<'_> {
 
     async fn jobs(&mut self, name: &QueueName) -> Result<()> {
         let queue = self.queue;
-        let inspect = self.queue.inspect()?;
+        let inspect = self.queue.driver_inspect()?;
 
         // The states are read in the order in which jobs pass through them.
         for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
@@ -161,6 +172,7 @@ impl Census<'_> {
                 };
                 for job in pages.next(read).await?.unwrap_or_default() {
                     self.usage.count_job(&job.body, |uses| &mut uses.jobs);
+                    self.usage.count_error(&job.last_error.unwrap_or_default());
                 }
             }
         }
@@ -171,6 +183,7 @@ impl Census<'_> {
             for letter in pages.next(read).await?.unwrap_or_default() {
                 self.usage
                     .count_job(&letter.body, |uses| &mut uses.dead_letters);
+                self.usage.count_error(&letter.error);
             }
         }
 

@@ -24,7 +24,11 @@ impl Mover {
             self.retried(|| self.locked(queue.as_str(), || Box::pin(self.forward(&queue))))
                 .await
         };
-        new_queues.try_for_each_concurrent(None, forward).await
+        tokio::select! {
+            biased;
+            never = self.target.pass_mark_to(&self.source) => match never {},
+            done = new_queues.try_for_each_concurrent(None, forward) => done,
+        }
     }
 
     /// Waits for a queue that is not known yet. Returns `None` when the mover is stopped.

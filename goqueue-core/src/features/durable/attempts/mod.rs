@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use writer::AttemptWriter;
 
 use crate::{
+    codec::Texts,
     driver::RecordKey,
     ending::{Cause, Ends, OnEnd, Ties},
     error::Result,
@@ -68,6 +69,12 @@ impl FailedAttempt {
             at: now_millis(),
             error,
         }
+    }
+}
+
+impl Texts for FailedAttempt {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        change(&mut self.error);
     }
 }
 
@@ -138,5 +145,6 @@ pub(crate) async fn failed_attempts(queue: &Queue, id: JobId) -> Result<Vec<Fail
 
     let record = store.read_shared(&key).await?;
     let found = record.and_then(|record| Versioned::<Attempts>::decode_or_warn(&key, &record));
-    Ok(found.map(|found| found.value.errors).unwrap_or_default())
+    let errors = found.map(|found| found.value.errors).unwrap_or_default();
+    Ok(queue.codecs().reveal(errors))
 }

@@ -93,6 +93,7 @@ impl AtEnd for AttemptWriter {
         };
 
         let id = running.lease().id;
+        let failed = self.queue.codecs().conceal(failed);
         let mut pending = self.pending.lock();
         let is_full = pending.changes.len() >= MAX_PENDING && !pending.changes.contains_key(&id);
         if is_full || self.queue.state_store().is_none() {

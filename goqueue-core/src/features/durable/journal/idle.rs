@@ -14,6 +14,7 @@ use super::{
     stop::awaits_given_up,
 };
 use crate::{
+    codec::without_reply,
     context::{JobContext, Polled, after},
     job::{JobError, JobErrorKind, JobResult},
     step::{
@@ -303,7 +304,7 @@ impl State {
         };
         let (delay, is_new) = self.log.hold(&held, delay);
         if is_new {
-            tracing::warn!(%job, name, step = shown(step), %error, ?delay, "step has failed beside a wait; retrying");
+            tracing::warn!(%job, name, step = shown(step), error = %without_reply(error.message()), ?delay, "step has failed beside a wait; retrying");
         }
 
         Some((delay, is_new.then(|| error.clone())))
@@ -320,7 +321,7 @@ impl State {
             Kept::UntilNextAttempt => "step has failed; retrying",
         };
 
-        tracing::warn!(job = %cx.id(), name = cx.name(), step = shown(&step), %error, "{text}");
+        tracing::warn!(job = %cx.id(), name = cx.name(), step = shown(&step), error = %without_reply(error.message()), "{text}");
         Some(error)
     }
 

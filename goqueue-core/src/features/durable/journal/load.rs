@@ -238,6 +238,9 @@ impl Work<'_> {
         // A history from before the last `restart_with` does not apply to this run.
         let restarts = self.cx.envelope().restarts;
         let history = decode::<History>(&history::key(job), records[history::NAME].as_ref())?;
+        let codecs = self.cx.queue_handle().codecs();
+        self.journal.lock().codecs = codecs.clone();
+        let history = codecs.reveal(history);
         let stored_after = history.as_ref().map(|history| history.restarts);
         let mut history = history
             .filter(|history| history.restarts == restarts)
@@ -427,6 +430,7 @@ impl Work<'_> {
     /// condition was met. If the time is given, the index is written as well.
     pub(super) async fn save(&self, mut writes: Vec<Write>, now: Option<u64>) -> Result<Vec<bool>> {
         let job = self.cx.id();
+        let codecs = self.cx.queue_handle().codecs();
         let count = writes.len();
         Box::pin(self.time_catch_up()).await?;
 
@@ -463,14 +467,18 @@ impl Work<'_> {
                 self.cx.envelope().restarts,
             );
 
-            let failures = changes
-                .failures
-                .iter()
-                .map(|(name, failed)| (&**name, Write::set(self.key(name), failed)));
-            let history = changes
-                .history
-                .iter()
-                .map(|history| (history::NAME, Write::set(history::key(job), history)));
+            let failures = changes.failures.iter().map(|(name, failed)| {
+                (
+                    &**name,
+                    Write::set(self.key(name), &codecs.conceal(failed.clone())),
+                )
+            });
+            let history = changes.history.iter().map(|history| {
+                (
+                    history::NAME,
+                    Write::set(history::key(job), &codecs.conceal(history.clone())),
+                )
+            });
             for (name, write) in failures.chain(history) {
                 state.records.may_exist.insert(name.into());
                 writes.push(write.expires_in(KEEP).tagged(&self.cx.envelope().tags));

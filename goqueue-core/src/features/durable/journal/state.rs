@@ -21,7 +21,7 @@ use super::{
     work::Task,
 };
 use crate::{
-    codec::StoredValue,
+    codec::{Codecs, StoredValue},
     context::{JobContext, Polled},
     error::Error,
     job::JobError,
@@ -95,6 +95,8 @@ pub(super) struct State {
     /// The errors that the handler has got from steps.
     pub(super) failures: Vec<StepSummary>,
     pub(super) records: Records,
+    /// Decrypts the errors in those records. Set by the first read.
+    pub(super) codecs: Codecs,
 
     /// Exists until the current poll of the handler returns, if leaves in a set have begun in it.
     pub(super) watchdog: Option<AbortHandle>,
@@ -307,7 +309,10 @@ impl State {
             // The record of the failure has yet to be read.
             Some(None) => return Phase::Unread,
             Some(Some(Some(failed))) => {
-                return Phase::Ready(Err(failed.to_error()), listed.unwrap_or(Rank::FIRST));
+                return Phase::Ready(
+                    Err(failed.to_error(&self.codecs)),
+                    listed.unwrap_or(Rank::FIRST),
+                );
             }
             _ => {}
         }
@@ -351,7 +356,7 @@ impl State {
                     }
                 });
 
-                let error = ChildError::of(name, ending).map(JobError::permanent);
+                let error = ChildError::of(name, ending, &self.codecs).map(JobError::permanent);
                 Phase::Ready(
                     error.map_or_else(|| Ok(Box::new(ending.clone())), Err),
                     rank,

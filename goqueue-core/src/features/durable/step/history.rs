@@ -8,6 +8,7 @@ use std::{fmt::Write as _, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    codec::Texts,
     driver::{Record, RecordKey},
     error::Result,
     job::{JobId, is_zero},
@@ -187,6 +188,17 @@ pub(crate) struct StepRetry {
     pub(crate) due: u64,
     /// The error to show on the job.
     pub(crate) error: String,
+}
+
+impl Texts for History {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        let retry = self.step_retry.as_mut().map(|retry| &mut retry.error);
+        let death = self.death.as_mut().map(|death| &mut death.error);
+        [retry, death, self.kept_error.as_mut()]
+            .into_iter()
+            .flatten()
+            .for_each(change);
+    }
 }
 
 impl History {

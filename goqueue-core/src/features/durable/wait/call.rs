@@ -14,6 +14,7 @@ use super::{
     record::{Child, Ending, Failure, Waiter, second_chance_name},
 };
 use crate::{
+    codec::Codecs,
     context::JobContext,
     dead_letter::DeadReason,
     driver::{JobState, Selection},
@@ -70,8 +71,9 @@ impl fmt::Display for ChildEnd {
 }
 
 impl ChildError {
-    pub(crate) fn of(step: &str, ending: &Ending) -> Option<Self> {
-        Some(Self::new(step, ending.child?, ending.failure.clone()?))
+    pub(crate) fn of(step: &str, ending: &Ending, codecs: &Codecs) -> Option<Self> {
+        let failure = codecs.reveal(ending.failure.clone())?;
+        Some(Self::new(step, ending.child?, failure))
     }
 
     pub(super) fn new(step: &str, id: JobId, failure: Failure) -> Self {

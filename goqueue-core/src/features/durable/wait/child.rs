@@ -16,7 +16,7 @@ use super::{
     wake::{Sleeper, wake},
 };
 use crate::{
-    codec::StoredValue,
+    codec::{Codecs, StoredValue},
     context::{Attachment, JobContext, RunningJob},
     error::{Result, capability},
     job::parent::Parent,
@@ -86,7 +86,7 @@ impl BeforeRun for StoredEndings {
             let key = step::key(parent.id, &parent.step);
             let ending = store.get::<Ending>(&key).await?;
             let ending = ending.filter(|ending| ending.child == Some(job.id()));
-            let decision = match ending.map(|ending| ending.failure) {
+            let decision = match ending.map(|ending| shared.queue.codecs().reveal(ending.failure)) {
                 Some(None) => Decision::succeeded(),
                 Some(Some(Failure::Cancelled)) => Decision::cancelled(),
                 Some(Some(Failure::Discarded { reason })) => Decision::discarded(&reason),
@@ -161,12 +161,15 @@ async fn record(queue: &Queue, clock: &Clock, runs: &[Run]) -> Result<()> {
     let now = clock.estimate(store).await?;
     end_calls(
         queue,
-        &Vec::from_iter(runs.iter().filter_map(|run| end_of(run, now))),
+        &Vec::from_iter(
+            runs.iter()
+                .filter_map(|run| end_of(run, now, queue.codecs())),
+        ),
     )
     .await
 }
 
-fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
+fn end_of(run: &Run, now: u64, codecs: &Codecs) -> Option<(Parent, Ending)> {
     let called = run.running.attachments.get::<Called>()?;
     let error = run.decision.error.clone().unwrap_or_default();
     let failure = match run.decision.outcome {
@@ -176,7 +179,7 @@ fn end_of(run: &Run, now: u64) -> Option<(Parent, Ending)> {
         _ => Some(Failure::Cancelled),
     };
 
-    let ending = match failure {
+    let ending = match codecs.conceal(failure) {
         Some(failure) => Ending::failed(failure),
         None => Ending::of(called.output.lock().clone().unwrap_or_default()),
     };

@@ -9,6 +9,7 @@ use super::{
     record::{Ending, START},
 };
 use crate::{
+    codec::{Codecs, Texts},
     job::{JobError, JobErrorKind},
     step::Place,
     store::millis,
@@ -54,6 +55,15 @@ enum Kind {
     Discard,
 }
 
+impl Texts for Failed {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        change(&mut self.text);
+        if let Some((_, ending)) = &mut self.call {
+            ending.failure.each_text(change);
+        }
+    }
+}
+
 impl Failed {
     pub(crate) fn new(error: &JobError, place: Place) -> Self {
         let kind = match error.kind() {
@@ -75,11 +85,11 @@ impl Failed {
         }
     }
 
-    pub(crate) fn to_error(&self) -> JobError {
+    pub(crate) fn to_error(&self, codecs: &Codecs) -> JobError {
         if let Some(error) = self
             .call
             .as_ref()
-            .and_then(|(step, ending)| ChildError::of(step, ending))
+            .and_then(|(step, ending)| ChildError::of(step, ending, codecs))
         {
             return JobError::permanent(error);
         }
@@ -91,6 +101,6 @@ impl Failed {
             Kind::Snooze(delay) => JobErrorKind::Snooze(Duration::from_millis(delay)),
             Kind::Discard => JobErrorKind::Discard,
         };
-        JobError::restored(kind, self.text.clone())
+        JobError::restored(kind, codecs.reveal(self.text.clone()))
     }
 }

@@ -337,7 +337,7 @@ async fn failure_of(queue: &Queue, child: &Child) -> Result<Option<Failure>> {
     Ok(match inspect.dead_letter(name, child.id).await? {
         Some(dead) => Some(Failure::Dead {
             reason: dead.reason,
-            error: dead.error,
+            error: queue.codecs().conceal(dead.error),
         }),
         // It may have been requeued or moved in between.
         None => (!queue.has_job(name, child.id).await?).then_some(Failure::Cancelled),

@@ -156,7 +156,7 @@ impl Queue {
 
         let with_steps = index::indexed(store, &ids).await?;
         let keys = Vec::from_iter(with_steps.iter().copied().map(history::key));
-        let histories = store.get_all::<History>(&keys).await?;
+        let histories = self.codecs().reveal(store.get_all::<History>(&keys).await?);
         let histories = BTreeMap::from_iter(with_steps.into_iter().zip(histories));
 
         let correct = async |job: &mut JobInfo| {
@@ -228,7 +228,7 @@ impl Queue {
         );
 
         steps.sort_by_key(|step| step.place.number);
-        Ok(steps)
+        Ok(self.codecs().reveal(steps))
     }
 
     /// Returns the steps that [`retry_from`](Self::retry_from) would repeat: this one, the later

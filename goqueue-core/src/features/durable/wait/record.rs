@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use super::inbox::{self, Entry};
 use crate::{
-    codec::{Encoded, StoredValue, present},
+    codec::{Encoded, StoredValue, Texts, present},
     dead_letter::DeadReason,
     driver::{PageRequest, RecordKey},
     error::Result,
@@ -204,6 +204,14 @@ pub(crate) enum Failure {
     Dead { reason: DeadReason, error: String },
     Cancelled,
     Discarded { reason: String },
+}
+
+impl Texts for Failure {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        if let Self::Dead { error: text, .. } | Self::Discarded { reason: text } = self {
+            change(text);
+        }
+    }
 }
 
 impl Ending {

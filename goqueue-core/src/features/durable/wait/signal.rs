@@ -70,6 +70,7 @@ pub(super) fn encode_value(
         return Err(invalid(size, "at most 49152 bytes as JSON"));
     }
 
+    queue.check_encryption(|| format!("the value of {of}"))?;
     let stored = StoredValue::of_json(queue.codecs(), value).map_err(|source| Error::Codec {
         action: format!("encode the value of {of}"),
         source,

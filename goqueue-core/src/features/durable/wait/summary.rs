@@ -11,7 +11,7 @@ use super::{
     record::{Ending, Failure, On, Start},
 };
 use crate::{
-    codec::{Codecs, Encoded, StoredValue},
+    codec::{Codecs, Encoded, StoredValue, Texts},
     step::{Place, shown},
 };
 
@@ -189,6 +189,16 @@ impl StepSummary {
             began_at: self.began_at.map(time),
             ended_at: self.ended_at.map(time),
             place: self.place,
+        }
+    }
+}
+
+impl Texts for StepSummary {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        match &mut self.end {
+            Some(End::Error(text)) => change(text),
+            Some(End::Failed(failure)) => failure.each_text(change),
+            _ => {}
         }
     }
 }

@@ -42,10 +42,13 @@ pub struct PauseInfo {
     pub by: Option<String>,
 }
 
+/// The longest reason or author of a pause, in bytes.
+const MAX_TEXT: usize = 1024;
+
 /// A builder for pausing a queue. Awaiting it pauses the queue.
 ///
 /// # Errors
-/// An invalid queue name, [`Error::Unsupported`] if there is no store for the
+/// An invalid queue name or reason, [`Error::Unsupported`] if there is no store for the
 /// pause, or the error of the backend.
 #[must_use = "the queue is paused when this is awaited"]
 #[derive(Debug)]
@@ -63,7 +66,7 @@ impl Pause {
         self
     }
 
-    /// Sets a reason, which `goqueue queues` shows.
+    /// Sets a reason, which `goqueue queues` shows. It may have 1,024 bytes.
     pub fn reason(mut self, reason: impl Into<String>) -> Self {
         self.info.reason = Some(reason.into());
         self
@@ -77,6 +80,17 @@ impl Pause {
 
     async fn store(mut self) -> Result<()> {
         let key = pause_key(&QueueName::new(self.name)?);
+
+        // Each worker reads the record every second.
+        for (setting, text) in [("reason", &self.info.reason), ("by", &self.info.by)] {
+            if let Some(text) = text.as_ref().filter(|text| text.len() > MAX_TEXT) {
+                return Err(Error::InvalidSetting {
+                    setting,
+                    given: format!("{} bytes", text.len()),
+                    allowed: "at most 1024 bytes",
+                });
+            }
+        }
 
         self.info.since = self.queue.now_millis();
         self.info.until = self

@@ -215,7 +215,7 @@ impl Queue {
 pub(super) struct Runs(Vec<(StoredRun, Details)>);
 
 impl Runs {
-    pub(super) fn new(mut runs: Vec<StoredRun>) -> Self {
+    pub(super) fn new(mut runs: Vec<StoredRun>, codecs: &Codecs) -> Self {
         runs.sort_by_key(|run| run.head.position.seq);
         let mut all: Vec<(StoredRun, Details)> = Vec::with_capacity(runs.len());
         for run in runs {
@@ -223,7 +223,7 @@ impl Runs {
             // A run is added again after a lost reply, and if its outcome has changed before it was
             // settled.
             all.retain(|(_, known)| known.run != details.run);
-            all.push((run, details));
+            all.push((run, codecs.reveal(details)));
         }
 
         Self(all)

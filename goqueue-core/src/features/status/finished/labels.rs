@@ -1,4 +1,4 @@
-//! Tells under which encryption keys the payloads, outputs and steps of finished jobs are stored.
+//! Tells under which encryption keys the payloads, outputs, steps, errors and logs of finished jobs are stored.
 //!
 //! A *label* names one key or codec that a value was encoded with. Each encoded value begins with
 //! its labels (`codec/encoded.rs`).
@@ -7,7 +7,12 @@ use super::{
     query::{CHUNK, READ},
     run::Details,
 };
-use crate::{codec::Encoded, driver::RunPosition, error::Result, queue::Queue};
+use crate::{
+    codec::{Encoded, labels_of_texts},
+    driver::RunPosition,
+    error::Result,
+    queue::Queue,
+};
 
 impl Queue {
     /// Returns the labels of the encoded values of some runs before a position, and the position to
@@ -35,6 +40,7 @@ impl Queue {
             let details: Details = serde_json::from_str(&run.details).unwrap_or_default();
             let of_steps = details.steps.iter().filter_map(|step| step.encoded());
             labels.extend(of_steps.map(|encoded| encoded.labels().to_owned()));
+            labels.extend(labels_of_texts(&run.details).map(String::from));
 
             let payload = run.payload.filter(|_| details.payload_is_encoded);
             let output = run.output.filter(|_| details.output_is_encoded);

@@ -121,7 +121,10 @@ impl Queue {
 
     async fn runs_of(&self, ids: &[JobId]) -> Result<Vec<Runs>> {
         let jobs = self.last_runs(ids).await?;
-        Ok(jobs.into_values().map(Runs::new).collect())
+        let runs = jobs
+            .into_values()
+            .map(|runs| Runs::new(runs, self.codecs()));
+        Ok(runs.collect())
     }
 
     /// Returns the last runs of each job, among them its end and its last attempts.

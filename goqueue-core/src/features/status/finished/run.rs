@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{LogLine, MAX_PAYLOAD};
 use crate::{
-    codec::{Codecs, StoredValue},
+    codec::{Codecs, StoredValue, Texts},
     dead_letter::DeadReason,
     driver::{RunHead, RunPosition, StoredRun},
     job::{
@@ -71,6 +71,14 @@ pub(super) struct Details {
     pub(super) is_once: bool,
 }
 
+impl Texts for Details {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        self.error.each_text(change);
+        self.steps.each_text(change);
+        self.log.iter_mut().for_each(|line| change(&mut line.text));
+    }
+}
+
 fn is_zero(number: &u64) -> bool {
     *number == 0
 }
@@ -97,7 +105,8 @@ impl Draft<'_> {
     pub(super) fn into_run(self, codecs: &Codecs) -> StoredRun {
         let mut details = self.details;
         let mut payload = None;
-        details.steps = StepSummary::for_keeping(details.steps, self.ended_at);
+        // The errors of children come from their records, and can only be cut in plain text.
+        details.steps = StepSummary::for_keeping(codecs.reveal(details.steps), self.ended_at);
 
         if let JobOutcome::Dead(reason) = self.outcome {
             details.reason = Some(DeadReason::as_str(&reason).into());
@@ -141,7 +150,8 @@ impl Draft<'_> {
             self.queue.as_str().into(),
             self.outcome.as_str().into(),
         );
-        let details = serde_json::to_string(&details).unwrap_or_else(|_| "{}".into());
+        let details =
+            serde_json::to_string(&codecs.conceal(details)).unwrap_or_else(|_| "{}".into());
         StoredRun {
             payload,
             output,

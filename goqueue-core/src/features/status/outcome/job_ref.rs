@@ -396,7 +396,8 @@ impl JobRef {
             Some(batch) => Box::pin(self.status_of_batch(batch)).await?,
             None => None,
         };
-        Ok(of_batch.or(record.outcome.map(JobStatus::from)))
+        let outcome = self.queue.codecs().reveal(record.outcome);
+        Ok(of_batch.or(outcome.map(JobStatus::from)))
     }
 
     async fn status_of_batch(&self, batch: BatchId) -> Result<Option<JobStatus>> {
@@ -476,7 +477,7 @@ impl JobRef {
             Some(Outcome::Done) => return Ok(Polled::Done(Box::new(record))),
             None if !is_last => self.status_if_left_out().await?,
             None | Some(Outcome::Dead { .. }) => self.status().await?,
-            Some(outcome) => outcome.into(),
+            Some(outcome) => self.queue.codecs().reveal(outcome).into(),
         };
         if status != JobStatus::Done {
             return Ok(Polled::Other(status));

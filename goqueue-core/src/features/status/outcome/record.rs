@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use super::Progress;
 use crate::{
-    codec::{Codecs, Encoded, StoredValue},
+    codec::{Codecs, Encoded, StoredValue, Texts},
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
     job::{JobId, QueueName, membership::BatchId},
@@ -115,6 +115,14 @@ impl JobRecord {
     }
 }
 
+impl Texts for Outcome {
+    fn each_text(&mut self, change: &mut dyn FnMut(&mut String)) {
+        if let Self::Dead { error: text, .. } | Self::Discarded { reason: text } = self {
+            change(text);
+        }
+    }
+}
+
 impl Outcome {
     /// Returns whether the job was requeued after this outcome, given the number of a later
     /// delivery.
@@ -189,7 +197,7 @@ impl Tracked {
 
         report.stored = stored;
         report.has_outcome = outcome.is_some();
-        outcome
+        self.codecs.reveal(outcome)
     }
 
     /// Notes that a write of the record took effect.
@@ -273,7 +281,7 @@ impl Tracked {
     /// Returns the write of the outcome.
     pub(crate) fn end(&self, id: JobId, outcome: Outcome) -> RecordWrite {
         self.report.lock().has_outcome = true;
-        self.write(id, Some(outcome))
+        self.write(id, Some(self.codecs.conceal(outcome)))
     }
 
     fn write(&self, id: JobId, outcome: Option<Outcome>) -> RecordWrite {

@@ -313,6 +313,7 @@ impl Ticket {
     /// # Errors
     /// The error of the state store.
     pub async fn refuse(&self, queue: &Queue, why: String) -> Result<()> {
+        let why = queue.codecs().conceal(why);
         let write = Write::set(refusal_key(self.request), &Refusal { why });
         let write = write.expires_in(self.timeout().saturating_mul(2).max(POLL * 100));
         queue.store(FEATURE)?.write_one(write).await.map(drop)
@@ -402,6 +403,7 @@ impl JobContext {
     pub async fn refusal_for(&self, request: JobId) -> Result<Option<String>> {
         let store = self.queue_handle().store(FEATURE)?;
         let key = refusal_key(request);
-        Ok(store.get(&key).await?.map(|Refusal { why }| why))
+        let why = store.get(&key).await?.map(|Refusal { why }| why);
+        Ok(self.queue_handle().codecs().reveal(why))
     }
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod administration;
 pub(super) mod deploys;
+pub(super) mod encryption;
 pub(super) mod endings;
 pub(super) mod fan_in;
 pub(super) mod hooks;

@@ -193,7 +193,7 @@ async fn the_dashboard_shows_the_log_of_a_pool() -> Result {
     let message = goqueue::log::NewMessage::new("id", "{}", "key");
     let log = goqueue::log::Log::connect(&config).await?;
     log.publish("paid-orders", [message]).await?;
-    let dashboard = Dashboard::new(&on_mysql_pool(&config).await?, Access::local());
+    let dashboard = Dashboard::new(&on_mysql_pool(&config).await?, Access::unguarded());
     for (path, expected) in [("/", "view=log"), ("/?view=log", "paid-orders")] {
         let request = Request::get(path)
             .header("host", "localhost")

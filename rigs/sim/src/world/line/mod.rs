@@ -238,6 +238,7 @@ impl Driver for Line {
             let acknowledged = (*verdict == Verdict::Ack).then_some(lease.id);
             self.process.handles(Handling::Acknowledges, acknowledged);
             self.process.settles_packed(lease.id, verdict);
+            self.process.check_verdict_is_encrypted(verdict);
             self.imitates.inspect(|one| one.change_verdict(verdict));
             if let Some(fault) = world.planted {
                 let is_first = world.known.lock().settled.insert(lease.id);

@@ -81,7 +81,7 @@ impl Ledger {
             job: envelope.id,
             name: envelope.name.clone(),
             reason,
-            error: shortened(error),
+            error: self.queue.codecs().conceal(shortened(error)),
             has_own_tag: envelope.tags.iter().any(|tag| !head.tags.contains(tag)),
         };
         let [first, last, discarded] = self.other(whole).failure_keys();
@@ -188,7 +188,8 @@ impl Ledger {
             if let Some(head) = ledger.head().await?
                 && ledger.mark_of_job(&head, role).await? == mark
             {
-                return Ok(Some(failure));
+                let error = self.queue.codecs().reveal(failure.error);
+                return Ok(Some(Failure { error, ..failure }));
             }
         }
         Ok(None)
