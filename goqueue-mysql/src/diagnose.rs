@@ -13,10 +13,15 @@ use std::{
 
 use goqueue_core::{
     Config,
+    config::is_this_machine,
     driver::{DiagnoseFuture, Finding, FindingStatus},
     system::{INSTALL_ROOTS, NO_ROOTS},
 };
-use sqlx::{Connection, MySqlConnection, mysql::MySqlSslMode};
+use goqueue_sql::tls::Gap;
+use sqlx::{
+    Connection, MySqlConnection,
+    mysql::{MySqlConnectOptions, MySqlSslMode},
+};
 use tokio::time::{Instant, timeout};
 
 use crate::{
@@ -50,9 +55,7 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 };
 
                 findings.push(lease);
-                if matches!(options.get_ssl_mode(), MySqlSslMode::VerifyCa) {
-                    findings.push(unverified_name());
-                }
+                findings.extend(tls_warning(&options));
                 findings
             }
             (Err(error), _) => vec![wrong_setting(&error.to_string())],
@@ -212,12 +215,15 @@ fn unix_millis() -> u64 {
     u64::try_from(since.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Warns about `verify_ca`: sqlx trusts the public authorities in addition to the authority in the
-/// CA file.
-fn unverified_name() -> Finding {
-    Finding::warning(
-        "TLS",
-        "the server's name is not verified, so any certificate of a public authority is accepted",
-        "set `ssl-mode=verify_identity` in the URL",
-    )
+/// Returns a warning if the mode of TLS does not verify the server.
+fn tls_warning(options: &MySqlConnectOptions) -> Option<Finding> {
+    let gap = match options.get_ssl_mode() {
+        MySqlSslMode::Disabled | MySqlSslMode::Preferred => Gap::Encryption,
+        MySqlSslMode::Required => Gap::Certificate,
+        MySqlSslMode::VerifyCa => Gap::Name,
+        MySqlSslMode::VerifyIdentity => return None,
+    };
+
+    let is_remote = options.get_socket().is_none() && !is_this_machine(options.get_host());
+    gap.warning(is_remote, "ssl-mode=verify_identity")
 }

@@ -44,9 +44,7 @@ async fn check(config: &Config, findings: &mut Vec<Finding>) -> Result<()> {
 
     findings.push(lease(config, &settings));
     findings.push(notifications(config, &settings).await?);
-    if options.verifies_only_ca() {
-        findings.push(unverified_name());
-    }
+    findings.extend(options.tls_warning());
 
     let connected = options.dial(settings.acquire_timeout).await;
     let mut connection = connected.map_err(|fault| fault.during("connect"))?;
@@ -376,14 +374,4 @@ fn connections(settings: &PostgresConfig, server: i32) -> Finding {
 fn unix_time() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_secs_f64()
-}
-
-/// Warns about `verify-ca`: sqlx trusts the public authorities in addition to the authority in the
-/// CA file.
-fn unverified_name() -> Finding {
-    Finding::warning(
-        "TLS",
-        "the server's name is not verified, so any certificate of a public authority is accepted",
-        "set `sslmode=verify-full` in the URL",
-    )
 }

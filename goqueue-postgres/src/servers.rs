@@ -11,8 +11,8 @@ use std::{
 
 use goqueue_core::{
     Config,
-    config::{ConfigError, Password},
-    driver::DriverUrl,
+    config::{ConfigError, Password, is_this_machine},
+    driver::{DriverUrl, Finding},
 };
 use goqueue_sql::{Credentials, tls};
 use sqlx::{
@@ -86,9 +86,20 @@ impl Servers {
         }))
     }
 
-    /// Returns whether certificates are verified, but not their names.
-    pub(crate) fn verifies_only_ca(&self) -> bool {
-        matches!(self.0.hosts.all[0].get_ssl_mode(), PgSslMode::VerifyCa)
+    /// Returns a warning if the mode of TLS does not verify the server.
+    pub(crate) fn tls_warning(&self) -> Option<Finding> {
+        let hosts = &self.0.hosts.all;
+        let gap = match hosts[0].get_ssl_mode() {
+            PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer => tls::Gap::Encryption,
+            PgSslMode::Require => tls::Gap::Certificate,
+            PgSslMode::VerifyCa => tls::Gap::Name,
+            PgSslMode::VerifyFull => return None,
+        };
+
+        let is_remote = |host: &PgConnectOptions| {
+            host.get_socket().is_none() && !is_this_machine(host.get_host())
+        };
+        gap.warning(hosts.iter().any(is_remote), "sslmode=verify-full")
     }
 
     /// Returns whether there is a pooler: by the settings, or because a connection has shown it.
@@ -120,7 +131,7 @@ impl Servers {
     /// Returns the options for a new connection to each host, with the current password and
     /// certificates.
     pub(crate) async fn current(&self, wait: Duration) -> Result<Vec<PgConnectOptions>, Fault> {
-        if self.verifies_only_ca() {
+        if matches!(self.0.hosts.all[0].get_ssl_mode(), PgSslMode::VerifyCa) {
             tls::ensure_provider();
         }
 

@@ -74,6 +74,14 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
         findings.push(notifications(&connection, &settings).await);
         findings.push(clock(&connection).await);
         findings.push(lease(&config, &settings));
+        if settings.servers.is_exposed() {
+            let found = "the server is on another machine, and the connection is in plain text";
+            findings.push(Finding::warning(
+                "TLS",
+                found,
+                "begin the URL with `rediss`",
+            ));
+        }
 
         let infos = Info::of(&connection).await.unwrap_or_default();
         let policy = worst_policy(&infos);

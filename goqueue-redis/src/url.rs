@@ -23,6 +23,13 @@ impl Servers {
             .map_err(|problem| ConfigError::new("driver", format!("invalid URL: {problem}")))
     }
 
+    /// Returns whether a connection leaves this machine without TLS.
+    pub(crate) fn is_exposed(&self) -> bool {
+        self.nodes.iter().any(|node| {
+            matches!(node.addr(), ConnectionAddr::Tcp(host, _) if !goqueue_core::config::is_this_machine(host))
+        })
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
         let is_tls = |node: &ConnectionInfo| matches!(node.addr(), ConnectionAddr::TcpTls { .. });
         self.nodes.iter().any(is_tls)

@@ -129,5 +129,10 @@ async fn findings_of(config: &Config) -> Vec<Finding> {
         }
     }
 
+    // A server may quote what it was sent.
+    for finding in &mut findings {
+        finding.found = secrets::hide_text(&finding.found).into_owned();
+    }
+
     findings
 }

@@ -237,6 +237,13 @@ impl Driver for SqliteDriver {
             .await
     }
 
+    async fn wipe_deleted(&self) -> Result<()> {
+        self.0.writer.check_open()?;
+        let path = self.path().to_owned();
+        let wiped = blocking(move || crate::wipe::wipe(&path)).await?;
+        wiped.map_err(|error| during("wipe deleted rows", Arc::new(error)))
+    }
+
     fn routing(&self) -> Option<&dyn Routing> {
         Some(self)
     }

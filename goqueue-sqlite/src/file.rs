@@ -34,9 +34,35 @@ pub(crate) fn open(path: &Path, synchronous: Synchronous) -> rusqlite::Result<Co
         },
     )?;
     connection.pragma_update(None, "journal_size_limit", LOG_SIZE)?;
+    connection.pragma_update(None, "secure_delete", true)?;
 
     Ok(connection)
 }
+
+/// Creates an empty file that only its owner can use, unless it exists. SQLite gives the log and the
+/// shared memory the rights of that file.
+#[cfg(unix)]
+pub(crate) fn create_private(path: &Path) {
+    use std::{fs::OpenOptions, os::unix::fs::OpenOptionsExt};
+
+    // Closing a file releases all locks that the process has on it. So no other driver may open the
+    // file before it is closed here.
+    static CREATING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _creating = CREATING.lock();
+
+    if !path.exists() {
+        // If this fails, so does SQLite, whose error is the one to report.
+        let _ = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .mode(0o600)
+            .open(path);
+    }
+}
+
+/// On other systems a file inherits the rights of its folder.
+#[cfg(not(unix))]
+pub(crate) fn create_private(_: &Path) {}
 
 /// Switches the file to the write-ahead log. The statement reads before it writes, so SQLite does
 /// not wait for another writer by itself.

@@ -64,6 +64,7 @@ mod state;
 mod time;
 mod transaction;
 mod transfer;
+mod wipe;
 mod writer;
 
 pub use config::{SqliteConfig, Synchronous};

@@ -59,6 +59,7 @@ fn open_and_migrate(path: &Path, synchronous: Synchronous) -> Result<(Connection
     folder::check(path)
         .map_err(|(problem, fix)| ConfigError::new("driver", format!("{problem}; {fix}")))?;
 
+    file::create_private(path);
     let connected = file::open(path, synchronous).and_then(|mut connection| {
         let from = migrate(&mut connection)?;
         Ok((connection, from))

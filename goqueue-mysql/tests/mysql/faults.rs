@@ -112,7 +112,9 @@ async fn a_server_without_a_connection_to_spare_is_waited_for() {
         ))
         .await;
     let url = database.url().replace("root@", &format!("{user}@"));
-    let driver = MysqlDriver::connect(&config_of(&url, "")).await.unwrap();
+    // Otherwise the pool would keep the connection that reads whether the backend is encrypted.
+    let config = config_of(&url, "encryption.write = 'none'");
+    let driver = MysqlDriver::connect(&config).await.unwrap();
     database
         .run(&format!("ALTER USER {users} WITH MAX_USER_CONNECTIONS 1"))
         .await;

@@ -5,6 +5,7 @@ mod capture;
 mod clients;
 mod conformance;
 mod file;
+mod privacy;
 mod programs;
 mod schema;
 mod support;
