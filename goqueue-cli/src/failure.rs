@@ -4,6 +4,7 @@ use std::{io, process::ExitCode};
 
 use clap::error::{ContextKind, ContextValue};
 use goqueue::{Error, config::redact};
+use goqueue_report::secrets::hide_text;
 
 use crate::args;
 
@@ -92,7 +93,11 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let mut failure = Self::new(error.to_string());
+        let mut failure = match error {
+            // A server may quote what it was sent.
+            Error::Backend { .. } => Self::new(hide_text(&error.to_string())),
+            _ => Self::new(error.to_string()),
+        };
         failure.is_unsupported = matches!(error, Error::Unsupported { .. });
         failure.is_transient = error.is_transient();
         if failure.is_transient {

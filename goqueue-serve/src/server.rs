@@ -1,21 +1,19 @@
 //! All services behind one address, with the worker that forwards jobs.
 
-use std::net::SocketAddr;
+use std::{fmt, net::SocketAddr};
 
-use axum::{Router, extract::Request, routing::any};
+use axum::Router;
 use goqueue_core::{Queue, Result, Worker, WorkerBuilder, config::ConfigError};
 use goqueue_middleware::{MetricsHook, default_stack};
-use goqueue_web::Dashboard;
+use goqueue_web::{Dashboard, local::SECRET};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tower::ServiceExt;
 
 use crate::{
     Api, Callbacks, Probes, files, forward,
     listen::serve_at_most,
-    problem::Problem,
     settings::{Settings, local_url},
-    tokens::Right,
+    tokens::Guard,
 };
 
 /// What `goqueue serve` runs: the API, forwarding, the probes and the dashboard, as `[serve]` and
@@ -29,15 +27,22 @@ use crate::{
 /// server.run_until(shutdown_signal()).await
 /// # }
 /// ```
-#[derive(Debug)]
 pub struct Server {
     listener: TcpListener,
     address: SocketAddr,
+    link: Option<String>,
     routes: Router,
     api: Api,
     probes: Probes,
     worker: Option<Worker>,
     most_connections: usize,
+}
+
+/// Leaves out the link, which has the token.
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Server").field(&self.address).finish()
+    }
 }
 
 impl Server {
@@ -91,25 +96,19 @@ impl Server {
             .max_streams(settings.max_streams.min(files::streams(most_connections)));
         let dashboard = Dashboard::new(queue, settings.guard.for_dashboard());
 
-        // `/metrics` is guarded, since it reveals the names of queues and groups.
-        let guard = settings.guard;
-        let unguarded = probes.clone();
-        let metrics = move |request: Request| async move {
-            let (parts, body) = request.into_parts();
-            guard.check(&parts, Right::Metrics)?;
-            Ok::<_, Problem>(unguarded.oneshot(Request::from_parts(parts, body)).await)
-        };
+        let link = matches!(settings.guard, Guard::Local(_))
+            .then(|| SECRET.link(&format!("{}/", local_url(address))));
+        let probes = probes.guarded(settings.guard);
 
         let routes = Router::from(Callbacks::new(queue))
             .route_service("/", dashboard)
-            .route_service("/live", probes.clone())
-            .route_service("/ready", probes.clone())
-            .route("/metrics", any(metrics))
+            .merge(probes.clone())
             .fallback_service(api.clone());
 
         Ok(Self {
             listener,
             address,
+            link,
             routes,
             api,
             probes,
@@ -128,6 +127,9 @@ impl Server {
     /// period, during which requests are still answered. After that, streams end and open requests
     /// get five seconds.
     ///
+    /// Without `serve.tokens` or `GOQUEUE_WEB_PASSWORD`, first prints a random token to standard
+    /// error, as [`Api::local`] does.
+    ///
     /// # Errors
     /// The unrecoverable error of the worker.
     pub async fn run_until(
@@ -137,6 +139,12 @@ impl Server {
         let signal = async {
             signal.await;
         };
+        if let Some(link) = &self.link {
+            SECRET.announce(|token| {
+                format!("the dashboard is at {link}\ngoqueue: to call the API, send the header `Authorization: Bearer {token}`")
+            });
+        }
+
         let probes = self.probes;
         let ended = CancellationToken::new();
         let signal = async {

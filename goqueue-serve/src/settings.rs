@@ -5,6 +5,7 @@ use std::{
     io::{self, Read},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use goqueue_core::{
@@ -26,13 +27,15 @@ const LARGEST_FILE: u64 = 64 * 1024;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Raw {
-    /// The IP address and the port; `--listen` replaces it. To listen on an address other than
-    /// loopback, you have to configure tokens. Default: 127.0.0.1:8080.
+    /// The IP address and the port; `--listen` replaces it. Default: 127.0.0.1:8080.
     listen: String,
     /// The URL at which endpoints report the results of forwarded jobs. Default: the address that
     /// it listens on.
     public_url: Option<String>,
     tokens: TokenFiles,
+    /// Lets everyone who reaches the server do everything. Only for a server behind an
+    /// authentication of your own. Default: false.
+    unguarded: bool,
     /// The largest body of a request, as a number of bytes: at least 1,024. Default: 4 MiB.
     max_body: usize,
     /// How many streams of events may be open, as far as `ulimit -n` allows. Default: 2,000.
@@ -63,6 +66,7 @@ impl Default for Raw {
             listen: "127.0.0.1:8080".into(),
             public_url: None,
             tokens: TokenFiles::default(),
+            unguarded: false,
             max_body: DEFAULT_MAX_BODY,
             max_streams: DEFAULT_MAX_STREAMS,
         }
@@ -104,13 +108,15 @@ impl Raw {
         })?;
         let listen: SocketAddr = listen.unwrap_or(own);
 
-        let guard = self.tokens.guard()?;
-        if matches!(guard, Guard::Local) && !listen.ip().is_loopback() {
-            let problem = format!(
-                "expected at least one token, since {listen} is open to other machines; or listen on 127.0.0.1"
-            );
-            return Err(ConfigError::new("serve.tokens", problem));
-        }
+        let guard = match (self.tokens.read_all()?, self.unguarded) {
+            (None, false) => Guard::Local(Arc::default()),
+            (None, true) => Guard::Open,
+            (Some(tokens), false) => tokens.into(),
+            (Some(_), true) => {
+                let problem = "expected either this or `serve.tokens`, got both";
+                return Err(ConfigError::new("serve.unguarded", problem));
+            }
+        };
 
         if self.max_body < 1024 {
             let problem = format!("expected at least 1024 (bytes), got {}", self.max_body);
@@ -141,7 +147,8 @@ fn public_url(given: &str) -> Result<String, ConfigError> {
 }
 
 impl TokenFiles {
-    fn guard(&self) -> Result<Guard, ConfigError> {
+    /// Returns `None` if no file is set.
+    fn read_all(&self) -> Result<Option<Tokens>, ConfigError> {
         let files = [
             (Right::Enqueue, &self.enqueue),
             (Right::Metrics, &self.metrics),
@@ -161,7 +168,7 @@ impl TokenFiles {
             tokens = Some(found.into_iter().fold(tokens.unwrap_or_default(), add));
         }
 
-        Ok(tokens.map_or(Guard::Local, Guard::Tokens))
+        Ok(tokens)
     }
 }
 

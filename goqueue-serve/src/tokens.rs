@@ -1,15 +1,15 @@
 //! Who may call the API.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use goqueue_web::{
     Access,
-    credential::{is_placeholder, warn_if_short},
-    has_known_host, has_password, is_own_form,
+    credential::{THROTTLED, Throttle, has_bearer, has_secret, is_placeholder, warn_if_short},
+    is_own_form,
+    local::SECRET,
 };
-use http::{StatusCode, header, request::Parts};
+use http::{StatusCode, request::Parts};
 use sha2::{Digest, Sha256};
-use subtle::ConstantTimeEq;
 
 use crate::problem::Problem;
 
@@ -102,47 +102,49 @@ impl fmt::Debug for Tokens {
     }
 }
 
-fn has_bearer(request: &Parts, token: &str) -> bool {
-    let value = request.headers.get(header::AUTHORIZATION);
-    let parts = value.and_then(|value| value.to_str().ok()?.split_once(' '));
-    parts.is_some_and(|(scheme, given)| {
-        scheme.eq_ignore_ascii_case("bearer")
-            && given.trim().as_bytes().ct_eq(token.as_bytes()).into()
-    })
-}
-
-/// Decides about each request.
+/// Decides about each request. Its clones share one throttle.
 #[derive(Clone, Debug)]
 pub(crate) enum Guard {
-    /// Programs on this machine may do everything, and pages of other sites in its browsers
-    /// nothing.
-    Local,
-    Tokens(Tokens),
+    /// Every program may do everything. Pages of other sites in a browser may change nothing.
+    Open,
+    /// The secret of the process may do everything.
+    Local(Arc<Throttle>),
+    Tokens(Tokens, Arc<Throttle>),
+}
+
+impl From<Tokens> for Guard {
+    fn from(tokens: Tokens) -> Self {
+        Self::Tokens(tokens, Arc::default())
+    }
 }
 
 impl Guard {
     pub(crate) fn check(&self, request: &Parts, needed: Right) -> Result<(), Problem> {
         let forbidden = |detail: &str| Err(Problem::new(StatusCode::FORBIDDEN, detail));
-        let tokens = match self {
-            Self::Tokens(tokens) => tokens,
-            Self::Local if !has_known_host(request, &[]) => {
-                return forbidden(
-                    "expected `localhost` or an IP address as `Host`; other names need tokens",
-                );
-            }
-            Self::Local if needed.changes() && !is_own_form(request) => {
+        let (rights, throttle) = match self {
+            Self::Open if needed.changes() && !is_own_form(request) => {
                 return forbidden("expected no request from a page of another site");
             }
-            Self::Local => return Ok(()),
+            Self::Open => return Ok(()),
+            Self::Local(throttle) => {
+                let right = has_bearer(request, SECRET.text()).then_some(Right::Admin);
+                (Vec::from_iter(right), throttle)
+            }
+            Self::Tokens(tokens, throttle) => {
+                let rights = tokens.rights(|token| has_bearer(request, token));
+                (Vec::from_iter(rights), throttle)
+            }
         };
 
-        let mut rights = tokens.rights(|token| has_bearer(request, token)).peekable();
-        if rights.peek().is_none() {
+        if throttle.refuses(request, !rights.is_empty()) {
+            return Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, THROTTLED));
+        }
+        if rights.is_empty() {
             let detail = "expected the header `Authorization: Bearer TOKEN` with a valid token";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, detail));
         }
 
-        if rights.any(|right| right.includes(needed)) {
+        if rights.iter().any(|right| right.includes(needed)) {
             return Ok(());
         }
         forbidden(&format!(
@@ -153,7 +155,7 @@ impl Guard {
 
     /// Tells callers apart in the log, by the start of the SHA-256 of their token.
     pub(crate) fn caller(&self, request: &Parts) -> String {
-        let Self::Tokens(Tokens(tokens)) = self else {
+        let Self::Tokens(Tokens(tokens), _) = self else {
             return "local".into();
         };
 
@@ -164,19 +166,20 @@ impl Guard {
 
     /// Returns the same rules for the dashboard. Browsers send a token as the password.
     pub(crate) fn for_dashboard(&self) -> Access {
-        let Self::Tokens(tokens) = self.clone() else {
-            return Access::local();
-        };
+        use goqueue_web::Right::{Change, Login, Read};
 
+        let guard = self.clone();
         Access::by(move |request| {
-            let is_given = |token: &str| has_password(request, token) || has_bearer(request, token);
-            let has = |needed| tokens.rights(is_given).any(|right| right == needed);
-            if has(Right::Admin) {
-                goqueue_web::Right::Change
-            } else if has(Right::Read) {
-                goqueue_web::Right::Read
-            } else {
-                goqueue_web::Right::Login
+            let has = |tokens: &Tokens, needed| {
+                let mut rights = tokens.rights(|token| has_secret(request, token));
+                rights.any(|right| right == needed)
+            };
+            match &guard {
+                Self::Open => Change,
+                Self::Local(_) if SECRET.admits(request) => Change,
+                Self::Tokens(tokens, _) if has(tokens, Right::Admin) => Change,
+                Self::Tokens(tokens, _) if has(tokens, Right::Read) => Read,
+                _ => Login,
             }
         })
     }

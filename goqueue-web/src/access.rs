@@ -2,11 +2,12 @@
 
 use std::{fmt, net::IpAddr, sync::Arc};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{HeaderMap, header, request::Parts, uri::Authority};
-use subtle::ConstantTimeEq;
 
-use crate::credential::{is_placeholder, warn_if_short};
+use crate::{
+    credential::{is_placeholder, is_same, login, warn_if_short},
+    local::{self, SECRET},
+};
 
 /// What a request may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +28,6 @@ pub struct Access {
     check: Arc<dyn Fn(&Parts) -> Right + Send + Sync>,
     /// The answer to requests that are denied.
     pub(crate) denial: &'static str,
-    pub(crate) warning: Option<String>,
 }
 
 impl Access {
@@ -35,7 +35,8 @@ impl Access {
     /// user name is valid, and is logged with each change. Use HTTPS outside of a private network.
     ///
     /// An empty password, as from a variable that is not set, lets no one in. Nor does a
-    /// placeholder such as `null`. A password of fewer than 16 characters works, with a warning.
+    /// placeholder such as `null`. Wrong passwords are throttled. While someone is guessing, that
+    /// also locks out those who know a password of fewer than 16 characters.
     pub fn password(password: impl Into<String>) -> Self {
         let password = password.into();
         if is_placeholder(&password) {
@@ -58,23 +59,57 @@ impl Access {
         })
     }
 
-    /// Everybody on this machine may see and change everything. Only for servers that listen on a
-    /// loopback address; requests for another host name are refused (see [`has_known_host`]).
+    /// Everybody who can read what the process prints may see and change everything.
+    ///
+    /// This makes a random token, and prints it to standard error. Add `?token=…` to the address of
+    /// the dashboard once, and the browser keeps a cookie. If `GOQUEUE_WEB_PASSWORD` is set, the
+    /// browser asks for that password instead, and nothing is printed.
+    ///
+    /// Each process has its own token, so behind a load balancer you need the password.
     #[must_use]
     pub fn local() -> Self {
-        Self::by(|request| {
-            if has_known_host(request, &[]) {
-                Right::Change
-            } else {
-                Right::Denied
-            }
-        })
+        Self::announced(Right::Change)
     }
 
-    /// Everybody who can reach the dashboard may see everything and change nothing.
+    /// Like [`local`](Self::local), but prints a link to click. `address` is that of the dashboard,
+    /// such as `http://127.0.0.1:3000/jobs`.
+    #[must_use]
+    pub fn local_at(address: impl AsRef<str>) -> Self {
+        local::print(&format!(
+            "the dashboard is at {}",
+            SECRET.link(address.as_ref())
+        ));
+        Self::with_local_secret(Right::Change)
+    }
+
+    /// Like [`local`](Self::local), but nothing can be changed.
     #[must_use]
     pub fn read_only() -> Self {
-        Self::by(|_| Right::Read)
+        Self::announced(Right::Read)
+    }
+
+    /// Everybody who can reach the dashboard may see and change everything. Only for a dashboard
+    /// behind a login of your own.
+    #[must_use]
+    pub fn unguarded() -> Self {
+        Self::by(|_| Right::Change)
+    }
+
+    fn announced(right: Right) -> Self {
+        SECRET.announce(|token| {
+            format!("to open the dashboard, add this to its address: ?token={token}")
+        });
+        Self::with_local_secret(right)
+    }
+
+    fn with_local_secret(right: Right) -> Self {
+        Self::by(move |request| {
+            if SECRET.admits(request) {
+                right
+            } else {
+                Right::Login
+            }
+        })
     }
 
     /// Calls a function for each request, for example to check the session of your program.
@@ -82,15 +117,7 @@ impl Access {
         Self {
             check: Arc::new(check),
             denial: "access denied",
-            warning: None,
         }
-    }
-
-    /// Shows a warning about this access on every page.
-    #[must_use]
-    pub fn with_warning(mut self, warning: impl Into<String>) -> Self {
-        self.warning = Some(warning.into());
-        self
     }
 
     pub(crate) fn right_for(&self, request: &Parts) -> Right {
@@ -109,8 +136,7 @@ impl fmt::Debug for Access {
 #[must_use]
 pub fn has_password(request: &Parts, password: &str) -> bool {
     let given = login(&request.headers).map(|(_, given)| given);
-    !password.is_empty()
-        && given.is_some_and(|given| given.as_bytes().ct_eq(password.as_bytes()).into())
+    !password.is_empty() && given.is_some_and(|given| is_same(&given, password))
 }
 
 /// Returns whether a request is for `localhost`, an IP address, or one of the `known` host names.
@@ -129,19 +155,6 @@ pub fn has_known_host(request: &Parts, known: &[String]) -> bool {
             || host.parse::<IpAddr>().is_ok()
             || known.iter().any(|known| known.eq_ignore_ascii_case(host))
     })
-}
-
-/// Returns the user name and the password of a request.
-fn login(headers: &HeaderMap) -> Option<(String, String)> {
-    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
-    let (scheme, login) = value.split_once(' ')?;
-    if !scheme.eq_ignore_ascii_case("basic") {
-        return None;
-    }
-
-    let login = String::from_utf8(BASE64_STANDARD.decode(login.trim()).ok()?).ok()?;
-    let (user, password) = login.split_once(':')?;
-    Some((user.into(), password.into()))
 }
 
 /// Returns the user name of a request, if it has one.
@@ -174,6 +187,7 @@ pub fn is_own_form(request: &Parts) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use base64::{Engine, prelude::BASE64_STANDARD};
     use http::Request;
 
     use super::*;

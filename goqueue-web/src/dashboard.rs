@@ -17,6 +17,7 @@ use tokio::{
 use crate::{
     access::Access,
     causes::{self, Causes},
+    credential::Throttle,
     link::Params,
     pages,
     report::{
@@ -33,6 +34,7 @@ use crate::{
 pub(crate) struct Shared {
     pub(crate) queue: Queue,
     pub(crate) access: Access,
+    pub(crate) throttle: Throttle,
     pub(crate) hides_payloads: bool,
     pub(crate) log: LogSource,
     pub(crate) sampler: Arc<Sampler>,
@@ -65,6 +67,7 @@ impl Shared {
             sampler: Arc::new(Sampler::new(queue.clone())),
             queue,
             access,
+            throttle: Throttle::default(),
             hides_payloads: false,
             log: LogSource::default(),
             start: Once::new(),

@@ -25,6 +25,8 @@ pub mod credential;
 mod dashboard;
 mod filter;
 mod link;
+#[doc(hidden)]
+pub mod local;
 mod pages;
 mod sampler;
 mod scan;

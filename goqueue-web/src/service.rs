@@ -23,9 +23,10 @@ use tower::Service;
 use crate::{
     access::{Access, Right, is_own_form, user},
     change,
+    credential::THROTTLED,
     dashboard::{Reply, RequestContext, Shared},
     link::Params,
-    pages,
+    local, pages,
     report::human::now,
 };
 
@@ -188,15 +189,27 @@ where
     B::Error: Into<BoxError>,
 {
     let right = shared.access.right_for(parts);
+    if right != Right::Denied && shared.throttle.refuses(parts, right != Right::Login) {
+        return failure(StatusCode::TOO_MANY_REQUESTS, THROTTLED);
+    }
+
     match right {
         Right::Login => {
-            let mut response = failure(StatusCode::UNAUTHORIZED, "expected a password");
+            let text =
+                "expected a password, or the `?token=…` that the program printed when it started";
+            let mut response = failure(StatusCode::UNAUTHORIZED, text);
             let ask = HeaderValue::from_static("Basic realm=\"goqueue\", charset=\"UTF-8\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, ask);
             return response;
         }
         Right::Denied => return failure(StatusCode::FORBIDDEN, shared.access.denial),
         Right::Read | Right::Change => {}
+    }
+
+    if let Some((cookie, link)) = local::exchange(parts).filter(|_| parts.method == Method::GET) {
+        let mut response = redirect(&link);
+        response.headers_mut().insert(header::SET_COOKIE, cookie);
+        return response;
     }
 
     let params = Params::parse(parts.uri.query().unwrap_or_default().as_bytes());
@@ -242,13 +255,7 @@ where
     match reply {
         Ok(Reply::Page(page)) => text(StatusCode::OK, HTML, page.into_string()),
         Ok(Reply::Json(json)) => text(StatusCode::OK, JSON, json),
-        Ok(Reply::Goto(link)) => {
-            let mut response = text(StatusCode::SEE_OTHER, HTML, "");
-            if let Ok(link) = HeaderValue::from_str(&link) {
-                response.headers_mut().insert(header::LOCATION, link);
-            }
-            response
-        }
+        Ok(Reply::Goto(link)) => redirect(&link),
         Err(error) => failed(&cx, &error),
     }
 }
@@ -261,6 +268,14 @@ fn text(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Respo
     *response.status_mut() = status;
     let kind = HeaderValue::from_static(kind);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+fn redirect(link: &str) -> Response<Full<Bytes>> {
+    let mut response = text(StatusCode::SEE_OTHER, HTML, "");
+    if let Ok(link) = HeaderValue::from_str(link) {
+        response.headers_mut().insert(header::LOCATION, link);
+    }
     response
 }
 

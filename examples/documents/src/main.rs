@@ -43,11 +43,13 @@ async fn main() -> Result<(), BoxError> {
         .state(Model::default())
         .build()?;
 
+    // Both have the same secret: `GOQUEUE_WEB_PASSWORD`, or else a token that they print.
     let api = Api::local(&queue);
+    let access = Access::local_at(format!("http://{}/jobs", listener.local_addr()?));
     let routes = Router::new()
         .route("/tenants/{tenant}/documents/{document}", put(submit))
         .route_service("/v1/{*path}", api.clone())
-        .nest_service("/jobs", Dashboard::new(&queue, Access::local()))
+        .nest_service("/jobs", Dashboard::new(&queue, access))
         .with_state(queue.clone())
         .merge(Probes::new(&queue).worker(worker.handle()));
 

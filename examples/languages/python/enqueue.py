@@ -3,15 +3,22 @@
 import argparse
 import json
 import sys
+from pathlib import Path
 from typing import Any
 from urllib.request import Request, urlopen
 
 HOUR_MS = 3_600_000
 
 
+def request(url: str, data: bytes | None = None) -> Request:
+    token = Path("token").read_text().strip()
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    return Request(url, data, headers)
+
+
 def call(url: str, body: dict[str, Any] | None = None) -> Any:  # noqa: ANN401
     data = None if body is None else json.dumps(body).encode()
-    with urlopen(Request(url, data, {"Content-Type": "application/json"}), timeout=60) as reply:
+    with urlopen(request(url, data), timeout=60) as reply:
         return json.load(reply)
 
 
@@ -34,7 +41,7 @@ def compare(api: str, first: str, second: str) -> str:
 def last_event(events_url: str) -> dict[str, Any]:
     """Reads server-sent events until the stream ends, which it does with the job."""
     event: dict[str, Any] = {}
-    with urlopen(events_url) as stream:
+    with urlopen(request(events_url)) as stream:
         for line in stream:
             if line.startswith(b"data:"):
                 event = json.loads(line.removeprefix(b"data:"))

@@ -65,13 +65,13 @@ async fn main() -> Result<(), BoxError> {
     let queue = Queue::new(Driver::with_pool(pool.clone(), &config).await?);
 
     let worker = worker(&queue, Mailer::default()).state(pool.clone()).build()?;
-    let routes = Router::new()
-        .route("/users", post(post_user))
-        .nest_service("/jobs", Dashboard::new(&queue, Access::local()))
-        .with_state((pool, queue));
     let address = env::var("LISTEN").unwrap_or("127.0.0.1:3000".into());
     let listener = tokio::net::TcpListener::bind(address).await?;
-    tracing::info!("the dashboard is at http://{}/jobs", listener.local_addr()?);
+    let access = Access::local_at(format!("http://{}/jobs", listener.local_addr()?)); // prints a link
+    let routes = Router::new()
+        .route("/users", post(post_user))
+        .nest_service("/jobs", Dashboard::new(&queue, access))
+        .with_state((pool, queue));
 
     // Ctrl-C or SIGTERM stops both, and `main` waits for their requests and jobs.
     let server = axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal());

@@ -18,7 +18,7 @@ use crate::jobs::{import, order, refund};
 pub const TENANTS: [&str; 3] = ["acme", "globex", "initech"];
 
 /// Returns the API, with the dashboard at `/jobs`.
-pub fn routes(queue: &Queue) -> Router {
+pub fn routes(queue: &Queue, access: Access) -> Router {
     Router::new()
         .route("/", get(Redirect::temporary("/jobs")))
         .route("/tenants/{tenant}/imports", post(start_import))
@@ -30,8 +30,8 @@ pub fn routes(queue: &Queue) -> Router {
         )
         .route("/imports/{id}", get(import_status))
         .route("/orders/{id}", get(order_status))
-        // Beyond this machine, use `Access::password`, and protect the routes above too.
-        .nest_service("/jobs", Dashboard::new(queue, Access::local()))
+        // Only the dashboard is guarded. Beyond this machine, put your login before the routes above.
+        .nest_service("/jobs", Dashboard::new(queue, access))
         .with_state(queue.clone())
 }
 

@@ -3,7 +3,7 @@
 use std::{error::Error, net::Ipv4Addr, process::ExitCode, time::Duration};
 
 use clap::Parser;
-use goqueue::{JobLogs, middleware::default_stack, prelude::*, shutdown_signal};
+use goqueue::{JobLogs, middleware::default_stack, prelude::*, shutdown_signal, web::Access};
 use goqueue_shop::{demo, http, services::Services};
 use tokio::net::TcpListener;
 use tracing_subscriber::{filter::LevelFilter, prelude::*};
@@ -62,13 +62,13 @@ async fn run(args: Args) -> Result<(), Box<dyn Error>> {
         .build()?;
     let worker = worker.run_until(shutdown_signal());
 
-    let server =
-        axum::serve(listener, http::routes(&queue)).with_graceful_shutdown(shutdown_signal());
+    let routes = http::routes(&queue, Access::local_at(format!("http://{address}/jobs")));
+    let server = axum::serve(listener, routes).with_graceful_shutdown(shutdown_signal());
     if !args.no_demo {
         tokio::spawn(demo::run(queue.clone(), services));
     }
 
-    println!("dashboard: http://{address}/jobs");
+    println!("listening on http://{address}/");
     let (report, ()) = tokio::try_join!(
         async { worker.await.map_err(Box::<dyn Error>::from) },
         async { Ok(server.await?) },

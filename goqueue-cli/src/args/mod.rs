@@ -151,6 +151,13 @@ pub(crate) enum Command {
   goqueue config check"
     )]
     Config(ConfigCommand),
+    /// Turn encryption off
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  goqueue encryption off"
+    )]
+    Encryption(EncryptionCommand),
     /// Check the backend for problems, and show how to fix them
     ///
     /// Checks the configuration, the connection and its latency, the server's version and settings,
@@ -348,6 +355,17 @@ pub(crate) enum ConfigCommand {
   goqueue config check
   goqueue config check --config /etc/shop/goqueue.toml --json")]
     Check(Output),
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum EncryptionCommand {
+    /// Let programs without keys enqueue again
+    ///
+    /// Once a program has encrypted, the backend refuses programs without keys. Run this when all
+    /// programs have `encryption.write = "none"`.
+    #[command(after_help = "Examples:
+  goqueue encryption off")]
+    Off,
 }
 
 /// Whether this is a subcommand that deletes something, or an argument that makes it delete

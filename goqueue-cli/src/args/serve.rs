@@ -6,8 +6,9 @@ use clap::Args;
 
 /// Serve the HTTP API, health checks and dashboard, and forward jobs to HTTP endpoints
 ///
-/// Its settings are under `[serve]` and `[forward.NAME]` in the configuration. It needs tokens to
-/// listen on more than loopback.
+/// Its settings are under `[serve]` and `[forward.NAME]` in the configuration. Without
+/// `serve.tokens`, it prints a random token that may do everything, or takes GOQUEUE_WEB_PASSWORD
+/// as that token.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue serve

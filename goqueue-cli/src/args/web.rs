@@ -3,16 +3,14 @@
 use std::{env, net::SocketAddr};
 
 use clap::Args;
-use goqueue::web::credential::is_placeholder;
+use goqueue::web::{credential::is_placeholder, local::PASSWORD};
 
 use crate::failure::{Failure, Result};
 
-/// The variable with the password. An argument would be visible to other users of the machine.
-const PASSWORD: &str = "GOQUEUE_WEB_PASSWORD";
-
 /// Serve the dashboard: queues, failures and jobs in the browser
 ///
-/// With GOQUEUE_WEB_PASSWORD set, the browser asks for this password; any user name is valid.
+/// Prints its address with a random token, which lets a browser in. With GOQUEUE_WEB_PASSWORD set,
+/// the browser asks for this password instead; any user name is valid.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   goqueue web
@@ -25,6 +23,9 @@ pub(crate) struct Web {
     /// Show everything and change nothing
     #[arg(long)]
     pub(crate) read_only: bool,
+    /// Let in everyone who reaches the address; only behind a login of your own
+    #[arg(long)]
+    pub(crate) unguarded: bool,
     /// Show no payloads, outputs, or values of steps and signals
     #[arg(long)]
     pub(crate) hide_payloads: bool,
@@ -35,53 +36,26 @@ pub(crate) struct Web {
 }
 
 impl Web {
-    pub(crate) fn password() -> Option<String> {
-        env::var(PASSWORD)
-            .ok()
-            .map(|password| match password.trim_end_matches(['\r', '\n']) {
-                // A line end alone must not turn the password off.
-                "" => password,
-                line => line.to_owned(),
-            })
-            .filter(|password| !password.is_empty())
-    }
-
-    /// Returns a warning if there is no password, although there is a sign that one is needed.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let right = if self.read_only {
-            "see"
-        } else {
-            "see and change"
-        };
-        let why = match self.hosts.first() {
-            _ if Self::password().is_some() => return None,
-            Some(host) => {
-                format!("everyone who reaches {host} can {right} all jobs; set {PASSWORD}")
-            }
-            None => env::var_os(PASSWORD).map(|_| format!("{PASSWORD} is empty"))?,
-        };
-
-        Some(format!("this dashboard has no password: {why}"))
-    }
-
-    /// Only this machine may use the dashboard without a password.
     pub(crate) fn check(&self) -> Result {
-        if let Err(env::VarError::NotUnicode(_)) = env::var(PASSWORD) {
-            return Err(Failure::usage(format!("{PASSWORD}: expected UTF-8")));
-        }
-        if Self::password().is_some_and(|password| is_placeholder(&password)) {
+        if self.unguarded && env::var_os(PASSWORD).is_some() {
             return Err(Failure::usage(format!(
-                "{PASSWORD}: expected a password, got a placeholder such as `null`"
+                "expected either `--unguarded` or {PASSWORD}, got both"
             )));
         }
-
-        if self.listen.ip().is_loopback() || Self::password().is_some() {
-            return Ok(());
-        }
-        let message = format!(
-            "`--listen {}` is open to other machines and needs a password",
-            self.listen
-        );
-        Err(Failure::usage(message).help(format!("set {PASSWORD}, or listen on 127.0.0.1")))
+        check_password()
     }
+}
+
+/// Refuses a password that is set by mistake. With a random token in its place, the server would
+/// start, and let in none of those who know the password.
+pub(crate) fn check_password() -> Result {
+    let problem = match env::var(PASSWORD) {
+        Err(env::VarError::NotUnicode(_)) => "expected UTF-8",
+        Ok(text) if is_placeholder(&text) => {
+            "expected a password, got a placeholder such as `null`, or nothing"
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::usage(format!("{PASSWORD}: {problem}"))
+        .help("set a password, or unset the variable to get a random token"))
 }

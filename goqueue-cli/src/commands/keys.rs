@@ -1,4 +1,4 @@
-//! Tells which keys are still in use, for `goqueue doctor`.
+//! `goqueue encryption off`, and what `goqueue doctor` says about encryption keys.
 
 use std::time::Duration;
 
@@ -8,11 +8,20 @@ use goqueue::{
     key_usage::{KeyUsage, Uses},
 };
 
-use crate::output::human::counted;
+use crate::{
+    backend::Backend,
+    failure::Result,
+    output::{self, human::counted},
+};
 
 const CHECK: &str = "encryption";
 /// The longest time for reading what is stored.
 const TIME: Duration = Duration::from_secs(30);
+
+pub(super) async fn turn_off(backend: &Backend) -> Result {
+    backend.queue().stop_requiring_encryption().await?;
+    output::text("programs without keys may enqueue again, until a program encrypts\n")
+}
 
 /// Reports the use of each encryption key. The check reads all jobs, so it is skipped without
 /// `[encryption]`.
@@ -26,14 +35,24 @@ pub(super) async fn diagnose(queue: &Queue) -> Vec<Finding> {
             write = setting.value;
         }
     }
-    if names.is_empty() {
-        return Vec::new();
-    }
 
-    match queue.key_usage(TIME).await {
-        Ok(usage) => findings(&names, &write, &usage),
-        Err(error) => vec![Finding::unknown(CHECK, error.to_string(), "run this again")],
-    }
+    let read = async {
+        if !names.is_empty() {
+            return Ok(findings(&names, &write, &queue.key_usage(TIME).await?));
+        }
+
+        let is_refused = write.is_empty() && queue.requires_encryption().await?;
+        Ok(Vec::from_iter(is_refused.then(|| {
+            Finding::warning(
+                CHECK,
+                "programs encrypt on this backend, so one with these settings cannot enqueue",
+                "give it their `[encryption]`; if they have stopped encrypting, run `goqueue encryption off`",
+            )
+        })))
+    };
+    read.await.unwrap_or_else(|error: goqueue::Error| {
+        vec![Finding::unknown(CHECK, error.to_string(), "run this again")]
+    })
 }
 
 fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
@@ -81,7 +100,7 @@ fn findings(names: &[String], write: &str, usage: &KeyUsage) -> Vec<Finding> {
 
     if usage.plain > 0 && names.iter().any(|name| name == write) {
         let found = format!("not encrypted: {}", counted(usage.plain, "job"));
-        let fix = "if they are new, give their producers the settings in `[encryption]`";
+        let fix = "if they are new, check their producers: `encryption.write`, older releases, and plain SQL";
         findings.push(Finding::warning(CHECK, found, fix));
     }
 

@@ -37,7 +37,7 @@ mod workers;
 use clap::CommandFactory;
 
 use crate::{
-    args::{Cli, Command, ConfigCommand, Global, dead::Dead, limit::Limit},
+    args::{Cli, Command, ConfigCommand, EncryptionCommand, Global, dead::Dead, limit::Limit},
     backend::{self, Backend},
     failure::Result,
     output,
@@ -101,6 +101,7 @@ async fn on_backend(backend: &Backend, command: Command) -> Result {
         Command::Enqueue(args) => enqueue::run(backend, args).await,
         Command::Purge(args) => purge::run(backend, &args).await,
         Command::Erase(args) => erase::run(backend, &args).await,
+        Command::Encryption(EncryptionCommand::Off) => keys::turn_off(backend).await,
         Command::Finished(command) => finished::run(backend, command).await,
         Command::Move(args) => moving::run(backend, &args).await,
         Command::Show(args) => show::run(backend, &args).await,

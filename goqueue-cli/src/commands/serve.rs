@@ -1,18 +1,29 @@
 //! `goqueue serve`
 
-use goqueue::serve::Server;
+use std::env;
+
+use goqueue::{serve::Server, web::local::PASSWORD};
 
 use crate::{
-    args::{serve::Serve, web::Web},
+    args::{serve::Serve, web::check_password},
     backend::Backend,
-    failure::Result,
+    failure::{Failure, Result},
     output,
 };
 
 pub(super) async fn run(backend: &Backend, args: &Serve) -> Result {
-    if Web::password().is_some() {
-        say!(
-            "warning: ignoring GOQUEUE_WEB_PASSWORD: here the passwords of the dashboard are `serve.tokens`"
+    let settings = backend.queue().config().settings();
+    let has_own_guard = settings.iter().any(|one| {
+        one.key.starts_with("serve.tokens.")
+            || (one.key == "serve.unguarded" && one.value == "true")
+    });
+    if !has_own_guard {
+        check_password()?;
+    } else if env::var_os(PASSWORD).is_some() {
+        let message =
+            format!("expected {PASSWORD} only without `serve.tokens` and `serve.unguarded`");
+        return Err(
+            Failure::usage(message).help("unset it; the dashboard takes a token as its password")
         );
     }
 

@@ -3,9 +3,7 @@
 use std::io;
 
 use axum::Router;
-use goqueue::web::{
-    Access, Dashboard, Right, credential::warn_if_short, has_known_host, has_password,
-};
+use goqueue::web::{Access, Dashboard, Right, has_known_host, local::SECRET};
 use tokio::net::TcpListener;
 
 use crate::{
@@ -28,20 +26,20 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
     })?;
     let address = listener.local_addr()?;
 
-    let warning = args.warning();
-    let hides_payloads = args.hide_payloads;
-    let mut access = access(args);
-    if let Some(warning) = warning {
-        say!("warning: {warning}");
-        access = access.with_warning(warning);
-    }
+    let link = format!("http://{address}/");
+    let link = if args.unguarded {
+        link
+    } else {
+        SECRET.link(&link)
+    };
 
-    let mut dashboard = Dashboard::new(backend.queue(), access);
+    let hides_payloads = args.hide_payloads;
+    let mut dashboard = Dashboard::new(backend.queue(), access(args));
     if hides_payloads {
         dashboard = dashboard.hide_payloads();
     }
 
-    output::text(&format!("http://{address}/\n"))?;
+    output::text(&format!("{link}\n"))?;
     say!("note: Ctrl-C stops the dashboard");
 
     let server = axum::serve(listener, Router::new().fallback_service(dashboard));
@@ -52,19 +50,18 @@ pub(super) async fn run(backend: &Backend, args: Web) -> Result {
 }
 
 fn access(args: Web) -> Access {
-    let password = Web::password();
-    if let Some(password) = &password {
-        warn_if_short("the dashboard's password", password);
-    }
-
     let right = if args.read_only {
         Right::Read
     } else {
         Right::Change
     };
-    Access::by(move |request| match &password {
-        _ if !has_known_host(request, &args.hosts) => Right::Denied,
-        Some(password) if !has_password(request, password) => Right::Login,
-        _ => right,
+    Access::by(move |request| {
+        if !has_known_host(request, &args.hosts) {
+            Right::Denied
+        } else if args.unguarded || SECRET.admits(request) {
+            right
+        } else {
+            Right::Login
+        }
     })
 }

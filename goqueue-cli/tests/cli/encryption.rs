@@ -82,17 +82,80 @@ async fn payloads_are_shown_with_the_key_and_the_doctor_counts_its_uses(kind: Ki
         assert!(with("", args).out().contains(reason), "{args:?}");
     }
 
+    let dead_letters =
+        |keys| with(keys, &["dead", "list", "default", "--error", "no stamp"]).stdout;
+    assert!(dead_letters("ba").contains("no stamp") && !dead_letters("").contains("no stamp"));
+
     enqueue("c");
+    for args in [&["enqueue", "letter", "1"][..], &["signal", "key", "1"]] {
+        let said = with("", args).refused(1);
+        assert!(said.contains("this one has no keys"), "{said}");
+    }
+    assert!(with("", &["doctor"]).stdout.contains("cannot enqueue"));
+    with("", &["encryption", "off"]).out();
     enqueue("");
     let doctor = with("ba", &["doctor"]).stdout;
     for line in [
-        "key `a` only decrypts, and is in use: 1 job, 1 dead letter",
+        "key `a` only decrypts, and is in use: 1 job, 1 dead letter, 1 other value",
         "key `b` encrypts new values, and is not in use",
         "the missing key `c` is in use: 1 job",
         "not encrypted: 1 job",
     ] {
         assert!(doctor.contains(line), "{doctor}");
     }
-    assert!(!with("", &["doctor"]).stdout.contains("encrypt"));
+    assert!(!with("", &["doctor"]).stdout.contains("cannot enqueue"));
     place.leave().await;
+}
+
+#[tokio::test]
+async fn a_producer_with_keys_closes_the_backend_to_those_that_have_made_no_choice() {
+    let place = Place::new(Kind::Sqlite).await;
+    let key = file("key", &format!("{}A=", "a".repeat(42)));
+    let with = |write: &str, args: &[&str]| {
+        let mut command = place.command(args);
+        command.env("GOQUEUE_ENCRYPTION__KEYS__A", &key);
+        run(command.env("GOQUEUE_ENCRYPTION__WRITE", write))
+    };
+    let enqueue = ["enqueue", "letter", "1"];
+
+    // Neither trying the settings nor the first of the two deploys stops a producer.
+    with("none", &enqueue).out();
+    with("a", &["queues"]).out();
+    place.run(&enqueue).out();
+
+    with("a", &enqueue).out();
+    place.run(&enqueue).refused(1);
+    with("none", &enqueue).out();
+    run(place
+        .command(&enqueue)
+        .env("GOQUEUE_ENCRYPTION__WRITE", "none"))
+    .out();
+    assert_eq!(
+        place.run(&["stats", "--json"]).json()["queues"][0]["ready"],
+        5
+    );
+    place.leave().await;
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_program_that_has_not_read_its_keys_cannot_enqueue() {
+    if let Ok(url) = std::env::var("URL_OF_PRODUCER") {
+        let queue = Queue::connect_url(&url).await.unwrap();
+        let error = queue.enqueue(Letter(String::new())).await.unwrap_err();
+        assert!(error.to_string().contains("`Config::load()?`"), "{error}");
+        return;
+    }
+
+    let key = file("key", &format!("{}A=", "a".repeat(42)));
+    let mut producer = super::program::without_settings(std::env::current_exe().unwrap());
+    producer
+        .args(super::program::this_test())
+        .env("GOQUEUE_ENCRYPTION__KEYS__A", &key)
+        .env("GOQUEUE_ENCRYPTION__WRITE", "a")
+        .env(
+            "URL_OF_PRODUCER",
+            format!("sqlite://{}", file("unread.db", "").display()),
+        );
+    assert!(run(&mut producer).stdout.contains("1 passed"));
 }

@@ -1,5 +1,11 @@
 //! No output contains a password, whatever the error.
 
+use std::{
+    io::{Read, Write},
+    net::TcpListener,
+    thread,
+};
+
 use super::program::{Answer, closed, file, goqueue, run};
 
 const SECRET: &str = "hunter2";
@@ -122,4 +128,44 @@ fn no_setting_that_sounds_like_a_secret_is_shown() {
         hides(&run(goqueue().args(args).arg("--config").arg(&path)));
     }
     std::fs::remove_file(path).unwrap();
+}
+
+#[test]
+fn the_check_of_the_settings_names_each_header_and_limit_but_shows_no_header() {
+    let toml = "driver = 'memory://'\n\
+                [forward.mail]\njobs = 'mail'\nurl = 'https://example.org/jobs'\n\
+                headers = { Authorization = 'Bearer hunter2', X-Other = 'hunter2' }\n\
+                [limits.model]\nqueues = ['mail']\nconcurrency = 2\nunits = '60000/1m'\n";
+    let path = file("headers.toml", toml);
+    for args in [&["config", "check"][..], &["config", "check", "--json"]] {
+        let answer = run(goqueue().args(args).arg("--config").arg(&path));
+        hides(&answer);
+        let shown = answer.out();
+        for text in ["forward.mail.headers", "limits.model.units"] {
+            assert!(shown.contains(text), "{shown}");
+        }
+    }
+}
+
+#[test]
+fn no_command_repeats_a_password_that_the_server_has_quoted() {
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!(
+        "postgres://user@{}/shop?sslmode=disable",
+        server.local_addr().unwrap()
+    );
+    thread::spawn(move || {
+        let fields = b"SFATAL\0C28000\0Mno login with password=hunter2\0\0";
+        let length = u32::try_from(fields.len() + 4).unwrap().to_be_bytes();
+        for mut client in server.incoming().flatten() {
+            drop(client.read(&mut [0; 1024]));
+            drop(client.write_all(&[&b"E"[..], &length, fields].concat()));
+        }
+    });
+
+    for args in [&["queues"][..], &["doctor"], &["doctor", "--json"]] {
+        let answer = run(goqueue().args(args).args(["--driver", &url]));
+        hides(&answer);
+        assert!(format!("{answer:?}").contains("no login"), "{answer:?}");
+    }
 }

@@ -38,7 +38,13 @@ impl Served {
         Self::by(place.command(&["serve", "--listen", "127.0.0.1:0"]))
     }
 
+    /// Starts a server that needs no token.
     pub(super) fn by(mut command: Command) -> Self {
+        command.env("GOQUEUE_SERVE__UNGUARDED", "true");
+        Self::guarded(command)
+    }
+
+    fn guarded(mut command: Command) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let (mut line, output) = (String::new(), process.stdout.as_mut().unwrap());
         BufReader::new(output).read_line(&mut line).unwrap();
@@ -229,7 +235,7 @@ async fn tokens_guard_the_api_the_metrics_and_the_dashboard() {
     let settings = files
         .map(|(right, text)| format!("serve.tokens.{right} = '{}'\n", file(right, text).display()));
     let place = Place::with(Kind::Sqlite, &(settings.concat() + "serve.max_body = 2000")).await;
-    let served = Served::start(&place);
+    let served = Served::guarded(place.command(&["serve", "--listen", "127.0.0.1:0"]));
     let job = r#"{"name":"n"}"#;
     // The passwords are `e`, `r` and `a`.
     let callers = [
@@ -318,7 +324,7 @@ async fn a_change_is_logged_without_its_token() {
     let place = Place::with(Kind::Sqlite, &settings).await;
     let mut command = place.command(&["serve", "--listen", "127.0.0.1:0"]);
     command.stderr(Stdio::piped());
-    let mut served = Served::by(command);
+    let mut served = Served::guarded(command);
     let header = format!("Authorization: Bearer {token}\r\n");
     assert_eq!(served.ask("POST /v1/queues/a/pause", &header, "").0, 204);
     let mut lines = BufReader::new(served.process.stderr.take().unwrap()).lines();
@@ -337,22 +343,51 @@ async fn a_change_is_logged_without_its_token() {
 }
 
 #[tokio::test]
-async fn without_tokens_only_this_machine_is_served() {
+async fn without_tokens_only_the_printed_token_or_the_password_gets_in() {
     let place = Place::new(Kind::Sqlite).await;
-    let said = place.run(&["serve", "--listen", "0.0.0.0:0"]).refused(1);
-    assert!(
-        said.contains("`serve.tokens`") && said.contains("open to other machines"),
-        "{said}"
+    let command = || place.command(&["serve", "--listen", "127.0.0.1:0"]);
+    let check = |served: &Served, secret: &str| {
+        let header = format!("Authorization: Bearer {secret}\r\n");
+        for path in ["/", "/metrics", "/v1/queues"] {
+            let status = |headers| served.ask(&format!("GET {path}"), headers, "").0;
+            assert_eq!([status(""), status(&header)], [401, 200], "{path}");
+        }
+        assert_eq!(served.ask("GET /live", "", "").0, 200);
+    };
+
+    let mut random = command();
+    random.stderr(Stdio::piped());
+    let mut served = Served::guarded(random);
+    let mut lines = BufReader::new(served.process.stderr.as_mut().unwrap()).lines();
+    let line = lines.find_map(|line| line.ok().filter(|line| line.contains("?token=")));
+    let line = line.unwrap();
+    let (_, token) = line
+        .split_once(&format!("http://{}/?token=", served.address))
+        .unwrap();
+    check(&served, token);
+    assert_eq!(served.ask(&format!("GET /?token={token}"), "", "").0, 303);
+
+    let password = "a-password-of-some-length";
+    let with = |password| {
+        let mut command = command();
+        command.env("GOQUEUE_WEB_PASSWORD", password);
+        command
+    };
+    let served = Served::guarded(with(password));
+    check(&served, password);
+    assert_eq!(
+        served.ask(&format!("GET /?token={password}"), "", "").0,
+        401
     );
-    let served = Served::start(&place);
-    for path in ["/", "/metrics", "/v1/queues"] {
-        let status = |host| served.ask(&format!("GET {path}"), host, "").0;
-        assert_eq!(
-            [status(""), status("Host: rebound.example.org\r\n")],
-            [200, 403],
-            "{path}"
-        );
-    }
+
+    assert!(
+        run(&mut with(""))
+            .refused(2)
+            .contains("expected a password")
+    );
+    let said = run(with(password).env("GOQUEUE_SERVE__UNGUARDED", "true")).refused(2);
+    assert!(said.contains("only without `serve.tokens`"), "{said}");
+
     let said = place
         .run(&["serve", "--listen", &served.address])
         .refused(1);

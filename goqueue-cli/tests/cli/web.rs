@@ -27,6 +27,7 @@ use super::{
 pub(super) struct Web {
     process: Child,
     address: String,
+    token: String,
 }
 
 impl Drop for Web {
@@ -52,8 +53,12 @@ impl Web {
         let output = process.stdout.as_mut().unwrap();
         BufReader::new(output).read_line(&mut line).unwrap();
         let address = line.trim().strip_prefix("http://").unwrap();
-        let address = address.strip_suffix('/').unwrap().to_owned();
-        Self { process, address }
+        let (address, query) = address.split_once('/').unwrap();
+        Self {
+            process,
+            address: address.into(),
+            token: query.trim_start_matches("?token=").into(),
+        }
     }
 
     /// Sends a request and returns the status and the body.
@@ -66,10 +71,11 @@ impl Web {
     ) -> (u16, String) {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         let length = body.len();
+        let token = &self.token;
         write!(
             stream,
             "{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n\
-             {headers}\r\n{body}"
+             Authorization: Bearer {token}\r\n{headers}\r\n{body}"
         )
         .unwrap();
         let mut answer = String::new();
@@ -157,12 +163,10 @@ async fn the_dashboard_is_safe_by_default() {
     assert_eq!((status, text.contains("read-only")), (403, true), "{text}");
     web.stop();
 
-    let open = ["web", "--listen", "0.0.0.0:0"];
-    let said = run(goqueue().args(open)).refused(2);
-    assert!(said.contains("needs a password"), "{said}");
-    assert!(said.contains("GOQUEUE_WEB_PASSWORD"), "{said}");
-    let said = run(goqueue().arg("web").env("GOQUEUE_WEB_PASSWORD", "null")).refused(2);
-    assert!(said.contains("got a placeholder"), "{said}");
+    for password in ["null", "", "\n"] {
+        let said = run(goqueue().arg("web").env("GOQUEUE_WEB_PASSWORD", password)).refused(2);
+        assert!(said.contains("got a placeholder"), "{said}");
+    }
     place.leave().await;
 }
 
@@ -190,17 +194,17 @@ async fn running_workers_are_listed(kind: Kind) {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
-async fn a_host_name_without_a_password_is_a_warning() {
-    let place = Place::new(Kind::Redis).await;
-    for (args, warns) in [(&["--host", "jobs.example.org"][..], true), (&[], false)] {
+async fn only_the_printed_token_gets_in_unless_the_dashboard_is_unguarded() {
+    let place = Place::new(Kind::Sqlite).await;
+    for (args, status) in [
+        (&["--host", "jobs.example.org"][..], 401),
+        (&["--unguarded"], 200),
+    ] {
         let mut web = Web::start(&place, args);
-        let (_, page) = web.ask("GET /", "localhost", "", "");
-        let stderr = web.process.stderr.take().unwrap();
+        assert_eq!(web.ask("GET /", "localhost", "", "").0, 200);
+        web.token = "another".into();
+        assert_eq!(web.ask("GET /", "localhost", "", "").0, status);
         web.stop();
-        for text in [std::io::read_to_string(stderr).unwrap(), page] {
-            assert_eq!(text.contains("has no password"), warns, "{text}");
-        }
     }
     place.leave().await;
 }

@@ -27,6 +27,7 @@ use std::{
 use axum::{response::Response, routing::future::RouteFuture};
 use bytes::Bytes;
 use goqueue_core::{BoxError, Queue};
+use goqueue_web::local::SECRET;
 use http::Request;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -66,15 +67,27 @@ impl Api {
     /// network.
     #[must_use]
     pub fn new(queue: &Queue, tokens: Tokens) -> Self {
-        Self::guarded(queue, Guard::Tokens(tokens))
+        Self::guarded(queue, tokens.into())
     }
 
-    /// Creates an API that lets every caller do everything. Only for servers that listen on a
-    /// loopback address. It refuses host names other than `localhost`, and changes that a page of
-    /// another site asks for.
+    /// Creates an API for callers that can read what the process prints. They may do everything.
+    ///
+    /// This makes a random token, and prints it to standard error. If `GOQUEUE_WEB_PASSWORD` is set,
+    /// that is the token, and nothing is printed. [`Access::local`](goqueue_web::Access::local) has
+    /// the same secret.
     #[must_use]
     pub fn local(queue: &Queue) -> Self {
-        Self::guarded(queue, Guard::Local)
+        SECRET.announce(|token| {
+            format!("to call the API, send the header `Authorization: Bearer {token}`")
+        });
+        Self::guarded(queue, Guard::Local(Arc::default()))
+    }
+
+    /// Creates an API that lets every caller do everything. Only for an API behind an authentication
+    /// of your own. It still refuses changes that a page of another site asks for.
+    #[must_use]
+    pub fn unguarded(queue: &Queue) -> Self {
+        Self::guarded(queue, Guard::Open)
     }
 
     pub(crate) fn guarded(queue: &Queue, guard: Guard) -> Self {

@@ -34,9 +34,13 @@ struct Table {
     /// The queues to serve, as a list. `worker.queues` gives their weights. Default: the queue
     /// `default`.
     queues: Option<Queues>,
-    /// A file with a signing key of at least 24 bytes in base64, with or without `whsec_`. Default:
+    /// A file with a signing key of at least 24 bytes in base64, with or without `whsec_`. An
+    /// endpoint on another machine needs this, an `Authorization` header, or `unsigned`. Default:
     /// requests are not signed.
     secret: Option<PathBuf>,
+    /// Allows requests to another machine that prove nothing about their sender. Default: false.
+    #[serde(default)]
+    unsigned: bool,
     /// A PEM file with the only certificate authorities to trust. Default: the system's roots.
     ca_file: Option<PathBuf>,
     /// How long an endpoint that has answered 202 may take to send its next report of progress, or
@@ -143,6 +147,9 @@ impl Table {
             endpoint = keys.into_iter().fold(endpoint, Endpoint::secret);
         }
 
+        if self.unsigned {
+            endpoint = endpoint.unsigned();
+        }
         if let Some(file) = &self.ca_file {
             endpoint = endpoint.ca(read("ca", file)?);
         }

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use goqueue_core::{Error, QueueName, config::redact, remote::Places};
+use goqueue_core::{Error, QueueName, config::is_this_machine, config::redact, remote::Places};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use url::{Position, Url};
 
@@ -30,6 +30,7 @@ const OWN_HEADERS: [&str; 9] = [
 pub struct Endpoint {
     url: String,
     secrets: Vec<String>,
+    may_be_unsigned: bool,
     roots: Option<Vec<u8>>,
     public_url: Option<String>,
     callback_timeout: Duration,
@@ -100,6 +101,7 @@ impl Endpoint {
         Self {
             url: url.into(),
             secrets: Vec::new(),
+            may_be_unsigned: false,
             roots: None,
             public_url: None,
             callback_timeout: CALLBACK_TIMEOUT,
@@ -113,6 +115,14 @@ impl Endpoint {
     /// without a failed request.
     pub fn secret(mut self, key: impl Into<String>) -> Self {
         self.secrets.push(key.into());
+        self
+    }
+
+    /// Allows an endpoint on another machine to have neither a [`secret`](Self::secret) nor an
+    /// `Authorization` header. It then cannot tell jobs from the requests of strangers, unless it has
+    /// another way, such as a service mesh.
+    pub fn unsigned(mut self) -> Self {
+        self.may_be_unsigned = true;
         self
     }
 
@@ -208,12 +218,19 @@ impl Endpoint {
             return Err(Invalid::new("callback_timeout", "at least 1ms", given));
         }
 
+        let headers = self.all_headers(&url)?;
+        let has_proof = !self.secrets.is_empty() || headers.contains_key(header::AUTHORIZATION);
+        if !(has_proof || self.may_be_unsigned || url.host_str().is_some_and(is_this_machine)) {
+            let allowed = "one for an endpoint on another machine, or an `Authorization` header, or `unsigned`";
+            return Err(Invalid::new("secret", allowed, "none"));
+        }
+
         let secrets = self.secrets.iter().map(|key| Secret::parse(key));
         Ok(Target {
             name: name.into(),
             queues,
             path: uri(&url[Position::BeforePath..Position::AfterQuery])?,
-            headers: self.all_headers(&url)?,
+            headers,
             gate: Gate::new(name),
             places: self.max_accepted.map(|jobs| Places::new(name, jobs)),
             secrets: secrets.collect::<Result<_, _>>()?,

@@ -130,6 +130,7 @@ fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
     }
 }
 
+/// `without_reply` recognizes this text, and keeps the body out of logs.
 fn failure(status: StatusCode, body: &str) -> String {
     match body {
         _ if status.is_redirection() => {

@@ -8,6 +8,7 @@ use std::{
 use bytes::Bytes;
 use goqueue_core::{
     JobContext, JobError,
+    codec::without_reply,
     job::Headers,
     remote::{Family, Part},
     system,
@@ -228,9 +229,9 @@ async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
             target.probe().await;
         }
     };
-    let is_down = gate
-        .is_down((cx.id(), miss.sent_at), &miss.error, probe)
-        .await;
+    // The error of an endpoint that is down is logged, and stored in plain text with the worker.
+    let error = without_reply(&miss.error);
+    let is_down = gate.is_down((cx.id(), miss.sent_at), error, probe).await;
 
     let is_excused = miss.kind == MissKind::Unsent
         || ((is_down || miss.kind == MissKind::Crossed) && gate.excuse(cx.id()));

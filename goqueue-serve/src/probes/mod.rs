@@ -20,16 +20,20 @@ use axum::{
 use futures_util::future::BoxFuture;
 use goqueue_core::{Queue, WorkerHandle, state::EndpointState};
 use goqueue_middleware::Sampler;
-use http::{Method, Request, StatusCode, header};
+use http::{Method, Request, StatusCode, header, request::Parts};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tower::Service;
 
 use self::{metrics::Samples, ping::Ping};
+use crate::{
+    problem::Problem,
+    tokens::{Guard, Right, Tokens},
+};
 
 const PATHS: [&str; 3] = ["/live", "/ready", "/metrics"];
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// A tower service for an orchestrator and for Prometheus. It checks no token.
+/// A tower service for an orchestrator and for Prometheus. It shows no data of jobs.
 ///
 /// | path | answer |
 /// | --- | --- |
@@ -41,6 +45,10 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The first two fail with 503, and never wait for the backend. Without a worker, `/ready` has the
 /// result of the last ping, and starts the next one. `/metrics` reads the backend at most every
 /// five seconds.
+///
+/// Everyone may read `/metrics`, which has counts by the names of queues, job types, limits,
+/// schedules and endpoints. The keys of groups come from jobs, and often name customers. So their
+/// gauges are only there with [`tokens`](Self::tokens).
 ///
 /// ```
 /// # fn example(queue: &goqueue_core::Queue, worker: &goqueue_core::Worker) {
@@ -57,6 +65,8 @@ pub struct Probes {
     ping: Ping,
     sampler: Sampler,
     samples: Samples,
+    /// Guards `/metrics`.
+    guard: Option<Guard>,
 }
 
 impl Probes {
@@ -71,6 +81,7 @@ impl Probes {
             ping: Ping::default(),
             sampler: Sampler::new(queue),
             samples: Samples::default(),
+            guard: None,
         }
     }
 
@@ -78,6 +89,18 @@ impl Probes {
     #[must_use]
     pub fn worker(mut self, worker: WorkerHandle) -> Self {
         self.worker = Some(worker);
+        self
+    }
+
+    /// Makes `/metrics` ask for one of these tokens with the right `metrics` or `read`, and adds the
+    /// gauges of groups to it. The other paths stay open.
+    #[must_use]
+    pub fn tokens(self, tokens: Tokens) -> Self {
+        self.guarded(tokens.into())
+    }
+
+    pub(crate) fn guarded(mut self, guard: Guard) -> Self {
+        self.guard = Some(guard);
         self
     }
 
@@ -141,10 +164,29 @@ impl Probes {
         (status, text.to_owned() + &String::from_iter(lines)).into_response()
     }
 
-    async fn answer(self, method: Method, path: Option<&str>, counts_endpoints: bool) -> Response {
-        match path {
+    async fn scrape(self, request: &Parts) -> Result<Response, Problem> {
+        if let Some(guard) = &self.guard {
+            guard.check(request, Right::Metrics)?;
+        }
+
+        let worker = self.worker.clone();
+        let mut text = self.samples.text(&self.queue, self.sampler, worker).await;
+        if self.guard.is_none() {
+            let lines = text.split_inclusive('\n');
+            text = lines
+                .filter(|line| !line.starts_with("goqueue_group_"))
+                .collect();
+        }
+
+        text.extend(self.worker.as_ref().map(metrics::endpoints));
+        text.extend(self.recorder.map(|recorder| recorder.render()));
+        Ok(([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response())
+    }
+
+    async fn answer(self, request: Parts) -> Response {
+        match PATHS.into_iter().find(|path| *path == request.uri.path()) {
             None => StatusCode::NOT_FOUND.into_response(),
-            Some(_) if method != Method::GET && method != Method::HEAD => (
+            Some(_) if request.method != Method::GET && request.method != Method::HEAD => (
                 StatusCode::METHOD_NOT_ALLOWED,
                 [(header::ALLOW, "GET, HEAD")],
             )
@@ -157,16 +199,8 @@ impl Probes {
                 "the worker has stalled or ended\n",
             )
                 .into_response(),
-            Some("/ready") => self.readiness(counts_endpoints),
-            Some(_) => {
-                let mut text = self
-                    .samples
-                    .text(&self.queue, self.sampler, self.worker.clone())
-                    .await;
-                text.extend(self.worker.as_ref().map(metrics::endpoints));
-                text.extend(self.recorder.map(|recorder| recorder.render()));
-                ([(header::CONTENT_TYPE, PROMETHEUS)], text).into_response()
-            }
+            Some("/ready") => self.readiness(request.uri.query() != Some("exclude=endpoints")),
+            Some(_) => self.scrape(&request).await.into_response(),
         }
     }
 }
@@ -181,11 +215,7 @@ impl<B> Service<Request<B>> for Probes {
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let path = PATHS.into_iter().find(|path| *path == request.uri().path());
-        let counts_endpoints = request.uri().query() != Some("exclude=endpoints");
-        let answer = self
-            .clone()
-            .answer(request.method().clone(), path, counts_endpoints);
+        let answer = self.clone().answer(request.into_parts().0);
         Box::pin(async move { Ok(answer.await) })
     }
 }

@@ -11,7 +11,7 @@ use goqueue_core::{
 };
 use goqueue_memory::MemoryDriver;
 use goqueue_middleware::with_metrics;
-use goqueue_serve::Probes;
+use goqueue_serve::{Probes, Tokens};
 use http::Request;
 use http_body_util::BodyExt;
 use tower::ServiceExt;
@@ -59,8 +59,15 @@ fn start(queue: &Queue) -> (Probes, WorkerHandle) {
     (Probes::new(queue).worker(handle.clone()), handle)
 }
 
+const TOKEN: &str = "the-token-of-prometheus";
+
+fn guarded(queue: &Queue) -> Probes {
+    Probes::new(queue).tokens(Tokens::new().metrics(TOKEN))
+}
+
 pub(crate) async fn get(probes: &Probes, path: &str) -> (u16, String) {
-    let request = Request::get(path).body(Body::empty()).unwrap();
+    let request = Request::get(path).header("authorization", format!("Bearer {TOKEN}"));
+    let request = request.body(Body::empty()).unwrap();
     let reply = Router::from(probes.clone()).oneshot(request).await.unwrap();
     let status = reply.status().as_u16();
     let body = reply.into_body().collect().await.unwrap().to_bytes();
@@ -221,7 +228,7 @@ async fn metrics_tell_the_jobs_that_can_start_from_those_that_wait() {
         let job = queue.enqueue_raw("job", "1").group(group);
         job.group_concurrency(2).await.unwrap();
     }
-    let probes = Probes::new(&queue);
+    let probes = guarded(&queue);
     let lines = [
         r#"goqueue_queue_startable{queue="default"} 3"#,
         r#"goqueue_queue_waiting{queue="default",reason="group"} 1"#,
@@ -242,6 +249,30 @@ async fn metrics_tell_the_jobs_that_can_start_from_those_that_wait() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_keys_of_groups_need_a_token() {
+    let (queue, _) = backend();
+    queue.enqueue_raw("a", "1").group("acme").await.unwrap();
+    let lines = [r#"goqueue_queue_startable{queue="default"} 1"#];
+    assert!(
+        assert_metrics(&guarded(&queue), &lines)
+            .await
+            .contains("acme")
+    );
+    assert!(
+        !assert_metrics(&Probes::new(&queue), &lines)
+            .await
+            .contains("acme")
+    );
+
+    let other = Probes::new(&queue).tokens(Tokens::new().metrics("another"));
+    let statuses = [
+        get(&other, "/metrics").await.0,
+        get(&other, "/live").await.0,
+    ];
+    assert_eq!(statuses, [401, 200]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn groups_that_differ_in_backslashes_have_their_own_series() {
     let (queue, _) = backend();
     for group in [r"\a", r"\\a", r#"\""#] {
@@ -249,7 +280,7 @@ async fn groups_that_differ_in_backslashes_have_their_own_series() {
     }
     let lines = [r"\\a", r"\\\\a", r#"\\\""#]
         .map(|label| format!(r#"goqueue_group_jobs{{queue="default",group="{label}"}} 1"#));
-    assert_metrics(&Probes::new(&queue), &lines.each_ref().map(String::as_str)).await;
+    assert_metrics(&guarded(&queue), &lines.each_ref().map(String::as_str)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -311,7 +311,7 @@ async fn what_jobs_contain_is_text() {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_changed_without_the_right() {
-    let browser = Browser::new(Access::read_only());
+    let browser = Browser::new(Access::by(|_| Right::Read));
     let id = browser
         .fail("mail", "a", Value::Null, "x")
         .await
@@ -353,11 +353,6 @@ async fn nothing_is_changed_without_the_right() {
 
 #[tokio::test(start_paused = true)]
 async fn others_need_a_password() {
-    let browser = Browser::new(Access::local());
-    for (host, status) in [("localhost:8080", 200), ("attacker.example", 403)] {
-        let request = Request::get("/").header(header::HOST, host);
-        assert_eq!(browser.send(request, "").await.response.status(), status);
-    }
     let browser = Browser::new(Access::password("open sesame"));
     let page = browser.get("?file=style").await;
     assert_eq!(page.response.status(), StatusCode::UNAUTHORIZED);

@@ -26,6 +26,8 @@ const MOST_AT_ONCE: &str = "
         WHERE other.started_at <= run.started_at AND run.started_at < other.ended_at))
     FROM runs AS run";
 
+const PASSWORD: &str = "the-password-of-this-test";
+
 /// A program that has printed its address. Dropping it kills it.
 struct Program {
     child: Child,
@@ -49,7 +51,9 @@ impl Program {
         let mut stream = TcpStream::connect(host).unwrap();
         let patience = Some(Duration::from_secs(60));
         stream.set_read_timeout(patience).unwrap();
-        let head = format!("{request} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}");
+        let head = format!(
+            "{request} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\nAuthorization: Bearer {PASSWORD}"
+        );
         write!(stream, "{head}\r\n\r\n{body}").unwrap();
         let mut reply = BufReader::new(stream);
         let lines = reply.by_ref().lines().map(Result::unwrap);
@@ -95,6 +99,7 @@ fn start(folder: &Path) -> (Program, Program) {
         .env_remove("GOQUEUE_DRIVER")
         .env("GOQUEUE_CONFIG", format!("{SOURCE}/goqueue.toml"))
         .env("LISTEN", "127.0.0.1:0")
+        .env("GOQUEUE_WEB_PASSWORD", PASSWORD)
         .env("COUNTER_URL", format!("http://{}", python.address));
     (Program::start(&mut service, folder), python)
 }

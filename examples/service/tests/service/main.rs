@@ -30,6 +30,7 @@ struct Service {
     log: Lines<BufReader<ChildStdout>>,
     logged: Vec<String>,
     address: String,
+    token: String,
 }
 
 impl Service {
@@ -41,18 +42,21 @@ impl Service {
             .env("NO_COLOR", "1")
             .envs(settings.iter().copied())
             .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
             .unwrap();
-        let mut service = Self {
+        let mut errors = BufReader::new(child.stderr.as_mut().unwrap()).lines();
+        let line = errors.next_line().await.unwrap().unwrap();
+        let (_, link) = line.split_once("the dashboard is at http://").expect(&line);
+        let (address, token) = link.split_once("/jobs?token=").unwrap();
+        Self {
             log: BufReader::new(child.stdout.take().unwrap()).lines(),
             child,
             logged: Vec::new(),
-            address: String::new(),
-        };
-        let line = service.logs("the dashboard is at").await;
-        service.address = line.split('/').nth(2).unwrap().into();
-        service
+            address: address.into(),
+            token: token.into(),
+        }
     }
 
     /// Reads the log up to a line with `text`, and returns that line.
@@ -71,8 +75,13 @@ impl Service {
 
     /// Returns the whole reply, starting with its status code.
     async fn send(&self, request: &str, body: &str) -> String {
+        self.send_with(request, "", body).await
+    }
+
+    async fn send_with(&self, request: &str, headers: &str, body: &str) -> String {
         let (host, length) = (&self.address, body.len());
-        let head = format!("{request} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}");
+        let head =
+            format!("{request} HTTP/1.0\r\nHost: {host}\r\n{headers}Content-Length: {length}");
         let mut stream = TcpStream::connect(host).await.unwrap();
         let request = format!("{head}\r\n\r\n{body}");
         stream.write_all(request.as_bytes()).await.unwrap();
@@ -107,7 +116,20 @@ async fn welcomes_each_user_once(program: &str, url: &str) {
     }
     let sent = service.logs("welcome mail sent").await;
     assert!(sent.contains("mail.welcome"), "{sent}");
-    let page = service.send("GET /jobs/", "").await;
+    let refused = service.send("GET /jobs/", "").await;
+    assert!(
+        refused.starts_with("401") && !refused.contains("mail"),
+        "{refused}"
+    );
+    let link = service
+        .send(&format!("GET /jobs?token={}", service.token), "")
+        .await;
+    let cookie = link
+        .lines()
+        .find_map(|line| line.strip_prefix("set-cookie: "))
+        .expect(&link);
+    let cookie = format!("Cookie: {}\r\n", cookie.split(';').next().unwrap());
+    let page = service.send_with("GET /jobs/", &cookie, "").await;
     assert!(page.starts_with("200") && page.contains("mail"), "{page}");
 
     let log = service.stop().await;

@@ -15,6 +15,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+const PASSWORD: &str = "the-password-of-this-test";
+
 struct Program {
     child: Child,
     address: String,
@@ -27,6 +29,7 @@ impl Program {
             .args(args)
             .current_dir(folder)
             .env_remove("GOQUEUE_CONFIG")
+            .env("GOQUEUE_WEB_PASSWORD", PASSWORD)
             .stdout(Stdio::piped())
             .kill_on_drop(true)
             .spawn()
@@ -40,8 +43,9 @@ impl Program {
     /// Returns the status code and the body.
     async fn send(&self, request: &str, body: &str) -> (u16, String) {
         let (host, length) = (&self.address, body.len());
-        let request =
-            format!("{request} HTTP/1.0\r\nHost: {host}\r\nContent-Length: {length}\r\n\r\n{body}");
+        let request = format!(
+            "{request} HTTP/1.0\r\nHost: {host}\r\nAuthorization: Bearer {PASSWORD}\r\nContent-Length: {length}\r\n\r\n{body}"
+        );
         let mut stream = TcpStream::connect(host).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
         let mut response = String::new();

@@ -23,6 +23,7 @@ use super::{
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
 const KEY: &str = "MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIz";
+const TOKEN: &str = "the-token-of-these-tests";
 /// The output for a file with the text `abc`.
 const OUTPUT: &str = r#"{"id":9007199254740993,"sha256":"ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"}"#;
 
@@ -122,6 +123,7 @@ impl Setup {
         let place = Place::with(kind, &settings.replace("{port}", &port.to_string())).await;
         let folder = place.config.parent().unwrap().to_owned();
         fs::write(folder.join("secret"), format!("{KEY}\n")).unwrap();
+        fs::write(folder.join("token"), TOKEN).unwrap();
         fs::write(folder.join("abc"), "abc").unwrap();
         Self {
             place,
@@ -153,7 +155,7 @@ impl Setup {
             .arg(example("languages/python/enqueue.py"))
             .args(args);
         command.arg(format!("--server=http://127.0.0.1:{port}"));
-        run(command.env("no_proxy", "*"))
+        run(command.current_dir(&self.folder).env("no_proxy", "*"))
     }
 
     /// Has Python enqueue a job for each kind of reply.

@@ -9,7 +9,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{KEY, Language, OUTPUT, Process, Setup, example, tool, until};
+use super::{KEY, Language, OUTPUT, Process, Setup, TOKEN, example, tool, until};
 use crate::{places::Kind, program::run};
 
 const CALLBACK_TIMEOUT: (&str, &str) = ("GOQUEUE_FORWARD__FILES__CALLBACK_TIMEOUT", "10s");
@@ -114,17 +114,60 @@ async fn nginx_passes_on_keys_with_slashes_and_the_refusal_of_a_large_body() {
     const CLIENT: &str = "
 import sys, urllib.error, urllib.request
 for path, body in [('signals/a%2Fb', b'1'), ('queues/a/jobs', b' ' * 6_000_000)]:
-    try: print(urllib.request.urlopen(f'{sys.argv[1]}/v1/{path}', body).read())
+    request = urllib.request.Request(f'{sys.argv[1]}/v1/{path}', body, {'Authorization': f'Bearer {sys.argv[2]}'})
+    try: print(urllib.request.urlopen(request).read())
     except urllib.error.HTTPError as error: print(error.read())";
     let setup = Setup::new(Kind::Sqlite).await;
     let proxy = Proxy::start(&setup).await;
     let _server = proxy.serve(&setup).await;
     let mut command = Command::new(tool("python/bin/python"));
-    command.args(["-c", CLIENT, &proxy.urls[0].1]);
+    command.args(["-c", CLIENT, &proxy.urls[0].1, TOKEN]);
     let said = run(command.env("no_proxy", "*")).out();
     assert!(
         said.contains(r#""key":"a/b""#) && said.contains("at most 4194304 bytes"),
         "{said}"
+    );
+    setup.place.leave().await;
+}
+
+#[tokio::test]
+#[ignore = "needs Python and Node: `cargo xtask test --extended`"]
+async fn behind_nginx_a_stranger_gets_nothing_from_any_route() {
+    // Prints each status that a route gives. The description lists all routes of the API.
+    const CLIENT: &str = "
+import json, re, sys, urllib.error, urllib.request
+server, job = sys.argv[1:]
+paths = json.load(urllib.request.urlopen(f'{server}/v1/openapi.json'))['paths']
+routes = [(method.upper(), path) for path in paths for method in paths[path]]
+assert len(routes) > 30
+def status(method, path):
+    path = re.sub('{[a-z]+}', 'idle', path.replace('{id}', job))
+    body = b'action=pause&queue=idle' if path == '/' else b'{}'
+    request = urllib.request.Request(server + path, None if method == 'GET' else body, method=method)
+    try: return urllib.request.urlopen(request).status
+    except urllib.error.HTTPError as error: return error.status if b'marmalade' not in error.read() else 0
+others = [('GET', '/'), ('GET', '/?queue=idle'), ('POST', '/'), ('GET', '/metrics')]
+print({status(*route) for route in routes + others}, status('POST', '/v1/callbacks/x'))";
+
+    let setup = Setup::new(Kind::Sqlite).await;
+    let settings = fs::read_to_string(&setup.place.config).unwrap();
+    let without_tokens = settings.replace("tokens.admin = \"token\"", "");
+    assert_ne!(settings, without_tokens);
+    fs::write(&setup.place.config, without_tokens).unwrap();
+
+    let queue = setup.place.queue().await;
+    let job = queue.enqueue_raw("a", "\"marmalade\"").queue("idle");
+    let job = job.await.unwrap().id();
+    let proxy = Proxy::start(&setup).await;
+    let _server = proxy.serve(&setup).await;
+
+    let mut command = Command::new(tool("python/bin/python"));
+    command.args(["-c", CLIENT, &proxy.urls[0].1, &job.to_string()]);
+    assert_eq!(run(command.env("no_proxy", "*")).out().trim(), "{401} 404");
+    let idle = QueueName::new("idle").unwrap();
+    assert_eq!(
+        queue.inspect().unwrap().stats(&idle).await.unwrap().ready,
+        1
     );
     setup.place.leave().await;
 }

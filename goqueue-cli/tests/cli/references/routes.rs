@@ -15,7 +15,7 @@ use super::{
 };
 
 async fn openapi() -> Value {
-    let mut api = Api::local(&Queue::new(MemoryDriver::new()));
+    let mut api = Api::unguarded(&Queue::new(MemoryDriver::new()));
     let request = Request::get("/v1/openapi.json").body(String::new());
     let reply = api.call(request.unwrap()).await.unwrap();
     serde_json::from_slice(&to_bytes(reply.into_body(), usize::MAX).await.unwrap()).unwrap()

@@ -72,7 +72,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn new() -> Self {
-        Self::of(Api::local)
+        Self::of(Api::unguarded)
     }
 
     pub(super) fn of(api: impl FnOnce(&Queue) -> Api) -> Self {

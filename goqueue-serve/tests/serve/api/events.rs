@@ -66,7 +66,7 @@ async fn batches_and_workflows_report_until_they_end() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_share_a_poll_are_limited_and_end_at_a_shutdown() {
-    let client = Client::of(|queue| Api::local(queue).max_streams(1_000));
+    let client = Client::of(|queue| Api::unguarded(queue).max_streams(1_000));
     let line = format!("GET {}/events", client.echo(json!(1)).await);
     let (mut open, mut reads) = (Vec::new(), Vec::new());
     for count in [1, 1_000] {

@@ -1,5 +1,7 @@
 //! Tokens, other sites, and unknown routes.
 
+use std::time::Duration;
+
 use axum::Router;
 use goqueue_serve::{Api, Tokens};
 use http::Request;
@@ -77,6 +79,8 @@ async fn each_token_has_only_its_right_on_every_route() {
             "Basic admin",
             "admin",
         ] {
+            // Lets the throttle recover.
+            tokio::time::advance(Duration::from_secs(1)).await;
             client.header("authorization", wrong);
             let reply = client.send(&line, "").await;
             assert_eq!(reply.status(), 401, "{wrong}: {line}");
@@ -94,12 +98,38 @@ async fn no_token_lets_no_one_in_and_debug_shows_none() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_tokens_other_sites_can_neither_read_nor_change() {
+async fn without_tokens_each_route_needs_the_secret_of_the_process() {
+    let mut client = Client::of(Api::local);
+    let secret = format!("Bearer {}", goqueue_web::local::SECRET.text());
+    for (line, _) in operations(&client).await {
+        client.header("authorization", "");
+        assert_eq!(client.send(&line, "").await.status(), 401, "{line}");
+        client.header("authorization", &secret);
+        let status = client.send(&line, "").await.status().as_u16();
+        assert!(![401, 403].contains(&status), "{line}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guessing_is_throttled_and_a_long_token_still_works() {
+    let token = "a-token-of-some-length";
+    let mut client = Client::of(|queue| Api::new(queue, Tokens::new().read(token)));
+    client.header("authorization", "Bearer wrong");
+    for guess in 0..40 {
+        let status = client.send("GET /v1/queues", "").await.status();
+        assert_eq!(status, if guess < 30 { 401 } else { 429 });
+    }
+
+    client.header("authorization", &format!("Bearer {token}"));
+    assert_eq!(client.send("GET /v1/queues", "").await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_sites_can_neither_read_nor_change_an_unguarded_api() {
     let job = r#"{"name":"echo"}"#;
-    for (name, value, reads) in [
-        ("host", "rebound.example.org", false),
-        ("origin", "https://example.org", true),
-        ("sec-fetch-site", "cross-site", true),
+    for (name, value) in [
+        ("origin", "https://example.org"),
+        ("sec-fetch-site", "cross-site"),
     ] {
         let mut client = Client::new();
         client.header(name, value);
@@ -107,7 +137,7 @@ async fn without_tokens_other_sites_can_neither_read_nor_change() {
             let reply = client.send(&line, job).await;
             assert_eq!(
                 reply.status() == 403,
-                !["read", "metrics"].contains(&right) || !reads,
+                !["read", "metrics"].contains(&right),
                 "{name}: {line}"
             );
             // So a browser shows no other site what it has read.

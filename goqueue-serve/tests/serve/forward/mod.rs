@@ -7,6 +7,7 @@ mod family;
 mod long;
 mod records;
 mod replies;
+mod secrets;
 mod settings;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Access, Browser, Dashboard};
+use super::{Access, Browser, Dashboard, Right};
 use crate::{
     counting::counted,
     outages::{Mail, Server, enqueue, hang_tenant, pass},
@@ -25,7 +25,7 @@ async fn calls(situation: &str, backlog: usize) -> u64 {
     pass(300).await;
 
     let (queue, calls) = counted(&queue);
-    let dashboard = Dashboard::new(&queue, Access::read_only());
+    let dashboard = Dashboard::new(&queue, Access::by(|_| Right::Read));
     Browser { queue, dashboard }.see("?").await;
     calls.load(Relaxed)
 }

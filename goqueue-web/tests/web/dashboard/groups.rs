@@ -1,7 +1,7 @@
 //! The page of groups, and what other pages say about blocked jobs.
 
 use goqueue_core::JobId;
-use goqueue_web::Access;
+use goqueue_web::{Access, Right};
 
 use super::Browser;
 
@@ -70,7 +70,7 @@ async fn a_blocked_job_leads_to_its_group_which_is_held_and_resumed() {
 
 #[tokio::test]
 async fn a_reader_sees_groups_and_cannot_hold_them() {
-    let browser = Browser::new(Access::read_only());
+    let browser = Browser::new(Access::by(|_| Right::Read));
     fill(&browser).await;
     let text = browser.see("?view=groups").await;
     assert!(

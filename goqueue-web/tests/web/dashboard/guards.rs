@@ -1,5 +1,7 @@
 //! Passwords, hidden secrets, and searches that are not complete.
 
+use base64::{Engine, prelude::BASE64_STANDARD};
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -12,6 +14,70 @@ async fn an_empty_password_lets_no_one_in() {
     assert!(page.text.contains("password is empty"), "{}", page.text);
     let (request, ()) = login().body(()).unwrap().into_parts();
     assert!(!goqueue_web::has_password(&request, ""));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_token_of_the_process_becomes_a_cookie_and_nothing_else_gets_in() {
+    let token = goqueue_web::local::SECRET.text();
+    for (access, may_change) in [(Access::local(), true), (Access::read_only(), false)] {
+        let browser = Browser::new(access);
+        let request = |method: &str, link: &str, cookie: &str| {
+            let request = Request::builder()
+                .method(method)
+                .uri(format!("/jobs{link}"));
+            let request = request.header(header::HOST, "localhost:8080");
+            browser.send(
+                request.header(header::COOKIE, cookie),
+                "action=pause&queue=mail",
+            )
+        };
+
+        for (link, cookie) in [
+            ("", ""),
+            ("?token=", ""),
+            ("?token=1", "goqueue_token_8080=1"),
+        ] {
+            for method in ["GET", "POST"] {
+                assert_eq!(request(method, link, cookie).await.response.status(), 401);
+            }
+        }
+
+        let first = request("GET", &format!("?view=failures&token={token}"), "").await;
+        let headers = first.response.headers();
+        assert_eq!(headers[header::LOCATION], "?view=failures");
+        let cookie = format!("goqueue_token_8080={token}");
+        assert_eq!(
+            headers[header::SET_COOKIE],
+            format!("{cookie}; HttpOnly; SameSite=Lax")
+        );
+
+        let cookies = format!("session=1; goqueue_token_3000=other; {cookie}");
+        assert_eq!(request("GET", "", &cookies).await.response.status(), 200);
+        let changed = request("POST", "", &cookies).await.response.status();
+        assert_eq!(changed, if may_change { 303 } else { 403 });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guessing_is_throttled_and_locks_out_only_a_short_password() {
+    for (password, while_guessing) in [("sesame", 429), ("a-password-of-some-length", 200)] {
+        let browser = Browser::new(Access::password(password));
+        let status = async |password: &str| {
+            let login = BASE64_STANDARD.encode(format!(":{password}"));
+            let request = Request::get("/?file=style");
+            let request = request.header(header::AUTHORIZATION, format!("Basic {login}"));
+            browser.send(request, "").await.response.status()
+        };
+
+        for guess in 0..100 {
+            assert_eq!(status("wrong").await, if guess < 30 { 401 } else { 429 });
+        }
+        assert_eq!(status(password).await, while_guessing);
+
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(status(password).await, 200);
+        assert_eq!([status("wrong").await, status("wrong").await], [401, 429]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,7 +82,7 @@ async fn encrypted_values_are_only_shown_and_searched_with_the_key() {
     let plain = Queue::new(MemoryDriver::default());
     let queue = plain.with_codec(Keys::new("k", [1; 32]));
     let links = fill(&queue).await;
-    let dashboard = |queue| Dashboard::new(queue, Access::read_only());
+    let dashboard = |queue| Dashboard::new(queue, Access::by(|_| Right::Read));
     check(dashboard(&queue), &queue, &links, true).await;
     check(dashboard(&queue).hide_payloads(), &queue, &links, false).await;
     check(dashboard(&plain), &plain, &links, false).await;
@@ -105,7 +105,7 @@ async fn encrypted_values_are_only_shown_and_searched_with_the_key() {
 async fn the_setting_hides_plain_values_and_bodies_that_are_no_jobs() {
     let queue = Queue::new(MemoryDriver::default());
     let links = fill(&queue).await;
-    let dashboard = Dashboard::new(&queue, Access::read_only()).hide_payloads();
+    let dashboard = Dashboard::new(&queue, Access::by(|_| Right::Read)).hide_payloads();
     check(dashboard.clone(), &queue, &links, false).await;
 
     let job = queue

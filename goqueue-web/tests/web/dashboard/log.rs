@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goqueue_core::JobError;
 use goqueue_log::{Consumer, Log, MemoryLog, Message, NewMessage};
-use goqueue_web::Access;
+use goqueue_web::{Access, Right};
 use serde_json::json;
 
 use super::{Browser, work::has};
@@ -193,7 +193,7 @@ async fn dead_letters_are_listed_newest_first_in_pages_and_changed_one_by_one() 
         400
     );
 
-    let mut reader = Browser::new(Access::read_only());
+    let mut reader = Browser::new(Access::by(|_| Right::Read));
     reader.dashboard = reader.dashboard.with_log(&log);
     assert!(!reader.see(link).await.contains("method=\"post\""));
     assert_eq!(

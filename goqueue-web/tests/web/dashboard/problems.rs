@@ -324,7 +324,7 @@ async fn a_queue_that_never_gets_its_turn_is_named() {
 
 #[tokio::test(start_paused = true)]
 async fn a_read_only_dashboard_names_the_problems_and_offers_no_cure() {
-    let mut browser = Browser::new(Access::read_only());
+    let mut browser = Browser::new(Access::by(|_| Right::Read));
     browser.dashboard = browser.dashboard.hide_payloads();
     Server::start(&browser.queue, |worker| worker);
     hang_tenant(&browser.queue).await;

@@ -243,7 +243,7 @@ async fn a_bad_or_unconfirmed_form_changes_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn read_only_access_has_no_buttons_and_changes_nothing() {
-    let browser = Browser::new(Access::read_only());
+    let browser = Browser::new(Access::by(|_| Right::Read));
     let id = browser.retrying("mail", json!(1), "refused").await;
     for link in [
         "?view=retries",

@@ -197,7 +197,7 @@ async fn long_lists_and_large_workflows_are_bounded() {
 
 #[tokio::test(start_paused = true)]
 async fn names_are_text_and_their_links_work() {
-    let browser = Browser::new(Access::read_only());
+    let browser = Browser::new(Access::by(|_| Right::Read));
     let mut links = BTreeSet::new();
     for link in hostile(&browser.queue).await {
         let page = browser.get(&link).await;

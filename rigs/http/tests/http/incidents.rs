@@ -66,7 +66,7 @@ impl Visit {
 async fn chromium_retries_one_customer_after_a_bad_deploy_that_has_killed_children() {
     let visit = Visit::of_shop().await;
     shop::bad_deploy(&visit.queue).await;
-    visit.open(Access::local()).await;
+    visit.open(Access::unguarded()).await;
     visit
         .click("6 jobs died in the last hour", "unknown field `zip`")
         .await;
@@ -100,7 +100,7 @@ async fn chromium_retries_one_customer_after_a_bad_deploy_that_has_killed_childr
 async fn chromium_cancels_the_jobs_of_a_tenant_that_floods() {
     let visit = Visit::of_shop().await;
     shop::flood(&visit.queue).await;
-    visit.open(Access::local()).await;
+    visit.open(Access::unguarded()).await;
     let rows = "new Set([...document.querySelectorAll('nav a')].map((tab) => tab.offsetTop)).size";
     assert_eq!(visit.value(rows).await, 1);
     visit.click("Groups", "acme-eu").await;
@@ -126,7 +126,7 @@ async fn chromium_cancels_the_jobs_of_a_tenant_that_floods() {
 async fn chromium_finds_a_stuck_workflow_and_sends_its_signal() {
     let visit = Visit::of_shop().await;
     let [own, other] = shop::stuck_workflows(&visit.queue).await;
-    visit.open(Access::local()).await;
+    visit.open(Access::unguarded()).await;
     visit.click("Workflows", "customer:71").await;
     visit.click("running", "--state running").await;
     visit.enter("tag", "customer:7", "--tag customer:7").await;
@@ -154,7 +154,7 @@ async fn chromium_finds_a_stuck_workflow_and_sends_its_signal() {
 async fn chromium_tells_what_happened_to_an_order_until_it_is_erased() {
     let visit = Visit::of_shop().await;
     shop::finished_orders(&visit.queue).await;
-    visit.open(Access::local()).await;
+    visit.open(Access::unguarded()).await;
     visit.enter("search", "order:4711", "Found 2 jobs").await;
     visit
         .click("order.fulfil", "succeeded after 2 attempts")
@@ -175,7 +175,7 @@ async fn chromium_tells_what_happened_to_an_order_until_it_is_erased() {
 
     visit.queue.erase("customer:7").await.unwrap();
     visit.click("customer:7", "Found 0 jobs").await;
-    visit.open(Access::local()).await;
+    visit.open(Access::unguarded()).await;
     visit.enter("search", "order:47110", "Found 2 jobs").await;
     visit.leave().await;
 }

@@ -67,7 +67,7 @@ async fn chromium_shows_hanging_failing_and_discarded_jobs() {
         queue,
         client: phone().await,
     };
-    let url = visit.open(Access::local()).await;
+    let url = visit.open(Access::unguarded()).await;
     visit.see("Schedule often skips its times").await;
     visit.click("Schedule often", "the bank is closed").await;
     let process = format!("(process {})", std::process::id());

@@ -27,7 +27,7 @@ use crate::{
 async fn visit_later(queue: Queue, log: &Log) -> Visit {
     pass(780).await;
     time::resume();
-    let dashboard = Dashboard::new(&queue, Access::local()).with_log(log);
+    let dashboard = Dashboard::new(&queue, Access::unguarded()).with_log(log);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/jobs", listener.local_addr().unwrap());
     tokio::spawn(

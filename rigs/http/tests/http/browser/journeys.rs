@@ -45,7 +45,7 @@ async fn chromium_leads_from_an_order_to_its_failed_attempt_and_runs_the_job_aga
         queue,
         client: phone().await,
     };
-    let url = visit.open(Access::local()).await;
+    let url = visit.open(Access::unguarded()).await;
     let search = find(&visit.client, Locator::Css("input[type=search]")).await;
     search.send_keys("7004711\u{e007}").await.unwrap();
     visit.see("Found 2 jobs, 1 workflow").await;
@@ -181,7 +181,7 @@ impl Visit {
             .await
             .unwrap();
         work(&self.queue, false).await;
-        self.open(Access::local()).await;
+        self.open(Access::unguarded()).await;
         self.click("6 jobs died in the last hour", "no address")
             .await;
         self.click("shop.task", "order 3: connection refused").await;
@@ -210,7 +210,7 @@ impl Visit {
     }
 
     async fn hostile_text_stays_text(&self, links: &[String]) {
-        let url = self.open(Access::local()).await;
+        let url = self.open(Access::unguarded()).await;
         self.holds("the queues", 2).await;
         for link in links {
             load(&self.client, &format!("{url}{link}")).await;
@@ -240,7 +240,7 @@ impl Visit {
     }
 
     async fn read_only_access_changes_nothing(&self, links: &[String]) {
-        let url = self.open(Access::read_only()).await;
+        let url = self.open(Access::by(|_| goqueue::web::Right::Read)).await;
         let before = self.ready_and_dead().await;
         for link in links.iter().filter(|link| link.contains("&id=")) {
             load(&self.client, &format!("{url}{link}")).await;
