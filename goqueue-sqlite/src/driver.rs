@@ -241,7 +241,16 @@ impl Driver for SqliteDriver {
         self.0.writer.check_open()?;
         let path = self.path().to_owned();
         let wiped = blocking(move || crate::wipe::wipe(&path)).await?;
-        wiped.map_err(|error| during("wipe deleted rows", Arc::new(error)))
+        if wiped.map_err(|error| during("wipe deleted rows", Arc::new(error)))? {
+            return Ok(());
+        }
+
+        let problem = "another connection is reading, so the log still has the erased rows; erase again when its transaction has ended";
+        Err(crate::error::failed(
+            "wipe deleted rows",
+            true,
+            problem.into(),
+        ))
     }
 
     fn routing(&self) -> Option<&dyn Routing> {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::{config::Synchronous, error::is_locked};
 
 /// How long a statement waits for a lock of another connection.
-const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The size to which the write-ahead log is cut after a checkpoint, in bytes.
 const LOG_SIZE: i64 = 64 << 20;

@@ -5,9 +5,10 @@
 //! the program itself, and those of earlier releases, overwrite nothing. Only `VACUUM` removes all
 //! that.
 
-use std::path::Path;
+use std::{path::Path, thread, time::Duration};
 
-use rusqlite::{Connection, ffi};
+use rusqlite::{Connection, ErrorCode};
+use tokio::time::Instant;
 
 use crate::file;
 
@@ -15,22 +16,39 @@ use crate::file;
 /// give up after five seconds.
 const LARGEST: i64 = 256 << 20;
 
-pub(crate) fn wipe(path: &Path) -> rusqlite::Result<()> {
+const CHECKPOINT_WAIT: Duration = Duration::from_millis(50);
+
+/// Returns `false` if a reader has kept the log from being emptied.
+pub(crate) fn wipe(path: &Path) -> rusqlite::Result<bool> {
     let connection = file::open_existing(path)?;
-    match obstacle(&connection)? {
-        None => connection.execute_batch("VACUUM")?,
-        Some(obstacle) => tracing::warn!(
+    let obstacle = match obstacle(&connection)? {
+        None => match connection.execute_batch("VACUUM") {
+            // An index of the program may need a collation or a function that only it has.
+            Err(error) if error.sqlite_error_code() == Some(ErrorCode::Unknown) => {
+                Some(format!("that has failed: {error}"))
+            }
+            done => done.map(|()| None)?,
+        },
+        obstacle => obstacle,
+    };
+    if let Some(obstacle) = obstacle {
+        tracing::warn!(
             "not rewriting the file, since {obstacle}; fragments of erased rows may remain until you run `VACUUM`"
-        ),
+        );
     }
 
-    // The log has earlier versions of the pages. This waits for its readers like any lock.
-    let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
-    if connection.query_row(checkpoint, [], |row| row.get(0))? {
-        let busy = ffi::Error::new(ffi::SQLITE_BUSY);
-        return Err(rusqlite::Error::SqliteFailure(busy, None));
+    // The log has earlier versions of the pages. A checkpoint locks out writers while it waits for
+    // readers, so each attempt only waits briefly.
+    connection.busy_timeout(CHECKPOINT_WAIT)?;
+    let began = Instant::now();
+    while connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
+        if began.elapsed() > file::PATIENCE {
+            return Ok(false);
+        }
+        #[allow(clippy::disallowed_methods, reason = "runs on a thread that may block")]
+        thread::sleep(CHECKPOINT_WAIT);
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Returns why `VACUUM` would harm the program, if it would.

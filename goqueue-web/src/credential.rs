@@ -25,7 +25,8 @@ pub const THROTTLED: &str = "too many wrong passwords or tokens; try again in a 
 /// cannot lock out those who have a long one.
 #[derive(Debug, Default)]
 pub struct Throttle {
-    /// When the wrong guesses so far will have been paid off.
+    /// Each wrong guess moves this time one interval further into the future. Guesses are refused
+    /// while it is a whole burst ahead.
     free_at: Mutex<Option<Instant>>,
 }
 

@@ -116,10 +116,14 @@ impl Dashboard {
     }
 
     /// Hides all payloads, outputs, progress texts and values of steps and signals, also in JSON
-    /// and from searches. Names, keys, headers and errors stay visible.
+    /// and from searches. Names, keys, headers and errors stay visible, except for the body of an
+    /// endpoint's reply in an error.
     #[must_use]
     pub fn hide_payloads(self) -> Self {
-        self.changed(|shared| shared.hides_payloads = true)
+        self.changed(|shared| {
+            shared.hides_payloads = true;
+            shared.queue = shared.queue.hiding_replies();
+        })
     }
 
     /// Shows this message log on the page Log. Without this call, the page shows the log in the

@@ -52,7 +52,7 @@ pub(super) async fn list(
 fn note_unreadable(jobs: u64) {
     if jobs > 0 {
         let jobs = counted(jobs, "job");
-        say!("note: left out {jobs} whose payload cannot be decoded; is a key missing?");
+        say!("note: left out {jobs} whose payload or error cannot be decoded; is a key missing?");
     }
 }
 

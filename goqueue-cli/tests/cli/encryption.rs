@@ -85,6 +85,13 @@ async fn payloads_are_shown_with_the_key_and_the_doctor_counts_its_uses(kind: Ki
     let dead_letters =
         |keys| with(keys, &["dead", "list", "default", "--error", "no stamp"]).stdout;
     assert!(dead_letters("ba").contains("no stamp") && !dead_letters("").contains("no stamp"));
+    // The text that stands for an encrypted error is no error to select by.
+    let unreadable = with("", &["dead", "list", "default", "--error", "missing"]);
+    assert!(
+        unreadable.stderr.contains("left out 1 job"),
+        "{}",
+        unreadable.stderr
+    );
 
     enqueue("c");
     for args in [&["enqueue", "letter", "1"][..], &["signal", "key", "1"]] {

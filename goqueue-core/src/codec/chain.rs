@@ -26,34 +26,45 @@ pub(crate) type EncodeError = BoxError;
 
 /// The codecs of a handle, in the order in which they were added.
 #[derive(Clone, Default)]
-pub(crate) struct Codecs(Arc<[Arc<dyn PayloadCodec>]>);
+pub(crate) struct Codecs {
+    all: Arc<[Arc<dyn PayloadCodec>]>,
+    /// Whether errors are read without the body of an endpoint's reply.
+    pub(crate) hides_replies: bool,
+}
 
 impl fmt::Debug for Codecs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Codecs({})", self.0.len())
+        write!(f, "Codecs({})", self.all.len())
     }
 }
 
 impl Codecs {
     pub(crate) fn of(codec: impl PayloadCodec) -> Self {
-        Self(Arc::new([Arc::new(codec) as Arc<dyn PayloadCodec>]))
+        Self {
+            all: Arc::new([Arc::new(codec) as Arc<dyn PayloadCodec>]),
+            hides_replies: false,
+        }
     }
 
     /// Returns these codecs, followed by those of `more` that are not among them.
     pub(crate) fn with(&self, more: &Self) -> Self {
-        let is_new = |new: &&Arc<dyn PayloadCodec>| !self.0.iter().any(|own| Arc::ptr_eq(own, new));
-        let all = self.0.iter().chain(more.0.iter().filter(is_new));
-        Self(all.cloned().collect())
+        let is_new =
+            |new: &&Arc<dyn PayloadCodec>| !self.all.iter().any(|own| Arc::ptr_eq(own, new));
+        let all = self.all.iter().chain(more.all.iter().filter(is_new));
+        Self {
+            all: all.cloned().collect(),
+            hides_replies: self.hides_replies,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
-    /// Returns whether the program has made a choice about encryption: it has keys, even if they
-    /// only decrypt, or it has set `encryption.write = "none"`.
+    /// Returns whether the program has keys, even ones that only decrypt. `encryption.write = "none"`
+    /// counts as an empty set of keys.
     pub(crate) fn has_keys(&self) -> bool {
-        self.0.iter().any(|codec| codec.encrypts())
+        self.all.iter().any(|codec| codec.encrypts())
     }
 
     /// Returns whether new values are encrypted.
@@ -63,7 +74,7 @@ impl Codecs {
 
     /// Returns the codec for a label.
     pub(crate) fn find(&self, label: &str) -> Result<&dyn PayloadCodec, DecodeError> {
-        let own = self.0.iter().rev().map(|codec| &**codec);
+        let own = self.all.iter().rev().map(|codec| &**codec);
         // Decompressing needs no secret, so it works without any setting.
         #[cfg(feature = "compression")]
         let own = own.chain([&super::compression::DEFAULT as &dyn PayloadCodec]);
@@ -76,7 +87,7 @@ impl Codecs {
     /// Encodes `data` in place, and returns its labels.
     fn encode(&self, name: &str, data: &mut Vec<u8>) -> Result<Vec<&str>, EncodeError> {
         let mut labels = Vec::new();
-        for codec in self.0.iter().filter(|codec| !codec.encrypts()) {
+        for codec in self.all.iter().filter(|codec| !codec.encrypts()) {
             labels.extend(codec.encode(name, data)?);
         }
 
@@ -96,7 +107,7 @@ impl Codecs {
         name: &str,
         data: &mut Vec<u8>,
     ) -> Result<Option<&str>, EncodeError> {
-        for codec in self.0.iter().rev().filter(|codec| codec.encrypts()) {
+        for codec in self.all.iter().rev().filter(|codec| codec.encrypts()) {
             if let Some(label) = codec.encode(name, data)? {
                 return Ok(Some(label));
             }

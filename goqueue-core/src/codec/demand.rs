@@ -16,10 +16,12 @@ use tokio::{sync::RwLock, time::Instant};
 pub(crate) struct Demand {
     /// Whether the backend has the mark of a program that encrypts.
     pub(crate) by_backend: AtomicBool,
-    /// Set if settings that the program has not read ask for encryption.
+    /// Set if `goqueue.toml` or the environment asks for encryption, and the program has ignored them.
     pub(crate) by_settings: OnceLock<()>,
-    /// Paces the reads of the mark. Only a driver that has connected with a `Config` has it.
+    /// Limits how often the mark is read. Set when the driver connects, so a driver that the program
+    /// has built itself never reads the mark.
     pub(crate) reads: OnceLock<Pace>,
+    /// Limits how often the mark is written. Set by the first enqueue that encrypts.
     pub(crate) writes: OnceLock<Pace>,
     /// Each read and write in the background holds this for reading, so that `close` can wait for
     /// them.

@@ -40,7 +40,8 @@ pub fn undecodable_payload(
 /// Returns the error of a job as goqueue logs it: without the body of an endpoint's reply, which
 /// often quotes the payload. Also for layers; not part of the public API.
 ///
-/// It goes by the text, since a parent or a packed job repeats the stored error of another job.
+/// It looks for the words `endpoint answered` anywhere in the text, since the error of a parent or a
+/// packed job quotes that of another job.
 #[doc(hidden)]
 #[must_use]
 pub fn without_reply(error: &str) -> &str {

@@ -70,7 +70,7 @@ pub use keys::Keys;
 pub(crate) use keys::{KEY_NAME, is_key_name};
 pub(crate) use message::without_values;
 pub use message::{undecodable_payload, without_reply};
-pub(crate) use text::{Texts, label_of_text, labels_of_texts};
+pub(crate) use text::{Texts, is_unreadable, label_of_text, labels_of_texts};
 pub use value::MAX_OUTPUT;
 pub(crate) use value::{MAX_ENCODED, StoredValue, present};
 

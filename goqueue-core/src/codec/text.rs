@@ -1,18 +1,22 @@
 //! The errors and log lines of jobs, which often quote their payloads.
 //!
-//! Drivers store an error as one text, and so does the last release. So there is no field that could
-//! mark it as encrypted, and the mark is in the text: `encrypted:LABEL:DATA`. Texts are never
-//! compressed, so that they stay readable in a backend without encryption.
+//! A backend has one text column or field for an error, and none that could mark it as encrypted. So
+//! the mark is in the text: `encrypted:LABEL:DATA`. Texts are never compressed, so that those of a
+//! program that only compresses stay readable.
 //!
-//! Errors are plain while they are in memory. Each is concealed where it is stored, after it was cut
-//! to its length there, and revealed where it is read.
+//! Errors are plain while they are in memory. The code that stores one first shortens it, and then
+//! calls `conceal`, since a shortened ciphertext cannot be decrypted. The code that reads one calls
+//! `reveal`.
 
 use super::{
     Codecs, DecodeError, Encoded,
     encoded::{is_label, join},
+    without_reply,
 };
 
 const MARK: &str = "encrypted:";
+/// The start of what is shown for a text that cannot be decrypted.
+const UNREADABLE: &str = "(encrypted";
 
 /// A value that contains errors or log lines of jobs.
 pub(crate) trait Texts {
@@ -42,18 +46,25 @@ impl Codecs {
     /// reason, which is the same for all texts under one key.
     pub(crate) fn reveal<T: Texts>(&self, mut value: T) -> T {
         value.each_text(&mut |text| {
-            let Some(encoded) = concealed(text) else {
-                return;
-            };
-            *text = match self.decode_text(&Encoded::from(encoded.to_owned())) {
-                Ok(plain) => plain,
-                Err(error @ DecodeError::Missing(_)) => format!("(encrypted: {error})"),
-                // SQS cuts the error of a dead letter whose body leaves little room.
-                Err(DecodeError::Damaged(_)) => "(encrypted, and cut or damaged)".into(),
-            };
+            if let Some(encoded) = concealed(text) {
+                *text = match self.decode_text(&Encoded::from(encoded.to_owned())) {
+                    Ok(plain) => plain,
+                    Err(error @ DecodeError::Missing(_)) => format!("{UNREADABLE}: {error})"),
+                    // SQS cuts the error of a dead letter whose body leaves little room.
+                    Err(DecodeError::Damaged(_)) => format!("{UNREADABLE}, and cut or damaged)"),
+                };
+            }
+            if self.hides_replies {
+                text.truncate(without_reply(text).len());
+            }
         });
         value
     }
+}
+
+/// Returns whether `reveal` has put this text in the place of one that it cannot decrypt.
+pub(crate) fn is_unreadable(text: &str) -> bool {
+    text.starts_with(UNREADABLE)
 }
 
 /// Returns `LABEL:DATA` if the text is encrypted.

@@ -48,8 +48,8 @@ impl Config {
         }
     }
 
-    /// Returns whether the program has not loaded this configuration, and would encrypt with the one
-    /// that [`load`](Self::load) returns.
+    /// Returns whether `goqueue.toml` or the environment asks for encryption, while this
+    /// configuration was built without reading them.
     pub(crate) fn misses_encryption(&self) -> bool {
         !self.is_loaded()
             && match Self::load() {

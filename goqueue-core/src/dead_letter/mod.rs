@@ -54,7 +54,7 @@ pub struct DeadLetter {
     pub queue: QueueName,
     /// The reason.
     pub reason: DeadReason,
-    /// The last error. If the worker encrypts, so is this, and
+    /// The last error. It is encrypted if the worker encrypts;
     /// [`Queue::error_of`](crate::Queue::error_of) decrypts it.
     pub error: String,
     /// The total number of deliveries.

@@ -1,4 +1,5 @@
-//! Where the calls of a driver have the errors of jobs.
+//! Names the fields with a job's error in the values that drivers take and return, so that the core
+//! can encrypt and decrypt them.
 
 use super::{DeadLetterInfo, FilteredPage, JobInfo, Page, Verdict};
 use crate::codec::Texts;

@@ -21,6 +21,14 @@ impl Queue {
         self.changed(|inner| inner.codecs = inner.codecs.with(&Codecs::of(codec)))
     }
 
+    /// Returns a handle that reads errors without the body of an endpoint's reply, which often quotes
+    /// the payload. For the dashboard; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hiding_replies(&self) -> Self {
+        self.changed(|inner| inner.codecs.hides_replies = true)
+    }
+
     /// Returns the payload of a stored job as it was enqueued.
     ///
     /// # Errors

@@ -80,8 +80,8 @@ impl Queue {
     ///
     /// Once a program has encrypted on a backend, that backend refuses the jobs, schedules, signals
     /// and messages of programs without keys. Call this when all programs have
-    /// `encryption.write = "none"`: one that still encrypts brings the refusal back within a minute.
-    /// `goqueue encryption off` does the same.
+    /// `encryption.write = "none"`: one that still encrypts brings the refusal back when it
+    /// enqueues or starts a worker. `goqueue encryption off` does the same.
     ///
     /// # Errors
     /// The error of the backend.

@@ -74,8 +74,8 @@ pub(super) enum Origin {
     /// From the program.
     #[default]
     New,
-    /// From a stored job. A handle without keys can only read one that the backend has in plain
-    /// text anyway, so it is not refused.
+    /// From a stored job, decoded. A handle without keys may enqueue it even where others encrypt:
+    /// it could only decode a payload that the backend already has in plain text.
     Decoded,
     /// From a stored job, in its encoded form.
     Encoded,

@@ -24,7 +24,7 @@ pub(crate) struct RecordKind {
 /// The id of a record with an owner is the id of that owner, optionally followed by `/` and more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// The record has no tags, and `erase` leaves it.
+    /// The key names no job or batch. Of these records, `erase` only deletes the results of callbacks.
     None,
     /// A job that runs correctly without the record.
     Job,

@@ -5,6 +5,7 @@ use std::fmt;
 use goqueue_core::{
     JobContext, JobError, JobResult,
     state::{MAX_OUTPUT, Progress},
+    worker::shortened,
 };
 use http::StatusCode;
 use serde::{
@@ -124,7 +125,10 @@ impl Callback {
             (Some(output), ..) if output.get().len() + r#"{"output":}"#.len() > MAX_OUTPUT => {
                 return Ok(Self::too_large(needs_output));
             }
-            (_, Some(error), _) => *error = goqueue_core::worker::shortened(std::mem::take(error)),
+            // `without_reply` recognizes these words, and keeps the rest out of logs.
+            (_, Some(error), _) => {
+                *error = shortened(format!("endpoint answered with an error: {error}"));
+            }
             _ => {}
         }
 

@@ -229,7 +229,7 @@ async fn judge(target: &Target, cx: &JobContext, miss: Miss) -> JobError {
             target.probe().await;
         }
     };
-    // The error of an endpoint that is down is logged, and stored in plain text with the worker.
+    // The gate logs this error, and puts it into the worker's record, which is not encrypted.
     let error = without_reply(&miss.error);
     let is_down = gate.is_down((cx.id(), miss.sent_at), error, probe).await;
 

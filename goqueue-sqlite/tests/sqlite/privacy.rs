@@ -91,6 +91,26 @@ async fn erasing_renumbers_no_row_of_the_program() {
     );
 }
 
+#[tokio::test]
+async fn an_open_reader_is_named_and_the_next_erase_finishes() {
+    let folder = Folder::new();
+    let queue = folder.queue().await;
+    let letter = queue.enqueue(Letter("marmalade".into())).tag("a");
+    let id = letter.await.unwrap().id();
+
+    let reader = Connection::open(folder.file()).unwrap();
+    let read = "BEGIN; SELECT count(*) FROM sqlite_schema";
+    reader.execute_batch(read).unwrap();
+    queue.job("default", id).cancel().await.unwrap();
+
+    let error = queue.erase("a").await.unwrap_err().to_string();
+    assert!(error.contains("erase again"), "{error}");
+
+    reader.execute_batch("COMMIT").unwrap();
+    queue.erase("a").await.unwrap();
+    assert_eq!(copies(&folder, "marmalade"), 0);
+}
+
 #[cfg(unix)]
 #[tokio::test]
 async fn new_files_are_private_and_existing_ones_keep_their_rights() {

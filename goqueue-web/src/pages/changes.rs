@@ -92,7 +92,7 @@ fn notes(run: &Run<'_>) -> Markup {
         @if run.left_out > 0 { p.notice {
             (counted(run.left_out, "job")) " left out: the search text is only a part of a name, a tag, a key, an id or a word there."
         } }
-        @if unreadable > 0 { p.notice { (counted(unreadable, "job")) " left out: the payload cannot be decoded." } }
+        @if unreadable > 0 { p.notice { (counted(unreadable, "job")) " left out: the payload or the error cannot be decoded." } }
         @if run.is_partial { p.notice {
             "The list has more: one action runs about " (count(MAX_CHOSEN)) " jobs now. " code { "goqueue run-now" } " takes any number."
         } }

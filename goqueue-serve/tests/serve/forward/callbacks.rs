@@ -82,7 +82,10 @@ async fn a_callback_reaches_only_its_own_attempt() {
         post(&rig.queue, &first, r#"{"error": "no toner"}"#).await,
         202
     );
-    assert_eq!(rig.run().await, (RETRIED, "no toner".into()));
+    assert_eq!(
+        rig.run().await,
+        (RETRIED, "endpoint answered with an error: no toner".into())
+    );
     let call = rig.call().await;
     let second = call.callback();
     call.reply("500 X", "").await;
@@ -94,7 +97,10 @@ async fn a_callback_reaches_only_its_own_attempt() {
     let refusal = r#"{"error": "no such page", "permanent": true}"#;
     assert_eq!(post(&rig.queue, &third, refusal).await, 202);
     let dead = JobOutcome::Dead(DeadReason::Permanent);
-    assert_eq!(rig.run().await, (dead, "no such page".into()));
+    assert_eq!(
+        rig.run().await,
+        (dead, "endpoint answered with an error: no such page".into())
+    );
 
     // A requeued dead letter starts at attempt 1, with a new request.
     let (inspect, name) = (

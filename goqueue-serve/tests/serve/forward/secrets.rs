@@ -2,12 +2,16 @@
 
 use std::io;
 
-use goqueue_core::{JobStatus, Worker, codec::Keys};
+use goqueue_core::{
+    JobStatus, Worker,
+    codec::{Keys, without_reply},
+    driver::PageRequest,
+};
 use goqueue_middleware::default_stack;
 use goqueue_serve::{Endpoint, Forward};
 use parking_lot::Mutex;
 
-use super::Rig;
+use super::{Rig, callbacks::post};
 use crate::capture::Capture;
 
 static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
@@ -57,6 +61,36 @@ async fn the_body_of_a_reply_is_stored_encrypted_and_never_logged() {
         "{log}"
     );
     assert!(!log.contains("marmalade"), "{log}");
+}
+
+#[tokio::test]
+async fn the_error_of_a_callback_is_kept_out_of_logs_and_erased() {
+    let mut rig = Rig::new().await;
+    let worker = rig.start(rig.endpoint());
+    rig.queue
+        .enqueue_raw("ocr.page", "1")
+        .tag("a")
+        .await
+        .unwrap();
+    let url = rig.park(1).await;
+    let body = r#"{"error": "marmalade", "permanent": true}"#;
+    assert_eq!(post(&rig.queue, &url, body).await, 202);
+
+    let error = rig.run().await.1;
+    assert!(error.ends_with("marmalade") && !without_reply(&error).contains("marmalade"));
+
+    worker.shutdown();
+    worker.ended().await;
+
+    let has_result = async || {
+        let store = rig.queue.state_store().unwrap();
+        let records = store.scan(PageRequest::first(1_000)).await.unwrap().items;
+        let mut values = records.into_iter().filter_map(|one| one.record);
+        values.any(|record| String::from_utf8_lossy(&record.value).contains("marmalade"))
+    };
+    assert!(has_result().await);
+    assert_eq!(rig.queue.erase("a").await.unwrap().dead_letters, 1);
+    assert!(!has_result().await);
 }
 
 #[tokio::test]

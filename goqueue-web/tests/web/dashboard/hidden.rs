@@ -26,7 +26,10 @@ impl Handler for Order {
         cx.wait_for::<String>("paid", HOUR).await?;
         cx.output(&self.item)?;
         match &*self.ending {
-            "dead" => Err(JobError::permanent("no stock")),
+            "dead" => Err(JobError::permanent(format!(
+                "endpoint answered 422: no {}",
+                self.item
+            ))),
             "retry" => Err(JobError::retry_in(HOUR, "no stock")),
             _ => Ok(()),
         }

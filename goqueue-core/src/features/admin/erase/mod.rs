@@ -137,7 +137,8 @@ impl Queue {
         }
         self.erase_tagged_records(tag, &mut erased).await?;
 
-        // Also if nothing was found, since a job that has succeeded has left only deleted rows.
+        // Wipe even if nothing was found: the deleted row of a job that has succeeded may still be in
+        // the backend's files.
         let others = self
             .state_lender()
             .into_iter()

@@ -12,7 +12,7 @@ use crate::{
     queue::Queue,
     step::index::{Index, index_key},
     store::{Owner, Pages, RecordKind, Store, Write, has_tag},
-    wait::family::are_late_outputs,
+    wait::{family::are_late_outputs, signal::SIGNAL},
 };
 
 /// The keys of the records with the tag.
@@ -20,6 +20,8 @@ use crate::{
 struct Tagged {
     jobs: BTreeMap<JobId, Vec<RecordKey>>,
     batches: BTreeMap<BatchId, Vec<RecordKey>>,
+    /// The results of callbacks, whose keys do not name their jobs.
+    signals: Vec<RecordKey>,
 }
 
 /// Returns the owner of a record. An unknown kind has none, since only a release that knows the
@@ -42,6 +44,7 @@ async fn find(store: Store<'_>, tag: &str) -> Result<Tagged> {
         for key in records.into_iter().filter(is_tagged).map(|one| one.key) {
             let owner = key.id.split('/').next().unwrap_or_default();
             match owner_of(&key) {
+                Owner::None if key.kind == SIGNAL.name => tagged.signals.push(key),
                 Owner::None => {}
                 Owner::Job | Owner::ResumableJob => {
                     if let Ok(job) = owner.parse() {
@@ -65,7 +68,11 @@ impl Queue {
         let Some(store) = self.optional_store() else {
             return Ok(());
         };
-        let Tagged { mut jobs, batches } = find(store, tag).await?;
+        let Tagged {
+            mut jobs,
+            batches,
+            signals,
+        } = find(store, tag).await?;
 
         let live = BTreeSet::from_iter(erased.live_jobs.iter().map(|(_, id)| *id));
         jobs.retain(|job, _| !live.contains(job));
@@ -93,6 +100,14 @@ impl Queue {
                 .await?;
             let keys = ended.iter().flat_map(|(_, keys)| keys).cloned();
             store.write(Vec::from_iter(keys.map(Write::delete))).await?;
+        }
+
+        // Any of the live jobs may still need one of them.
+        if erased.live_jobs.is_empty() {
+            for keys in signals.chunks(CHUNK) {
+                let deletions = keys.iter().cloned().map(Write::delete);
+                store.write(Vec::from_iter(deletions)).await?;
+            }
         }
 
         for (id, keys) in batches {

@@ -6,6 +6,7 @@ use serde_json::value::RawValue;
 
 use super::{JobSelection, SelectedJob, words::mentions};
 use crate::{
+    codec::is_unreadable,
     dead_letter::DeadReason,
     error::{Error, Result},
     job::{JobId, Priority, QueueName},
@@ -43,16 +44,18 @@ pub struct Redaction {
 
 impl JobSelection {
     /// Returns whether a job meets the conditions at the time `now`, or `None` if that depends on a
-    /// payload that cannot be decoded.
+    /// payload or an error that cannot be decoded.
     #[doc(hidden)]
     #[must_use]
     pub fn matches(&self, job: &SelectedJob, now: u64) -> Option<bool> {
         let mut is_match = self.states.has(job.state());
 
-        // Payloads come last, since they may have to be decrypted.
-        for of_payload in [false, true] {
+        // Conditions that need a key come last, so that only jobs which meet the others count as
+        // unreadable.
+        for needs_key in [false, true] {
             for condition in &self.conditions {
-                if is_match && matches!(condition, Condition::Payload(_)) == of_payload {
+                let is_on_text = matches!(condition, Condition::Payload(_) | Condition::Error(_));
+                if is_match && is_on_text == needs_key {
                     is_match = self.meets(job, condition, now)?;
                 }
             }
@@ -81,6 +84,7 @@ impl JobSelection {
             Condition::RunningFor(least) => {
                 job.run().is_some_and(|run| run.running_for() >= *least)
             }
+            Condition::Error(_) if job.error().is_some_and(is_unreadable) => return None,
             Condition::Error(text) => job.error().is_some_and(|error| {
                 let shown = self
                     .redaction

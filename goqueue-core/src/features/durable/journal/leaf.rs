@@ -22,7 +22,7 @@ use super::{
 use crate::{
     codec::StoredValue,
     context::{JobContext, Polled},
-    error::{Result, capability},
+    error::{Error, Result, capability},
     job::JobError,
     step::{MAX_STEPS, is_name, shown, stored_name},
     system::hash,
@@ -268,6 +268,8 @@ impl<'a> Open<'a> {
                     leaf.phase = Phase::Pushing;
                 }
             }
+            // Another worker may have the keys that this one lacks.
+            Err(error @ Error::Codec { .. }) => state.fail(&self.name, error.into()),
             Err(error) => state.fail(&self.name, cannot_wait(&self.name, &error)),
         }
     }

@@ -99,6 +99,9 @@ pub(super) struct Sent {
     /// Set if the signal itself has still to be stored, for so many milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keep: Option<u64>,
+    /// The tags of the job whose callback this is, by which `erase` finds the signal.
+    #[serde(skip)]
+    tags: Vec<String>,
 }
 
 impl Sent {
@@ -116,7 +119,8 @@ impl Sent {
     }
 
     fn write(&self, keep: Duration) -> Write {
-        Write::insert(signal_key(&self.key), &self.ending()).expires_in(keep)
+        let write = Write::insert(signal_key(&self.key), &self.ending());
+        write.tagged(&self.tags).expires_in(keep)
     }
 }
 
@@ -134,6 +138,7 @@ pub struct Signal {
     key: String,
     value: serde_json::Result<Box<RawValue>>,
     keep: Duration,
+    pub(crate) tags: Vec<String>,
 }
 
 impl Queue {
@@ -146,6 +151,7 @@ impl Queue {
             key: key.as_ref().into(),
             value: to_json(&value),
             keep: DEFAULT_KEEP,
+            tags: Vec::new(),
         }
     }
 
@@ -186,6 +192,7 @@ impl Signal {
             key,
             value,
             keep,
+            tags,
         } = self;
 
         check_key("signal key", &key)?;
@@ -205,6 +212,7 @@ impl Signal {
             encoded,
             at: None,
             keep: None,
+            tags,
         };
         Ok(Outgoing { sent, keep })
     }

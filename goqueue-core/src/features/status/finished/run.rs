@@ -105,7 +105,7 @@ impl Draft<'_> {
     pub(super) fn into_run(self, codecs: &Codecs) -> StoredRun {
         let mut details = self.details;
         let mut payload = None;
-        // The errors of children come from their records, and can only be cut in plain text.
+        // The errors of children are still encrypted here. Decrypt them, so that they can be shortened.
         details.steps = StepSummary::for_keeping(codecs.reveal(details.steps), self.ended_at);
 
         if let JobOutcome::Dead(reason) = self.outcome {

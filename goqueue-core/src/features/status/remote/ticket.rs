@@ -23,7 +23,10 @@ use crate::{
     queue::Queue,
     step,
     store::{Write, decode, millis},
-    wait::{signal::signal_key, wake::run_now},
+    wait::{
+        signal::{Signal, signal_key},
+        wake::run_now,
+    },
 };
 
 const FEATURE: &str = "callbacks";
@@ -128,10 +131,11 @@ impl Ticket {
     /// # Errors
     /// As for [`Queue::signal`].
     pub async fn send(queue: &Queue, request: JobId, result: impl Serialize) -> Result<bool> {
-        queue
-            .signal(Self::signal(request), result)
-            .keep(step::KEEP)
-            .await
+        Self::result(queue, request, result).await
+    }
+
+    fn result(queue: &Queue, request: JobId, result: impl Serialize) -> Signal {
+        queue.signal(Self::signal(request), result).keep(step::KEEP)
     }
 
     /// Sets the request, which is not serialized.
@@ -270,11 +274,18 @@ impl Ticket {
             self.note_heard(queue, step::KEEP).await?;
         }
 
-        let answer = match standing.tags {
+        let answer = match &standing.tags {
             _ if standing.has_result => Answer::Late,
             None => Answer::Cancelled,
-            Some(_) if Self::send(queue, self.request, result).await? => Answer::Stored,
-            Some(_) => Answer::Late,
+            Some(tags) => {
+                let mut signal = Self::result(queue, self.request, result);
+                signal.tags.clone_from(tags);
+                if signal.await? {
+                    Answer::Stored
+                } else {
+                    Answer::Late
+                }
+            }
         };
 
         let has_beat = (standing.heartbeat).is_some_and(|beat| beat.request == self.request);
