@@ -19,8 +19,15 @@ use crate::{
 
 /// The kinds of records that may stay: those of the workers that still run, and of the limits that
 /// they have. A queue also keeps one record of the queues to which jobs were moved, and one that
-/// tells of the results of forwarded jobs.
-const LASTING: [&str; 5] = ["worker", "limits", "permits", "targets", "results"];
+/// tells of the results of forwarded jobs. The mark of encryption stays until it is turned off.
+const LASTING: [&str; 6] = [
+    "worker",
+    "limits",
+    "permits",
+    "targets",
+    "results",
+    "encrypted",
+];
 
 #[derive(Default)]
 pub(super) struct Seen {
