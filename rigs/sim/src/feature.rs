@@ -41,7 +41,7 @@ pub enum Feature {
     Outbox,
     Batches,
     Workflows,
-    Reruns,
+    Results,
     IntoJob,
     Packed,
     Repeats,

@@ -76,8 +76,8 @@ spec! {
         group_rate: Option<RateSpec>,
         unknown_job_timeout: Span,
         schedule: Option<ScheduleSpec>,
-        /// Runs a wired workflow and its reruns in the end. Needs `finished`.
-        reruns: bool,
+        /// Runs a billing run with known results in the end.
+        results: bool,
         traps: Vec<Trap>,
     }
 

@@ -138,7 +138,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
                     Crashes,
                     CancelIn,
                     Units,
-                    Reruns,
+                    Results,
                 ]
                 .contains(feature)
             });
@@ -288,8 +288,8 @@ impl Generator {
     fn set_up(&mut self) {
         self.used.extend(self.setup.imitates.map(|_| Sqs));
         self.setup.separate_store = self.uses(SeparateStore, 100);
-        self.setup.reruns = self.uses(Reruns, 100);
-        self.setup.finished = self.uses(Finished, 100) || self.setup.reruns;
+        self.setup.results = self.uses(Results, 100);
+        self.setup.finished = self.uses(Finished, 100) || self.setup.results;
         self.setup.outbox = self.on.contains(&Outbox);
         self.setup.layers = self.uses(Layers, 100);
         self.setup.encrypts = self.uses(Encryption, 100);

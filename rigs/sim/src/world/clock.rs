@@ -301,7 +301,7 @@ impl World {
         self.use_keys_again().await;
         self.run_empty().await;
         self.audit_finished().await;
-        self.try_reruns().await;
+        Box::pin(self.check_results()).await;
         if !self.host.is_real() {
             if self.program.workers() > 1 {
                 self.stop_fleet().await;

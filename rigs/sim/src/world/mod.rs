@@ -20,7 +20,7 @@ mod packed;
 mod planted;
 mod producer;
 mod recovery;
-mod reruns;
+mod results;
 pub(crate) mod schedules;
 pub(crate) mod selections;
 pub(crate) mod traffic;
@@ -457,7 +457,7 @@ impl EnqueueHook for Process {
 
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         // They would keep the clock from jumping.
-        if [schedules::TICKS, reruns::QUEUE].contains(&job.queue.as_str()) {
+        if [schedules::TICKS, results::QUEUE].contains(&job.queue.as_str()) {
             return;
         }
         let (id, told) = (job.id, told(answer.as_ref().copied()));
