@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 90
     # Debian 12 has the oldest supported PostgreSQL and MariaDB, which the tests install as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # `--init` reaps the servers that the tests kill. The tests of process 1 create namespaces.
       options: --init --cap-add SYS_ADMIN
     steps:
@@ -49,7 +49,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - run: brew install redis mariadb postgresql@15
       - run: cargo run -p goqueue-examples --example files
       # The default of 256 open files is too few for the servers.

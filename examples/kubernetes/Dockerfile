@@ -1,6 +1,6 @@
 # The command `goqueue`. In the root of the repository:
 #   docker build -f examples/kubernetes/Dockerfile -t goqueue:local .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --locked --profile dist --package goqueue-cli

@@ -5,4 +5,4 @@ cd "$(dirname "$0")/python"
 "$tools/python/bin/ruff" format --no-cache --check
 "$tools/python/bin/mypy" --cache-dir "$tools/mypy" .
 cd ../node
-"$tools/node/node_modules/.bin/biome" ci --error-on-warnings handler.mjs
+"$tools/node/node" "$tools/node/node_modules/.bin/biome" ci --error-on-warnings handler.mjs

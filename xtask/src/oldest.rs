@@ -39,8 +39,6 @@ pub(crate) fn checks(workspace: &Metadata) -> Result<Vec<Step>, Box<dyn Error>> 
     check.extend(crates.map(|one| format!("--package={}", one.name)));
     // `--tests` would leave out the tests that need a server.
     check.extend(["--locked", "--tests", "--test=*"].map(String::from));
-    // The locked SDK of AWS asks for a later patch release of Rust.
-    check.push("--ignore-rust-version".into());
     let on = |target| [&check[..], &without_c(workspace, target)].concat();
 
     Ok(vec![lowest, windows, on(ARM_LINUX), on(APPLE_SILICON)])

@@ -6,8 +6,6 @@ import { createServer } from "node:http";
 import { basename, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-// `JSON.parse` would round integers above 2^53.
-import { parse, stringify } from "lossless-json";
 import { Webhook } from "standardwebhooks";
 
 const { FILES = "../sample", SECRET_FILE = "secret" } = process.env;
@@ -18,6 +16,11 @@ const webhooks = (await readFile(SECRET_FILE, "utf8"))
   .map((line) => line.trim())
   .filter((line) => line && !line.startsWith("#"))
   .map((key) => new Webhook(key));
+
+/** Keeps the text of each number that JavaScript would change, such as an integer above 2^53. */
+function keepNumber(_key, value, { source }) {
+  return typeof value === "number" && String(value) !== source ? JSON.rawJSON(source) : value;
+}
 
 function isSigned(body, headers) {
   return webhooks.some((webhook) => {
@@ -34,10 +37,10 @@ async function runJob(request) {
   const body = await text(request);
   if (!isSigned(body, request.headers)) return [401, "invalid signature"];
 
-  const job = parse(body);
+  const job = JSON.parse(body, keepNumber);
   if (job.name === "file.compare") {
     const { first, second } = job.workflow.outputs;
-    return [200, stringify({ same: first.sha256 === second.sha256 })];
+    return [200, JSON.stringify({ same: first.sha256 === second.sha256 })];
   }
   if (job.name === "file.checksum_later") {
     runLater(job);
@@ -45,7 +48,7 @@ async function runJob(request) {
   }
   const { output, error, permanent } = await resultOf(job);
   // 422 is permanent. After a 500, goqueue retries the job.
-  return output ? [200, stringify(output)] : [permanent ? 422 : 500, error];
+  return output ? [200, JSON.stringify(output)] : [permanent ? 422 : 500, error];
 }
 
 async function resultOf({ payload }) {
@@ -62,7 +65,7 @@ async function resultOf({ payload }) {
 
 /** Takes as many seconds as the payload says, and stops when goqueue no longer wants the job. */
 async function runLater(job) {
-  const total = Number(job.payload.seconds ?? 0);
+  const total = Number(JSON.stringify(job.payload.seconds ?? 0));
   for (let done = 0; done < total; done++) {
     const isWanted = await callBack(job.callback, { progress: { done, total, text: "reading" } });
     if (!isWanted) return;
@@ -75,7 +78,7 @@ async function runLater(job) {
 async function callBack(url, report) {
   const headers = { "content-type": "application/json" };
   for (let tries = 0; tries < 600; tries++) {
-    const post = fetch(url, { method: "POST", headers, body: stringify(report) });
+    const post = fetch(url, { method: "POST", headers, body: JSON.stringify(report) });
     const reply = await post.catch((error) => error);
     if (!reply.ok) console.warn("callback failed:", reply.status ?? reply.message);
     if (reply.status < 500) return reply.ok;

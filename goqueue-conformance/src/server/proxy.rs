@@ -286,6 +286,6 @@ async fn answer(
 /// Decrements `left`, or returns false if it is zero.
 fn used(left: &AtomicUsize) -> bool {
     let less = |left: usize| left.checked_sub(1);
-    left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, less)
+    left.try_update(Ordering::SeqCst, Ordering::SeqCst, less)
         .is_ok()
 }

@@ -19,7 +19,7 @@ impl Overdraft {
     /// Adds to the debt, unless it has reached `limit`. Returns the previous debt.
     pub(crate) fn borrow(&self, bytes: usize, limit: usize) -> Option<usize> {
         let add = |debt: usize| (debt < limit).then(|| debt.saturating_add(bytes));
-        self.0.fetch_update(Relaxed, Relaxed, add).ok()
+        self.0.try_update(Relaxed, Relaxed, add).ok()
     }
 
     pub(crate) fn has_debt(&self) -> bool {
@@ -29,6 +29,6 @@ impl Overdraft {
     /// Lowers the debt. Writes nothing if there is none, since each job that ends calls this.
     pub(crate) fn repay(&self, bytes: usize) {
         let subtract = |debt: usize| (debt > 0).then(|| debt.saturating_sub(bytes));
-        let _ = self.0.fetch_update(Relaxed, Relaxed, subtract);
+        let _ = self.0.try_update(Relaxed, Relaxed, subtract);
     }
 }

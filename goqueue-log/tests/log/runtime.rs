@@ -62,7 +62,7 @@ impl Faulty {
 }
 
 fn take_one(of: &AtomicUsize) -> bool {
-    of.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
+    of.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| {
         left.checked_sub(1)
     })
     .is_ok()

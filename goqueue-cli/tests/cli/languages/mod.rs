@@ -90,7 +90,7 @@ impl Language {
                 if !packages.exists() {
                     std::os::unix::fs::symlink(tool("node/node_modules"), packages).unwrap();
                 }
-                ("node".into(), script)
+                (tool("node/node"), script)
             }
         };
         let mut command = Command::new(program);

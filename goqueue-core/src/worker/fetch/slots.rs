@@ -30,7 +30,7 @@ impl Size {
     /// Lowers the surplus by up to `most`, and returns by how much.
     fn take_surplus(&self, most: usize) -> usize {
         let lower = |surplus: usize| (surplus > 0).then(|| surplus.saturating_sub(most));
-        let before = self.surplus.fetch_update(Relaxed, Relaxed, lower);
+        let before = self.surplus.try_update(Relaxed, Relaxed, lower);
         before.map_or(0, |surplus| surplus.min(most))
     }
 }
