@@ -240,7 +240,7 @@ impl Visit {
     }
 
     async fn read_only_access_changes_nothing(&self, links: &[String]) {
-        let url = self.open(Access::by(|_| goqueue::web::Right::Read)).await;
+        let url = self.open(Access::by(|_| goqueue_web::Right::Read)).await;
         let before = self.ready_and_dead().await;
         for link in links.iter().filter(|link| link.contains("&id=")) {
             load(&self.client, &format!("{url}{link}")).await;
