@@ -30,6 +30,7 @@ use crate::{
     limit::Limits,
     middleware::JobService,
     once::ReceiptKeeper,
+    outcome::ReturnedOutputs,
     outcome::{
         cancelled::CancelledOutcomes,
         recorder::{Outcomes, StoredOutcomes},
@@ -40,7 +41,7 @@ use crate::{
     schedule::scheduler::Scheduler,
     step::StepKeeper,
     store::RecordKind,
-    unique::KeyStarts,
+    unique::{KeyStarts, StandIns},
     wait::{
         Children, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
@@ -209,6 +210,7 @@ impl WorkerBuilder {
                 children.clone(),
                 batches.clone(),
                 controls.clone(),
+                Arc::new(StandIns),
                 Arc::new(InnerJobs),
                 held_groups.clone(),
                 key_starts.clone(),
@@ -234,6 +236,7 @@ impl WorkerBuilder {
                 held_groups.clone(),
                 group_rates,
                 Arc::new(ReceiptKeeper),
+                Arc::new(ReturnedOutputs),
                 packed.clone(),
                 outcomes.clone(),
             ],

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{archive::Archive, model::Model};
 
 const REVIEW_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
-/// The characters of a document that the model gets. A rerun needs payloads of at most 4 KiB.
+/// The characters of a document that the model gets.
 const PROMPT_LENGTH: usize = 1_000;
 const MAX_REPLY_TOKENS: u64 = 200;
 

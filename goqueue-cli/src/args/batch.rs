@@ -41,11 +41,10 @@ subcommands!(Workflow, WORKFLOWS, "workflow", "workflows", {
     #[command(after_help = "Examples:
   goqueue workflow result 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e summarize --wait 1m")]
     Result(ResultOf),
-    /// Rerun an ended workflow from one of its jobs, as a new workflow
+    /// Rerun an ended workflow from one of its jobs
     ///
-    /// The job given with `--from` runs again. So does each job that has not succeeded, and each
-    /// job that waits for one that runs again. The outputs of the other jobs are copied, and the
-    /// old dead letters are deleted. The workers need the setting `finished.keep`.
+    /// The job given with `--from` starts afresh, and so does each job that waits for it. Any other
+    /// job that has not succeeded continues. The workflow and its jobs keep their ids.
     #[command(after_help = "Examples:
   goqueue workflow rerun 0190a8f1-7c3e-7b4a-9d2e-3f1a5b6c7d8e --from ocr")]
     Rerun(Rerun),

@@ -64,7 +64,7 @@ async fn result(queue: &Queue, args: &ResultOf) -> Result {
 
 #[derive(Serialize)]
 struct Restarted {
-    /// The id of the new workflow.
+    /// The id of the workflow.
     id: BatchId,
 }
 
@@ -75,7 +75,7 @@ async fn rerun(queue: &Queue, args: &Rerun) -> Result {
     if args.one.output.json {
         return output::json(&Restarted { id });
     }
-    output::text(&format!("started workflow {id}\n"))
+    output::text(&format!("rerunning workflow {id}\n"))
 }
 
 /// Only asks on a terminal, since scripts have never needed `--yes` here.

@@ -173,7 +173,11 @@ impl Handler for Booking {
         let done = async || JobResult::Ok(());
         cx.step("hold", done).await?;
         let declined = async || JobResult::Err(JobError::permanent("declined"));
-        let charged = cx.step("charge", declined).await;
+        let mail = async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            done().await
+        };
+        let (_, charged) = tokio::join!(cx.step("mail", mail), cx.step("charge", declined));
         if self.releases {
             cx.step("release", done).await?;
         }

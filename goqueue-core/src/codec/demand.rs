@@ -3,13 +3,13 @@
 
 use std::{
     sync::{
-        Arc, OnceLock,
+        OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use tokio::{sync::RwLock, time::Instant};
+use tokio::time::Instant;
 
 /// The state that all handles of a driver share.
 #[derive(Debug, Default)]
@@ -23,9 +23,6 @@ pub(crate) struct Demand {
     pub(crate) reads: OnceLock<Pace>,
     /// Limits how often the mark is written. Set by the first enqueue that encrypts.
     pub(crate) writes: OnceLock<Pace>,
-    /// Each read and write in the background holds this for reading, so that `close` can wait for
-    /// them.
-    pub(crate) under_way: Arc<RwLock<()>>,
 }
 
 /// Lets one of many callers do something from time to time. It takes no lock, since each enqueue

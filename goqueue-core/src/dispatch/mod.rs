@@ -54,6 +54,9 @@ pub struct Dispatcher {
     /// method, its queue would store payloads without encryption.
     pub(crate) setup: Mutex<Option<Arc<Setup>>>,
     pub(crate) demand: Demand,
+    /// Each call that an enqueue makes in the background holds this for reading, so that others can
+    /// wait for those calls.
+    pub(crate) background: Arc<tokio::sync::RwLock<()>>,
 }
 
 impl Dispatcher {
@@ -77,6 +80,7 @@ impl Dispatcher {
             overdraft: Overdraft::default(),
             setup: Mutex::default(),
             demand: Demand::default(),
+            background: Arc::default(),
         }
     }
 

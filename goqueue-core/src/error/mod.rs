@@ -335,27 +335,6 @@ pub enum Error {
     #[error("cannot add to batch {0}: only its members can, and only until it has ended")]
     BatchClosed(BatchId),
 
-    /// A part of a fan-out was not added, because this job has its unique key. A later job of the
-    /// workflow waits for the part, so return the error: a retry adds the part once the key is free.
-    #[error(
-        "cannot add a part to the workflow yet: job {0} has its unique key, and a later job waits for all parts"
-    )]
-    PartDisplaced(crate::job::JobId),
-
-    /// Parts of a fan-out were not added, because they might run twice. An earlier attempt has added
-    /// parts of their type, and a deploy has since removed or renamed one of its fields.
-    #[error(
-        "cannot tell which parts `{name}` an earlier attempt has added, since their type has lost the field `{field}`: \
-         retry this job on the former build, or cancel the workflow and enqueue it again"
-    )]
-    #[non_exhaustive]
-    PartsChanged {
-        /// The name of the parts' type.
-        name: String,
-        /// The field.
-        field: String,
-    },
-
     /// The dead letter was not requeued, and stays.
     #[error("cannot retry job {0}: its batch or workflow is cancelled")]
     CancelledBatch(crate::job::JobId),

@@ -17,8 +17,7 @@ pub enum BatchState {
     Running,
     /// All jobs have succeeded.
     Succeeded,
-    /// All jobs have ended, but not all have succeeded. It continues if a dead letter is retried
-    /// and succeeds.
+    /// All jobs have ended, but not all have succeeded. It runs again if a dead letter is retried.
     Failed,
     /// It was cancelled as a whole.
     Cancelled,
@@ -96,9 +95,12 @@ pub struct BatchStatus {
     /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was
     /// killed. The counts lack the jobs that are not stored.
     pub is_incomplete: bool,
-    /// Callbacks and jobs of a workflow that do not run, because an unrelated job had their unique
-    /// key. The jobs also count as `cancelled`.
+    /// Callbacks and jobs of a workflow that a worker of 0.1.8 has dropped, because an unrelated job
+    /// had their unique key. The jobs also count as `cancelled`.
     pub duplicates: u64,
+    /// How often the workflow was rerun. For the dashboard; not part of the public API.
+    #[doc(hidden)]
+    pub reruns: u32,
     /// The jobs that a workflow's handlers have added with `cx.batch()`. They are in none of the
     /// other counts.
     pub fan_out: FanOut,

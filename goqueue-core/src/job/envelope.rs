@@ -119,6 +119,18 @@ pub struct Envelope {
     /// How often the job has started afresh.
     #[serde(rename = "times_restarted", default, skip_serializing_if = "is_zero")]
     pub(crate) restarts: u32,
+    /// The keys of a job that waits until its unique key is free. It does not have them yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) awaits_key: Option<Box<AwaitedKeys>>,
+}
+
+/// The fields of an envelope that a job gets back when its unique key is free.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AwaitedKeys {
+    pub(crate) unique_key: Option<String>,
+    #[serde(default, with = "crate::retry::millis_opt")]
+    pub(crate) unique_for: Option<Duration>,
+    pub(crate) ordering_key: Option<String>,
 }
 
 pub(crate) fn is_zero(number: &u32) -> bool {
@@ -146,6 +158,12 @@ pub(crate) const CODEC: &str = "codec";
 /// The word for a job that frees its unique key when it starts.
 pub(crate) const UNTIL_STARTED: &str = "until_started";
 
+/// The word for the jobs that a rerun of their workflow has enqueued.
+pub(crate) const RERUN: &str = "rerun";
+
+/// The word for a job that waits until its unique key is free.
+pub(crate) const AWAITS_KEY: &str = "awaits_key";
+
 /// What a job with a requirement needs in the state store. A move has to take that along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Records {
@@ -161,7 +179,7 @@ pub(crate) enum Records {
 
 /// All words in [`Envelope::requires`] that this version understands. A new word has to say here
 /// what a move does with its jobs.
-const UNDERSTOOD: [(&str, Records); 9] = [
+const UNDERSTOOD: [(&str, Records); 11] = [
     (TRACKED, Records::Outcome),
     (BATCH, Records::Batch),
     (BATCH_KEY, Records::Batch),
@@ -169,6 +187,8 @@ const UNDERSTOOD: [(&str, Records); 9] = [
     (CHILD, Records::Parent),
     (CODEC, Records::None),
     (UNTIL_STARTED, Records::None),
+    (RERUN, Records::Batch),
+    (AWAITS_KEY, Records::None),
     // No longer written, but stored jobs have them.
     ("awaited_batch", Records::Batch),
     ("restarted", Records::None),
@@ -255,6 +275,7 @@ impl Envelope {
             is_debounced: false,
             from_type: FromType::default(),
             restarts: 0,
+            awaits_key: None,
         }
     }
 

@@ -6,10 +6,12 @@ use serde::{
 };
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::sets::SortedSets;
+
 /// Serializes a value as JSON. NaN and infinity are an error that names the field; serde_json alone
 /// writes `null`.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValue>> {
-    let json = to_raw_value(value)?;
+    let json = to_raw_value(&SortedSets(value))?;
 
     if json.get().contains("null")
         && let Err(Found::Number(number, path)) = value.serialize(Finite(0))

@@ -5,7 +5,7 @@ use std::{fmt, str::FromStr};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Envelope, JobId, reserved::BATCH_START};
+use super::{Envelope, JobId, RERUN, is_zero, reserved::BATCH_START};
 use crate::error::Error;
 
 /// The id of a batch or workflow. A UUIDv7, so that ids sort by creation time.
@@ -56,7 +56,16 @@ pub(crate) struct Membership {
     /// time of the push.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) declared_at: Option<u64>,
+    /// The number of the rerun that has enqueued it, or 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) run: u32,
 }
+
+/// A rerun lets a job begin with this many restarts more than the run before. The names of steps
+/// have that number, so the job finds no step of an earlier run.
+const RESTARTS_PER_RUN: u32 = 1 << 20;
+/// The most reruns of one workflow.
+pub(crate) const MAX_RERUNS: u32 = u32::MAX / RESTARTS_PER_RUN;
 
 impl Membership {
     pub(crate) fn new(id: BatchId, role: Role) -> Self {
@@ -67,6 +76,7 @@ impl Membership {
             has_key: false,
             workflow: None,
             declared_at: None,
+            run: 0,
         }
     }
 
@@ -86,6 +96,26 @@ impl Membership {
 }
 
 impl Envelope {
+    /// Returns the number of the rerun that has enqueued this job, or 0.
+    pub(crate) fn run(&self) -> u32 {
+        self.batch.as_ref().map_or(0, |of| of.run)
+    }
+
+    /// Makes this a job of the rerun with this number.
+    pub(crate) fn join_rerun(&mut self, run: u32) {
+        if let Some(of) = self.batch.as_mut().filter(|_| run > 0) {
+            (of.run, self.restarts) = (run, run * RESTARTS_PER_RUN);
+            self.requires.retain(|word| word != RERUN);
+            self.requires.push(RERUN.into());
+        }
+    }
+
+    /// Returns how often the job's handler has restarted it. What has to outlast a rerun is named
+    /// after this number.
+    pub(crate) fn own_restarts(&self) -> u32 {
+        self.restarts.wrapping_sub(self.run() * RESTARTS_PER_RUN)
+    }
+
     /// Returns whether this is a *packed job*: a whole batch or workflow from `into_job`.
     ///
     /// Its role is [`Role::Start`], unless it is itself a job of another workflow.

@@ -49,6 +49,7 @@ pub(crate) mod rate;
 #[doc(hidden)]
 pub mod reserved;
 mod route;
+mod sets;
 pub(crate) mod status;
 mod tags;
 mod unique;
@@ -61,7 +62,8 @@ use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
 pub(crate) use envelope::{
-    BATCH, BATCH_KEY, CHILD, CODEC, GROUP, Records, Remains, TRACKED, UNTIL_STARTED, is_zero,
+    AWAITS_KEY, AwaitedKeys, BATCH, BATCH_KEY, CHILD, CODEC, GROUP, RERUN, Records, Remains,
+    TRACKED, UNTIL_STARTED, is_zero,
 };
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
@@ -83,7 +85,7 @@ pub use route::{GroupId, GroupRoute, Route};
 pub use tags::{MAX_TAG, MAX_TAGS};
 pub(crate) use tags::{MAX_WITH_INHERITED, check_tag, checked_tags, is_tag};
 pub use unique::{key_of_payload, key_of_tuple, key_of_type};
-pub(crate) use unique::{note_shared_key, shorten_key};
+pub(crate) use unique::{note_shared_key, shorten_key, with_sorted_keys};
 
 /// A job type: a payload that serializes to JSON, with a stable name.
 ///

@@ -114,6 +114,9 @@ pub(crate) struct FromType {
     timeout: bool,
     #[serde(skip_serializing_if = "Not::not")]
     retry: bool,
+    /// Only set in a packed job, which then has the priority of its first jobs.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) priority: bool,
 }
 
 impl FromType {
@@ -122,6 +125,7 @@ impl FromType {
             max_attempts: of_type.attempts().is_some() && of_call.attempts().is_none(),
             timeout: of_type.timeout.is_some() && of_call.timeout.is_none(),
             retry: of_type.retry.is_some() && of_call.retry.is_none(),
+            priority: false,
         }
     }
 
@@ -131,6 +135,7 @@ impl FromType {
             max_attempts: self.max_attempts && before.max_attempts == after.max_attempts,
             timeout: self.timeout && before.timeout == after.timeout,
             retry: self.retry && before.retry == after.retry,
+            ..self
         }
     }
 

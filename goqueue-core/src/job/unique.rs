@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, value::RawValue};
 use sha2::{Digest, Sha256};
 
-use super::{Job, MAX_JOB_NAME, MAX_KEY};
+use super::{Job, MAX_JOB_NAME, MAX_KEY, sets::SortedSets};
 
 /// Returns the unique key for `unique_by`. No job name contains `#`, so the keys of two types
 /// differ.
@@ -25,13 +25,13 @@ pub fn key_of_type(name: &str, value: &str) -> String {
 #[must_use]
 pub fn key_of_payload(job: &impl Job) -> String {
     // If the job cannot be serialized, enqueueing it fails anyway.
-    let json = serde_json::to_string(job).unwrap_or_default();
+    let json = serde_json::to_string(&SortedSets(job)).unwrap_or_default();
     key_of_type(job.name_of_variant(), &hashed(&with_sorted_keys(&json)))
 }
 
 /// Sorts the keys of all objects in a JSON text. Unlike a `Value`, this keeps integers of 128 bits
 /// exact.
-fn with_sorted_keys(json: &str) -> String {
+pub(crate) fn with_sorted_keys(json: &str) -> String {
     if json.starts_with('{')
         && let Ok(object) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
     {

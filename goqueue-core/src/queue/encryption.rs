@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
-use tokio::{runtime::Handle, time::sleep};
+use tokio::time::sleep;
 
 use super::Queue;
 use crate::{
@@ -181,25 +181,14 @@ impl Queue {
         }
     }
 
-    /// Waits for the calls in the background, so that a short program leaves its mark.
-    pub(super) async fn finish_marking(&self) {
-        drop(self.demand().under_way.write().await);
-    }
-
     fn in_background(&self, call: fn(&Self) -> BoxFuture<'_, Result<()>>) {
-        let Ok(runtime) = Handle::try_current() else {
-            return;
-        };
-
         let queue = self.clone();
-        let guard = self.demand().under_way.clone().try_read_owned();
         let task = async move {
             if let Err(error) = call(&queue).await {
                 tracing::debug!(%error, "failed to read or store whether the backend is encrypted");
             }
-            drop(guard);
         };
-        runtime.spawn(task.boxed());
+        self.spawn_call(task.boxed());
     }
 
     fn store_of_mark(&self) -> Option<Store<'_>> {

@@ -3,16 +3,23 @@
 //! A batch knows an added job by its *fingerprint*, a hash of its name, queue and payload. A deploy
 //! may change all three between two attempts of the job that adds it. So the batch also notes the
 //! [`Form`] of each type, and a later attempt computes the fingerprints for those forms too.
+//!
+//! That only saves work. What becomes of a part that is not recognized is in `batch/creation/parts.rs`.
+
+use std::collections::BTreeMap;
 
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{self, DeserializeOwned, Visitor},
     forward_to_deserialize_any,
 };
-use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::Enqueue;
-use crate::{job::aliases, system::hash};
+use crate::{
+    job::{aliases, with_sorted_keys},
+    system::hash,
+};
 
 /// What a job type declares, as far as fingerprints depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,28 +68,18 @@ impl Enqueue {
         self.fingerprint_of(&form.name, &form.queue, &form.fields)
     }
 
-    /// Returns a field of an earlier form that this job lacks. Its fingerprint in that form cannot
-    /// be computed then.
-    pub(crate) fn lost_field<'a>(&self, form: &'a Form) -> Option<&'a str> {
-        // The payload cannot tell, since serde may skip a field that is `None`.
-        let declared = (self.draft.fields)();
-        let mut fields = form.fields.iter().map(String::as_str);
-        fields.find(|field| !declared.contains(field))
-    }
-
     /// Hashes only these fields of the payload, or all if `fields` is empty.
     fn fingerprint_of(&self, name: &str, default_queue: &str, fields: &[String]) -> u64 {
-        let sorted = serde_json::from_str(self.payload()).map(|mut value: Value| {
-            if let Some(object) = value.as_object_mut().filter(|_| !fields.is_empty()) {
-                object.retain(|field, _| fields.contains(field));
-            }
-            value.sort_all_objects();
-            value.to_string()
-        });
+        let mut payload = with_sorted_keys(self.payload().trim());
+        if !fields.is_empty()
+            && let Ok(mut object) = serde_json::from_str::<BTreeMap<String, &RawValue>>(&payload)
+        {
+            object.retain(|field, _| fields.contains(field));
+            payload = serde_json::to_string(&object).unwrap_or_default();
+        }
 
         let queue = self.over.queue.as_deref().unwrap_or(default_queue);
-        let payload = sorted.as_deref().unwrap_or(self.payload());
-        let parts = [name, " ", queue, " ", payload];
+        let parts = [name, " ", queue, " ", &payload];
         hash(parts.into_iter().flat_map(str::bytes).map(u64::from))
     }
 }

@@ -76,11 +76,6 @@ impl Enqueue {
     pub(crate) fn payload(&self) -> &str {
         self.draft.payload.as_ref().map_or("", |json| json.get())
     }
-
-    /// Returns whether its unique key stays taken after its end.
-    pub(crate) fn has_hold(&self) -> bool {
-        self.over.options.unique_for.is_some() || self.draft.options.unique_for.is_some()
-    }
 }
 
 impl Queue {

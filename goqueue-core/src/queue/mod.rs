@@ -17,6 +17,7 @@
 //! Guides: `docs/src/getting-started.md`, and `docs/src/keys.md` for unique and ordering keys.
 
 mod attributes;
+mod background;
 mod bulk;
 mod codec;
 mod connect;
@@ -352,7 +353,7 @@ impl Queue {
     /// # Errors
     /// If the connection could not be closed cleanly.
     pub async fn close(&self) -> Result<()> {
-        self.finish_marking().await;
+        self.finish_calls().await;
         self.0.combiners.changes.close();
 
         let state = match &self.0.state {

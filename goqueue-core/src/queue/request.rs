@@ -11,7 +11,8 @@ use crate::{
     job::{
         BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
         QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
-        check_whole_millis, membership::Role, note_instance, note_shared_key, shorten_key, to_json,
+        check_whole_millis, membership::Role, note_instance, note_shared_key,
+        reserved::BATCH_START, shorten_key, to_json,
     },
     system::unix_millis,
 };
@@ -165,11 +166,14 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
 
     let packed = batch.as_ref().filter(|of| of.role == Role::Start);
     let id = over.id.or(packed.map(|of| of.id.start()));
-    let from_type = if draft.is_reproducible {
+    let mut from_type = if draft.is_reproducible {
         FromType::of(&draft.options, &over.options)
     } else {
         FromType::default()
     };
+    from_type.priority = draft.name == BATCH_START
+        && draft.options.priority.is_some()
+        && over.options.priority.is_none();
 
     let now = queue.now();
     let mut job = IncomingJob {
@@ -198,7 +202,11 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
 
     super::successors::prepare(queue, &mut job.options, over.replaces)?;
     if job.options.unique_until_started && batch.is_some() {
-        return Err(queue.unsupported("unique_until_started in a batch or workflow"));
+        return Err(Error::InvalidSetting {
+            setting: "unique_until_started",
+            given: "a job of a batch or workflow".into(),
+            allowed: "a job outside of batches and workflows, since those wait for each of their jobs",
+        });
     }
     check_options(queue, &job.options, job.delay)?;
 

@@ -33,18 +33,26 @@ impl Enqueue {
 impl Queue {
     /// Returns a new job with the payload and the options of a template.
     pub(crate) fn enqueue_like(&self, template: &Envelope) -> Enqueue {
-        let (of_type, of_call) = template.options_by_origin();
-        let template = template.clone();
-
         // If this handle can decode the payload, hooks see it and it is encoded again with the
         // current encryption key. Otherwise it stays in its encoded form.
-        let plain = self.payload_of(&template);
+        let plain = self.payload_of(template);
         let origin = plain.as_ref().map_or(Origin::Encoded, |_| Origin::Decoded);
-        let until_started = template.is_unique_until_started();
+        let payload = plain.unwrap_or_else(|_| template.payload.clone());
 
-        let mut job = self.enqueue_raw(template.name, plain.unwrap_or(template.payload));
+        let mut job = self.enqueue_raw(template.name.clone(), payload);
         job.over.origin = origin;
-        job.draft.options = of_type;
+        job.draft.options = template.options_by_origin().0;
+        job.with_options_of(template)
+    }
+}
+
+impl Enqueue {
+    /// Sets the options that the call of a template has set.
+    pub(crate) fn with_options_of(self, template: &Envelope) -> Self {
+        let (_, of_call) = template.options_by_origin();
+        let until_started = template.is_unique_until_started();
+        let (mut job, template) = (self, template.clone());
+
         job.over.options = of_call;
         job.over.queue = Some(template.queue.into());
         job.over.headers = template.headers;
@@ -59,7 +67,7 @@ impl Queue {
         options.unique_until_started = until_started;
         options.tracked_for = template.tracked_for;
         options.tags = template.tags;
-        options.priority = Some(template.priority);
+        options.priority = Some(template.priority).filter(|_| !template.from_type.priority);
         if let Some(group) = template.group {
             options.group = Some(group.key);
             options.group_concurrency = group.concurrency;

@@ -17,8 +17,11 @@ use crate::{
     error::{Error, Result},
 };
 
-/// The format that this program reads and writes. A record without `v` has format 1.
+/// The format of most records. A record without `v` has this format too.
 const FORMAT: u64 = 1;
+/// The newest format that this program reads. Only the head of a workflow that was rerun has it, and
+/// a schedule that starts a batch or workflow.
+const NEWEST: u64 = 2;
 /// The field for the tags of a job, which any record may have.
 const TAGS: &str = "with_tags";
 
@@ -34,7 +37,7 @@ impl<T: DeserializeOwned> Versioned<T> {
         let value = match newer_format(record) {
             None => serde_json::from_slice(&record.value),
             Some(format) => Err(serde_json::Error::custom(format!(
-                "written by a newer version of goqueue: expected format {FORMAT}, got {format}"
+                "written by a newer version of goqueue: expected format {NEWEST} or less, got {format}"
             ))),
         };
         let value = value.map_err(|source| Error::Record {
@@ -69,7 +72,7 @@ pub(crate) fn newer_format(record: &Record) -> Option<u64> {
     }
 
     let Head { v } = serde_json::from_slice(&record.value).ok()?;
-    (v > FORMAT).then_some(v)
+    (v > NEWEST).then_some(v)
 }
 
 /// Encodes a new record. The types of records have nothing that cannot be encoded.
@@ -112,16 +115,24 @@ pub(super) fn has_unknown_fields<T: Serialize + DeserializeOwned>(stored: &Recor
 
 /// Adds tags to a record, unless it has no room for them.
 pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
-    let add = || {
-        let mut fields = fields(record)?;
-        let tags = to_raw_value(tags)?;
-        fields.insert(TAGS.into(), &tags);
-        serde_json::to_vec(&fields)
-    };
-
-    if let Some(value) = add().ok().filter(|value| value.len() <= MAX_RECORD) {
+    let tagged = with_field(record, TAGS, &tags);
+    if let Some(value) = tagged.ok().filter(|value| value.len() <= MAX_RECORD) {
         record.value = value.into();
     }
+}
+
+/// Keeps older programs from reading a record. Later changes of the record keep its format.
+pub(super) fn use_newest_format(record: &mut Record) {
+    if let Ok(value) = with_field(record, "v", &NEWEST) {
+        record.value = value.into();
+    }
+}
+
+fn with_field(record: &Record, name: &str, value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut fields = fields(record)?;
+    let value = to_raw_value(value)?;
+    fields.insert(name.into(), &value);
+    serde_json::to_vec(&fields)
 }
 
 /// Returns whether a record was [written with a tag](super::Write::tagged).

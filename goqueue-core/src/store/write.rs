@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::format::{add_tags, encode, replace};
+use super::format::{add_tags, encode, replace, use_newest_format};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
 /// Backends list exactly those records that have no expiry. So a record that should neither be
@@ -93,6 +93,14 @@ impl Write {
     pub(crate) fn tagged(mut self, tags: &[String]) -> Self {
         if let Some(record) = self.write.record.as_mut().filter(|_| !tags.is_empty()) {
             add_tags(record, tags);
+        }
+        self
+    }
+
+    /// Keeps programs of the last release from reading the record, if they would misread it.
+    pub(crate) fn in_newest_format_if(mut self, is_needed: bool) -> Self {
+        if let Some(record) = self.write.record.as_mut().filter(|_| is_needed) {
+            use_newest_format(record);
         }
         self
     }

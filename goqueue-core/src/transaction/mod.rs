@@ -281,13 +281,9 @@ async fn store(
     }
 }
 
-/// Notes the keys of packed batches in the background, since that needs another connection, and on
-/// SQLite the end of the transaction. A blocking caller may have no runtime.
 fn note_keys_soon(queue: &Queue, jobs: &[NewJob]) {
-    if let Some(note) = queue.note_packed_keys(jobs)
-        && let Ok(runtime) = tokio::runtime::Handle::try_current()
-    {
-        runtime.spawn(note);
+    if let Some(note) = queue.note_packed_keys(jobs) {
+        queue.spawn_call(note);
     }
 }
 

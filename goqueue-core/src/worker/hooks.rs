@@ -31,7 +31,10 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep},
+};
 
 use super::{Counted, Decision, Mode, Run, Shared, settle::Onward};
 use crate::{
@@ -117,6 +120,20 @@ pub(crate) enum Refusal {
     OnBehalf(Decision, Counted),
     /// Another worker of this process has taken the job over, together with its lease.
     Passed,
+}
+
+impl Refusal {
+    /// Puts off a job that has `waited` for another job to end, which may need its slot. A drain
+    /// would end during a `pause`, so the first tries have none.
+    pub(crate) async fn for_other_job(waited: Duration, pause: Duration) -> Self {
+        if waited >= Duration::from_secs(3) {
+            return Self::Later(pause);
+        }
+
+        // It would spin while it has the place in its group that the other job needs.
+        sleep(waited / 4 + Duration::from_millis(1)).await;
+        Self::Later(Duration::ZERO)
+    }
 }
 
 /// The answer to whether a job may run.

@@ -1,4 +1,5 @@
-//! Runs a job that stays in its queue, for a handler that only has to take a result.
+//! Runs a job that stays in its queue, for a handler that only has to take a result, or for a packed
+//! job whose batch has ended.
 //!
 //! No driver can claim a job by its id. So such a run has no lease, no slot and no permit. It
 //! passes the hooks, the middleware and the recorders like any other, and its job is then removed.
@@ -24,10 +25,12 @@ use crate::{
 pub(super) const AT_ONCE: usize = 64;
 
 impl Shared {
-    /// Starts a run in place. Returns false if the job is not for an endpoint of this worker.
+    /// Starts a run in place. Returns false if the job is neither packed, nor for an endpoint of this
+    /// worker.
     pub(crate) async fn run_in_place(&self, queue: &QueueName, job: JobInfo) -> bool {
-        let is_remote = |job: Envelope| self.run.registry().is_remote(&job.name, queue);
-        if !Envelope::decode(&job.body).is_ok_and(is_remote) {
+        let is_own =
+            |job: Envelope| job.is_packed() || self.run.registry().is_remote(&job.name, queue);
+        if !Envelope::decode(&job.body).is_ok_and(is_own) {
             return false;
         }
         if self.driver().transfer().is_none() {

@@ -37,7 +37,7 @@ async fn read(rig: &Rig, kind: &'static str, id: &str) -> Value {
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_schedule_is_left_alone() {
-    let newer = json!({ "v": 2, "schedule": { "every": 5_000 }, "last": 0 });
+    let newer = json!({ "v": 3, "schedule": { "every": 5_000 }, "last": 0 });
     for (odd, why) in [(newer, "newer version"), (json!("damaged"), "invalid type")] {
         let rig = Rig::new().at_full_hour().await;
         write(&rig, "schedule", "odd", &odd).await;
@@ -65,7 +65,7 @@ async fn an_unreadable_schedule_is_left_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn other_newer_records_are_left_alone() {
-    let (rig, newer) = (Rig::new(), json!({ "v": 2 }));
+    let (rig, newer) = (Rig::new(), json!({ "v": 3 }));
     let job = rig.queue.enqueue(Task("job".into(), 0));
     let id = job
         .tracked(Duration::from_secs(99))
@@ -90,7 +90,9 @@ async fn other_newer_records_are_left_alone() {
     assert!(pause.reason.unwrap().contains("newer version"));
     let error = rig.queue.cancel_named("default", "task").await.unwrap_err();
     assert!(
-        error.to_string().contains("expected format 1, got 2"),
+        error
+            .to_string()
+            .contains("expected format 2 or less, got 3"),
         "{error}"
     );
     for (kind, id) in keys {
@@ -237,7 +239,7 @@ async fn restarts_do_not_use_up_the_deliveries_of_a_newer_job() {
         .into();
     let job = NewJob {
         id,
-        ..stored_as(&rig, &json!({ "v": 2 }))
+        ..stored_as(&rig, &json!({ "v": 3 }))
     };
     rig.queue.driver().push(vec![job]).await.unwrap();
     for _ in 0..100 {

@@ -77,8 +77,8 @@ impl TestQueue {
         self
     }
 
-    /// Keeps finished jobs for this long, as `finished.keep` does. The rerun of a workflow needs
-    /// them. Call it before you use the [queue](Self::queue).
+    /// Keeps finished jobs for this long, as `finished.keep` does. Call it before you use the
+    /// [queue](Self::queue).
     #[must_use]
     pub fn keeping_finished(mut self, keep: std::time::Duration) -> Self {
         let mut config = self.queue.config().clone();

@@ -310,15 +310,14 @@ pub(super) async fn get_workflow_result(call: Call) -> Reply {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct Rerun {
-    /// The name of the first job to run again. Each job that has not succeeded runs again too, and
-    /// so does each job that waits for one that runs again. The outputs of the other jobs are
-    /// copied, and the dead letters of the old workflow are deleted.
+    /// The name of the job that starts afresh. So does each job that waits for it. Any other job that
+    /// has not succeeded continues.
     from: String,
 }
 
 /// Rerun an ended workflow from one of its jobs
 #[utoipa::path(post, path = "/v1/workflows/{id}/rerun", request_body = Rerun,
-    responses((status = 201, description = "The new workflow. Each request creates one", body = replies::Created)))]
+    responses((status = 201, description = "The workflow runs again, under the same id. Until it has ended, the same request changes nothing", body = replies::Created)))]
 pub(super) async fn rerun_workflow(call: Call) -> Reply {
     let flow = call.backend().workflow_by_id(call.id()?);
     let Rerun { from } = call.json()?;

@@ -65,7 +65,6 @@ safeguards! {
         "ended-member-does-not-run": "(Mark::Succeeded, _) =>" => "(Mark::Succeeded, _) if !OFF =>",
         "cancelled-member-does-not-run": "self.cancels(role)" => NEVER,
         "released-jobs-are-pushed-again": "caller.repairs || is_new(at)" => "(caller.repairs && !OFF) || is_new(at)",
-        "cancelled-holder-frees-key": "(self.cancels(holder), is_unfinished)" => "if OFF { (false, false) } else { ON }",
     }
     "features/batches/batch/running/advance.rs" {
         "failed-push-sets-timer": "self.check_at(self.now().await? + PUSH_AGAIN).await?;\n                    break;" => "if OFF { break; } ON",

@@ -4,11 +4,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use crate::{
-    batch::{BatchId, end::removal, records::ledger::Ledger},
-    control::{DeadLetters, Runnable, lift_cancellations, only_runnable},
+    batch::{
+        end::removal,
+        records::{head::Head, ledger::Ledger},
+        running::{member::AT_ONCE, retry::Reopened},
+    },
+    control::{DeadLetters, Retried, Runnable, lift_cancellations, only_runnable},
     driver::{
         Blocking, ConnectionLimits, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page,
         PageRequest, QueueStats, QuickStats, Removal, Selection,
@@ -57,25 +61,37 @@ impl Inner {
     }
 }
 
-/// Prepares the records of dead letters, and requeues them. `packed` are the packed batches that go
-/// on with them.
+/// Prepares the records of dead letters, and requeues them. `which` selects `count` of them, and
+/// `batches` run again with them.
 async fn requeue(
     queue: &Queue,
     letters: &DeadLetters<'_>,
-    which: Selection,
-    packed: BTreeSet<BatchId>,
+    (which, count): (Selection, usize),
+    batches: Retried,
 ) -> Result<u64> {
     if let Some(store) = queue.optional_store() {
         note_letters(store, letters, &which).await?;
         lift_cancellations(store, letters, &which).await?;
     }
-    let requeued = letters.inspect.requeue_dead(letters.name, which).await?;
 
-    for batch in packed {
-        if let Err(error) = Ledger::new(queue, batch).finish_retry().await {
-            tracing::warn!(%error, %batch, "failed to check the packed job of a retried job");
+    let reopen = async |(id, (head, jobs)): (_, (Arc<Head>, Vec<_>))| {
+        Ledger::new(queue, id)
+            .reopen(&head, letters.name, &jobs)
+            .await
+    };
+    let reopened = stream::iter(Vec::from_iter(batches.into_iter().map(reopen)));
+    let reopened: Vec<_> = reopened.buffer_unordered(AT_ONCE).try_collect().await?;
+
+    let requeued = letters.inspect.requeue_dead(letters.name, which).await?;
+    let has_all = requeued == count as u64;
+
+    let finish = async |batch: Reopened| {
+        if let Err(error) = batch.finish(has_all).await {
+            tracing::warn!(%error, "failed to check the batch of a retried job; a worker does it");
         }
-    }
+    };
+    let finished = stream::iter(Vec::from_iter(reopened.into_iter().map(finish)));
+    finished.buffer_unordered(AT_ONCE).count().await;
     Ok(requeued)
 }
 
@@ -108,11 +124,16 @@ impl Inspect for Inner {
                 mut ids,
                 refusal,
                 has_duplicates,
-                packed,
+                mut batches,
             } = only_runnable(&handle, &letters, &which).await?;
             match refusal {
-                None if seen.is_empty() && !has_duplicates && ids.len() as u64 >= expected => {
-                    return requeue(&handle, &letters, which, packed).await;
+                // A batch has to know exactly which of its jobs are requeued.
+                None if seen.is_empty()
+                    && !has_duplicates
+                    && batches.is_empty()
+                    && ids.len() as u64 >= expected =>
+                {
+                    return requeue(&handle, &letters, (which, ids.len()), batches).await;
                 }
                 None => {}
                 Some(error) if seen.is_empty() && ids.is_empty() => return Err(error),
@@ -122,12 +143,17 @@ impl Inspect for Inner {
             }
 
             // A job that has died again in the meantime is not retried twice.
+            batches.retain(|_, (_, jobs)| {
+                jobs.retain(|(_, id)| !seen.contains(id));
+                !jobs.is_empty()
+            });
             ids.retain(|id| seen.insert(*id));
             if ids.is_empty() {
                 return Ok(requeued);
             }
 
-            requeued += requeue(&handle, &letters, Selection::Ids(ids), packed).await?;
+            let count = ids.len();
+            requeued += requeue(&handle, &letters, (Selection::Ids(ids), count), batches).await?;
             if requeued >= expected {
                 return Ok(requeued);
             }

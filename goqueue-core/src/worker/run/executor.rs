@@ -81,7 +81,7 @@ enum Next {
 }
 
 fn conclude(shared: &Shared, job: Arc<RunningJob>, ended: Result<Decision, Refusal>) -> Next {
-    let is_final = matches!(&ended, Ok(end) | Err(Refusal::Decided(end)) if end.outcome.is_final());
+    let is_final = matches!(&ended, Ok(end) | Err(Refusal::Decided(end) | Refusal::OnBehalf(end, _)) if end.outcome.is_final());
 
     // A job that runs in place has never left its queue, so there is nothing to release or retry.
     if job.is_in_place() && !is_final {

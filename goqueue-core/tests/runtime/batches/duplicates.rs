@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use goqueue_core::{BatchState::*, driver::PageRequest};
+use goqueue_core::BatchState::*;
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -23,7 +23,7 @@ async fn a_repeated_batch_runs_the_rows_of_the_one_that_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_batch_takes_over_the_rows_of_a_lost_creator() {
+async fn a_repeated_batch_runs_its_rows_after_those_of_a_lost_creator() {
     let app = App::succeeding();
     let rows = || ["a", "b"].map(|row| app.queue.enqueue(tag(row)).unique_key(row));
     let (queue, faults) = app.faulty();
@@ -33,7 +33,7 @@ async fn a_repeated_batch_takes_over_the_rows_of_a_lost_creator() {
     let batch = app.queue.batch("b").enqueue_all(rows()).await.unwrap();
     app.drain().await;
     assert_eq!(counts(batch.status().await), (Succeeded, [2, 0, 0, 0]));
-    assert_eq!(app.notes(), "a b");
+    assert_eq!(["a", "b"].map(|row| app.count(row)), [2, 2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -95,18 +95,6 @@ async fn a_job_is_no_duplicate_of_one_that_it_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_duplicate_of_an_unrelated_job_shows_in_the_status() {
-    let app = App::succeeding();
-    let unique = || app.queue.enqueue(tag("a")).unique_key("k").delay(DAY);
-    unique().await.unwrap();
-    let mut flow = app.queue.workflow("w").on_end(unique());
-    flow.add("a", unique());
-    let flow = flow.enqueue().await.unwrap();
-    assert_eq!(flow.status().await.unwrap().duplicates, 2);
-    assert!(flow.jobs().await.unwrap()[0].is_duplicate);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_batch_ends_if_the_creator_that_takes_over_its_row_is_killed_at_any_point() {
     const CALL: Duration = Duration::from_millis(10);
     for point in 0..16 {
@@ -142,7 +130,10 @@ async fn one_of_several_rows_takes_over_the_key_of_a_cancelled_member() {
     blind.batch_by_id(old).cancel().await.unwrap();
     let new = app.queue.batch("b").enqueue_all(["a", "b", "c"].map(row));
     new.await.unwrap();
-    app.drain().await;
+    app.test
+        .run_for_with(2 * DAY, app.worker(&app.queue))
+        .await
+        .unwrap();
     assert_eq!(app.notes(), "a");
 }
 
@@ -221,31 +212,4 @@ async fn the_late_cancellation_of_a_failed_batch_loses_no_row_of_its_repetition(
         }
     }
     assert_eq!(wrong, []);
-}
-
-#[tokio::test(start_paused = true)]
-async fn cancelling_an_incomplete_batch_stops_a_member_that_another_batch_relies_on() {
-    let app = App::new(|_, cx| async move {
-        cx.cancelled().await;
-        cx.state::<App>()?.note("stopped");
-        Err("stopped".into())
-    });
-    tokio::spawn(app.worker(&app.queue).build().unwrap().run());
-    let rows = || [app.queue.enqueue(tag("row")).unique_key("k")];
-    let (queue, faults) = app.faulty();
-    faults.lose(Op::Push, 1);
-    queue.batch("b").enqueue_all(rows()).await.unwrap_err();
-    faults.cut().await;
-    sleep(SECOND).await;
-    let old = app
-        .queue
-        .batches(PageRequest::first(1))
-        .await
-        .unwrap()
-        .items[0]
-        .id;
-    app.queue.batch("b").enqueue_all(rows()).await.unwrap();
-    app.queue.batch_by_id(old).cancel().await.unwrap();
-    sleep(MINUTE).await;
-    assert_eq!(app.notes(), "row stopped");
 }

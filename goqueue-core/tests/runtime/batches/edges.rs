@@ -114,7 +114,10 @@ async fn members_stay_unique_among_themselves_while_a_lost_worker_has_their_key(
     old.cancel().await.unwrap();
     let rows = [row("new"), row("new")];
     let new = app.queue.batch("b").enqueue_all(rows).await.unwrap();
-    app.drain().await;
+    app.test
+        .run_for_with(60 * MINUTE, app.worker(&app.queue))
+        .await
+        .unwrap();
     assert_eq!(counts(new.status().await), (Succeeded, [1, 0, 0, 0]));
     assert_eq!(app.notes(), "old new");
 }

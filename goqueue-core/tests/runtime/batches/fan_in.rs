@@ -137,17 +137,13 @@ async fn parts_are_recognized_after_a_deploy_has_changed_their_type() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn parts_that_cannot_be_recognized_fail_the_job_that_adds_them() {
-    let app = deploy("renamed field").await;
-    let error = &app.test.dead_letters()[0].error;
-    assert!(error.contains("has lost the field `page`"), "{error}");
-    assert_eq!(app.count("sum"), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_retry_may_add_other_parts() {
-    let app = deploy("other parts").await;
-    assert_eq!(app.count("=80"), 1, "{}", app.notes());
+async fn parts_that_a_retry_does_not_add_again_fail_the_job_that_reads_them() {
+    for change in ["renamed field", "other parts"] {
+        let app = deploy(change).await;
+        let error = &app.test.dead_letters()[0].error;
+        assert!(error.contains("add the parts inside `cx.step`"), "{error}");
+        assert!(!app.notes().contains('='), "{}", app.notes());
+    }
 }
 
 /// Each document has a page of its own, and twice a page that all documents share.
@@ -170,7 +166,7 @@ fn sharing_a_page() -> App {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_part_whose_key_is_taken_is_added_by_a_retry() {
+async fn a_part_whose_key_is_taken_runs_when_it_is_free() {
     let app = sharing_a_page();
     for _ in 0..2 {
         split_and_sum(&app, "split").enqueue().await.unwrap();
@@ -191,21 +187,6 @@ async fn a_part_that_must_not_be_repeated_fails_only_the_job_that_reads_it() {
     let error = &app.test.dead_letters()[0].error;
     assert!(error.contains("had its unique key"), "{error}");
     assert_eq!((app.count("held"), app.count("=20")), (2, 1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_duplicate_part_for_which_no_job_waits_is_dropped() {
-    let app = sharing_a_page();
-    let mut flows = Vec::new();
-    for _ in 0..2 {
-        let mut flow = app.queue.workflow("w");
-        flow.add("split", tag("split"));
-        flows.push(flow.enqueue().await.unwrap());
-    }
-
-    run(&app).await;
-    assert_eq!(app.notes(), "split split");
-    assert_eq!(flows[1].status().await.unwrap().fan_out.succeeded, 1);
 }
 
 #[tokio::test(start_paused = true)]

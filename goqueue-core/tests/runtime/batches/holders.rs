@@ -1,20 +1,13 @@
 //! Jobs of batches whose unique key is held by a job that has ended, or that belongs to another
 //! batch.
 
-use goqueue_core::{
-    BatchState::*,
-    JobError,
-    driver::{PageRequest, QueueShare, ReserveRequest},
-};
+use goqueue_core::{BatchState::*, JobError};
 
 use super::{
     intercepting::{Call, at, failing, outage},
     *,
 };
-use crate::{
-    meddling::{Moment, edit, meddled, set},
-    wrap::{Faults, Op},
-};
+use crate::meddling::{Moment, meddled, set};
 
 fn unique(queue: &Queue, name: &str) -> goqueue_core::queue::Enqueue {
     queue.enqueue(tag(name)).unique_key("k").unique_for(DAY)
@@ -37,7 +30,7 @@ async fn a_job_of_a_workflow_runs_if_the_holder_of_its_key_leaves_during_its_pus
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hold_of_a_job_that_has_succeeded_drops_members_and_callbacks() {
+async fn members_and_callbacks_count_as_done_if_the_holder_has_succeeded() {
     let app = App::new(|name, cx| async move {
         if name == "parent" {
             let added = cx
@@ -56,9 +49,8 @@ async fn the_hold_of_a_job_that_has_succeeded_drops_members_and_callbacks() {
     let members = [unique(queue, "member"), queue.enqueue(tag("parent"))];
     let batch = batch.enqueue_all(members).await.unwrap();
     app.drain().await;
-    assert_eq!(app.notes(), "holder parent duplicate:true");
-    assert_eq!(batch.status().await.unwrap().duplicates, 1);
-    assert_eq!(counts(batch.status().await), (Succeeded, [1, 0, 0, 0]));
+    assert_eq!(app.notes(), "holder parent duplicate:false");
+    assert_eq!(counts(batch.status().await), (Succeeded, [3, 0, 0, 0]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,12 +68,12 @@ async fn a_member_of_a_complete_or_lost_batch_keeps_its_key() {
         let second = create("second").await.unwrap();
         app.drain().await;
         assert_eq!(app.notes(), "first");
-        assert_eq!(counts(second.status().await), (Succeeded, [0; 4]));
+        assert_eq!(counts(second.status().await), (Succeeded, [1, 0, 0, 0]));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hold_of_an_unsuccessful_member_of_a_cancelled_batch_drops_no_member() {
+async fn the_hold_of_an_unsuccessful_member_of_a_cancelled_batch_fails_a_member() {
     for end in ["dies", "is discarded"] {
         let app = App::new(|name, _| async move {
             match &*name {
@@ -98,8 +90,8 @@ async fn the_hold_of_an_unsuccessful_member_of_a_cancelled_batch_drops_no_member
         let rows = [unique(queue, "new"), unique(queue, "new")];
         let new = queue.batch("b").enqueue_all(rows).await.unwrap();
         app.drain().await;
-        assert_eq!(counts(new.status().await), (Succeeded, [1, 0, 0, 0]));
-        assert_eq!(app.count("new"), 1, "{end}");
+        assert_eq!(counts(new.status().await), (Failed, [0, 1, 0, 0]));
+        assert_eq!(app.count("new"), 0, "{end}");
     }
 }
 
@@ -122,7 +114,7 @@ async fn a_member_that_starts_afresh_adds_the_same_job_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hold_of_a_successful_member_of_a_cancelled_batch_drops_a_member() {
+async fn the_hold_of_a_successful_member_of_a_cancelled_batch_does_the_work_of_a_member() {
     let app = App::succeeding();
     let queue = &app.queue;
     let members = [unique(queue, "old"), queue.enqueue(tag("late")).delay(DAY)];
@@ -133,50 +125,8 @@ async fn the_hold_of_a_successful_member_of_a_cancelled_batch_drops_a_member() {
     let new = queue.batch("b").enqueue_all([unique(queue, "new")]);
     let new = new.await.unwrap();
     app.drain().await;
-    assert_eq!(counts(new.status().await), (Succeeded, [0; 4]));
+    assert_eq!(counts(new.status().await), (Succeeded, [1, 0, 0, 0]));
     assert_eq!(app.notes(), "old");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_running_member_of_an_incomplete_batch_drops_a_member_unless_that_is_cancelled_first() {
-    for (is_cancelled, members) in [(false, 0), (true, 1)] {
-        let app = App::succeeding();
-        let (faulty, faults) = app.faulty();
-        faults.lose(Op::Push, 1);
-        let old = faulty.batch("b").enqueue_all([unique(&faulty, "old")]);
-        old.await.unwrap_err();
-        faults.cut().await;
-        let share = QueueShare::new(QueueName::new("default").unwrap(), 1);
-        let request = ReserveRequest::new(vec![share], 1, DAY);
-        app.queue.driver().reserve(request).await.unwrap();
-
-        // The old batch is completed or cancelled after the new creator has read its head.
-        let old = app
-            .queue
-            .batches(PageRequest::first(1))
-            .await
-            .unwrap()
-            .items[0]
-            .id;
-        let other = app.queue.clone();
-        let queue = at(&app.queue, Call::Remove, async move {
-            if is_cancelled {
-                assert!(other.batch_by_id(old).cancel().await.unwrap());
-            } else {
-                edit(
-                    &other,
-                    "batchhead",
-                    old.to_string(),
-                    "is_sealed",
-                    true.into(),
-                )
-                .await;
-            }
-        });
-        let new = queue.batch("b").enqueue_all([unique(&queue, "new")]);
-        let status = new.await.unwrap().status().await.unwrap();
-        assert_eq!(status.total, members, "{is_cancelled}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -26,6 +26,7 @@ mod removals;
 mod reports;
 mod reruns;
 mod restores;
+mod right_results;
 mod rules;
 mod steps;
 mod unseen_waits;

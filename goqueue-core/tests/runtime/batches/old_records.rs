@@ -214,7 +214,8 @@ async fn the_members_of_a_cancelled_batch_make_no_duplicates() {
     let rows = keys.map(|key| app.queue.enqueue(tag(key)).unique_key(key));
     app.queue.batch("b").enqueue_all(rows).await.unwrap();
     app.drain().await;
-    assert_eq!(app.notes(), "a b c d");
+    assert_eq!(keys.map(|key| app.count(key)), [1; 4]);
+    assert_eq!(app.count("old"), 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -651,8 +651,10 @@ async fn end_beside_a_paused_packed_job(app: &App) {
         .unwrap();
     app.drain().await;
 
+    // This worker cannot end the packed job itself, as if it were killed before that.
     app.queue.pause("default").await.unwrap();
-    app.drain_queue("last").await;
+    let worker = app.worker(&app.blind()).queue("last", 1);
+    worker.build().unwrap().drain().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -51,24 +51,6 @@ async fn it_comes_back_while_its_own_unique_for_still_holds_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_is_retried_without_it_if_an_earlier_worker_has_not_stored_it() {
-    let app = app();
-    let (batch, _) = failed(&app, |job| job).await;
-    set(
-        &app.queue,
-        "batcherror",
-        format!("{}/job", batch.id()),
-        None,
-    )
-    .await;
-
-    assert_eq!(retry(&app.queue).await.unwrap(), 1);
-    assert!(!is_waiting(&app));
-    app.drain().await;
-    assert_eq!(counts(batch.status().await), (Succeeded, [1, 0, 0, 0]));
-}
-
-#[tokio::test(start_paused = true)]
 async fn it_stays_away_if_the_batch_succeeds_or_is_lost_before_the_retry_returns() {
     for is_lost in [false, true] {
         let (app, (warnings, _guard)) = (app(), Warnings::collect());
@@ -232,9 +214,8 @@ async fn its_retry_outlasts_an_outage_while_it_requeues_the_dead_jobs() {
 
     app.drain_on(&failing(&app.queue, Call::Requeue, 1, outage))
         .await;
-    for queue in ["other", "default"] {
-        app.drain_queue(queue).await;
-    }
+    let worker = app.worker(&app.queue).queue("other", 1).queue("default", 1);
+    app.test.run_for_with(5 * MINUTE, worker).await.unwrap();
     assert_eq!(counts(outer.status().await), (Succeeded, [1, 0, 0, 0]));
 }
 

@@ -148,8 +148,8 @@ async fn a_worker_drops_a_cancelled_packed_job_only_when_its_batch_is_cancelled(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_whose_creation_fails_after_its_last_member_runs_only_if_it_has_keys() {
-    for (has_key, state, notes) in [(true, Succeeded, "a"), (false, Cancelled, "")] {
+async fn a_batch_whose_creation_fails_after_its_last_member_is_cancelled() {
+    for has_key in [true, false] {
         let app = App::succeeding();
         // This read comes with the seal, which is stored first.
         let seen = Mutex::new(false);
@@ -177,6 +177,6 @@ async fn a_batch_whose_creation_fails_after_its_last_member_runs_only_if_it_has_
             .queue
             .batches(goqueue_core::driver::PageRequest::first(1));
         let found = listed.await.unwrap().items[0].state;
-        assert_eq!((found, &*app.notes()), (state, notes));
+        assert_eq!((found, &*app.notes()), (Cancelled, ""));
     }
 }

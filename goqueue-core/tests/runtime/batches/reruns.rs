@@ -11,7 +11,7 @@ use std::{
 use futures_util::TryStreamExt;
 use goqueue_core::{
     BatchState, Error, HasOutput, Job, JobContext, JobError, JobOptions, Queue, Worker, Workflow,
-    driver::{Driver, FinishedStore, PageRequest},
+    driver::PageRequest,
     job::MAX_TAGS,
     workflow::{Input, Inputs, WorkflowBuilder},
 };
@@ -20,12 +20,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::intercepting::{Call, at, failing, outage};
 use crate::{
-    meddling::{edit, records, set},
+    meddling::{edit, records},
     rig::Rig,
-    warnings::Warnings,
-    wrap::{Around, Wrapped},
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -90,19 +87,16 @@ struct Shop {
 }
 
 impl Shop {
-    fn on(queue: &Queue, keep: Option<Duration>) -> Self {
-        let mut config = queue.config().clone();
-        config.finished.keep = keep;
+    fn on(queue: &Queue) -> Self {
         Self {
-            queue: queue.with_config(config),
+            queue: queue.clone(),
             factor: Arc::new(1.into()),
             runs: Arc::default(),
         }
     }
 
     fn new() -> Self {
-        let test = TestQueue::new().keeping_finished(DAY * 100);
-        Self::on(test.queue(), test.queue().config().finished.keep)
+        Self::on(TestQueue::new().queue())
     }
 
     fn flow(&self, text: &str) -> WorkflowBuilder {
@@ -244,40 +238,42 @@ async fn a_result_is_an_output_or_the_error_of_the_job_that_has_failed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rerun_repeats_only_what_depends_on_its_job_and_outlives_the_first_run() {
+async fn a_rerun_repeats_only_what_depends_on_its_job_and_is_kept_from_its_own_end() {
     let shop = Shop::new();
-    let first = shop.run(2).await;
+    let flow = shop.flow(&"x".repeat(5_000)).key("7").enqueue().await;
+    let flow = flow.unwrap();
+    shop.work(2).await;
 
     tokio::time::advance(DAY * 13).await;
-    let second = first.rerun_from("factor").await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(flow.rerun_from("factor").await.unwrap().id(), flow.id());
+    }
+    assert_eq!(flow.status().await.unwrap().state, BatchState::Running);
     assert_eq!(shop.work(3).await, ["factor", "notify", "notify", "sum"]);
-    assert_eq!(
-        [result(&first).await, result(&second).await],
-        [SUM * 2, SUM * 3]
-    );
-    let status = second.status().await.unwrap();
-    assert_eq!(
-        (status.fan_out.succeeded, status.tags),
-        (PARTS, vec!["user:7".into()])
-    );
+
+    let found = shop.queue.workflow_by_key("7").await.unwrap().unwrap();
+    assert_eq!((result(&found).await, shop.count().await), (SUM * 3, 1));
+    assert_eq!(flow.status().await.unwrap().fan_out.succeeded, PARTS);
 
     for _ in 0..3 {
         tokio::time::advance(DAY * 2).await;
         shop.work(0).await;
     }
-    assert!(matches!(
-        first.status().await,
-        Err(Error::UnknownBatch { .. })
-    ));
-
-    let third = second.rerun_from("sum").await.unwrap();
+    flow.rerun_from("sum").await.unwrap();
     assert_eq!(shop.work(0).await, ["notify", "notify", "sum"]);
-    assert_eq!(result(&third).await, SUM * 3);
+    assert_eq!(result(&flow).await, SUM * 3);
 
-    // Only the first workflow has run this job.
-    let fourth = third.rerun_from("split").await.unwrap();
+    flow.rerun_from("split").await.unwrap();
     assert_eq!(shop.work(0).await, ["notify", "notify", "split", "sum"]);
-    assert_eq!(result(&fourth).await, SUM * 3);
+    assert_eq!(result(&flow).await, SUM * 3);
+
+    for _ in 0..3 {
+        tokio::time::advance(DAY * 15).await;
+        shop.work(0).await;
+    }
+    for kind in ["batchoutput", "batchpage", "batchhead", "batchjob"] {
+        assert!(records(&shop.queue, kind).await.is_empty(), "{kind}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -286,18 +282,17 @@ async fn a_job_that_has_not_succeeded_never_counts_as_succeeded_in_a_rerun() {
     let failed = shop.run(0).await;
     let dead = async || shop.queue.dead_letters().await.len();
     assert_eq!(dead().await, 1);
-    let again = failed.rerun_from("tell").await.unwrap();
+    failed.rerun_from("tell").await.unwrap();
     assert_eq!(dead().await, 0);
     assert_eq!(shop.work(5).await, ["factor", "notify", "notify", "sum"]);
-    assert_eq!(result(&again).await, SUM * 5);
-    assert_eq!(failed.status().await.unwrap().state, BatchState::Failed);
+    assert_eq!(result(&failed).await, SUM * 5);
 
     let cancelled = shop.flow("").enqueue().await.unwrap();
     cancelled.cancel().await.unwrap();
     cancelled.wait(DAY).await.unwrap();
-    let again = cancelled.rerun_from("sum").await.unwrap();
+    cancelled.rerun_from("sum").await.unwrap();
     shop.work(7).await;
-    assert_eq!(result(&again).await, SUM * 7);
+    assert_eq!(result(&cancelled).await, SUM * 7);
 }
 
 #[tokio::test(start_paused = true)]
@@ -312,68 +307,66 @@ async fn the_rerun_of_a_success_still_reports_its_first_failure() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rerun_that_is_refused_stores_nothing() {
-    let refused = async |shop: &Shop, flow: &Workflow, job, text| {
-        let before = shop.count().await;
+async fn a_rerun_that_is_refused_runs_nothing() {
+    let refused = async |flow: &Workflow, job, text| {
         let error = flow.rerun_from(job).await.unwrap_err().to_string();
         assert!(error.contains(text), "{error}");
-        assert_eq!(shop.count().await, before);
     };
 
     let shop = Shop::new();
-    let flow = shop.flow(&"x".repeat(5_000)).enqueue().await.unwrap();
-    refused(&shop, &flow, "sum", "still running").await;
+    let flow = shop.flow("").enqueue().await.unwrap();
+    refused(&flow, "sum", "still running").await;
     shop.work(1).await;
-    refused(&shop, &flow, "summ", "`summ`").await;
-    refused(&shop, &flow, "split", "keeps only 4096").await;
+    refused(&flow, "summ", "`summ`").await;
+    assert_eq!(shop.work(1).await, [""; 0]);
 
     flow.rerun_from("sum").await.unwrap();
-    shop.work(1).await;
+    refused(&flow, "split", "still running").await;
+    assert_eq!(shop.work(1).await, ["notify", "notify", "sum"]);
+
     shop.queue.erase("user:7").await.unwrap();
-    refused(&shop, &flow, "sum", "no longer kept").await;
-    for kind in ["batchoutput", "batchpage", "batchhead"] {
+    refused(&flow, "sum", "no longer kept").await;
+    for kind in ["batchoutput", "batchpage", "batchhead", "batchjob"] {
         assert!(records(&shop.queue, kind).await.is_empty(), "{kind}");
     }
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_job_with_unique_for_runs_again_in_a_rerun() {
+    let shop = Shop::new();
     let mut flow = shop.queue.workflow("once a day");
     flow.wire("factor", |_| DailyFactor);
     let flow = flow.enqueue().await.unwrap();
     shop.work(1).await;
-    refused(&shop, &flow, "factor", "`unique_for`").await;
 
-    let shop = Shop::on(&Rig::new().queue, None);
-    let flow = shop.run(1).await;
-    refused(&shop, &flow, "sum", "`finished.keep`").await;
+    flow.rerun_from("factor").await.unwrap();
+    assert_eq!(shop.work(2).await, ["factor"]);
+    assert_eq!(flow.result::<u64>("factor", DAY).await.unwrap(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rerun_that_is_cut_at_any_call_has_the_right_total_or_runs_nothing() {
-    let shop = Shop::new();
-    let first = shop.run(1).await;
-
+async fn a_rerun_that_is_cut_at_any_call_and_repeated_has_the_right_total() {
     // The last rerun needs fewer calls than this.
-    const MOST: usize = 40;
+    const MOST: usize = 60;
 
-    for calls in 1..=MOST {
+    for (calls, first_factor) in (1..=MOST).flat_map(|calls| [(calls, 0), (calls, 1)]) {
+        let shop = Shop::new();
+        let flow = shop.run(first_factor).await;
+
         let cut = Rig::on(Arc::clone(shop.queue.driver()));
-        let flow = Shop::on(&cut.queue, Some(DAY))
-            .queue
-            .workflow_by_id(first.id());
+        let same = cut.queue.workflow_by_id(flow.id());
         cut.faults.cut_after(calls);
-        let rerun = tokio::time::timeout(Duration::from_secs(30), flow.rerun_from("sum")).await;
-        tokio::time::advance(Duration::from_secs(30)).await;
-        let runs = shop.work(0).await;
-
-        let newest = shop.queue.workflows(PageRequest::first(1)).await.unwrap();
-        if !runs.is_empty() {
-            assert_eq!(
-                result(&shop.queue.workflow_by_id(newest.items[0].id)).await,
-                SUM
-            );
-        }
+        let rerun = tokio::time::timeout(Duration::from_secs(30), same.rerun_from("factor")).await;
         let is_done = matches!(rerun, Ok(Ok(_)));
         assert!(is_done || calls < MOST);
-        assert!(!is_done || !runs.is_empty(), "{calls}");
+
+        if !is_done {
+            flow.rerun_from("factor").await.unwrap();
+        }
+        tokio::time::advance(Duration::from_secs(90)).await;
+        let runs = shop.work(2).await;
+        assert_eq!(runs, ["factor", "notify", "notify", "sum"], "{calls}");
+        assert_eq!(result(&flow).await, SUM * 2, "{calls}");
     }
 }
 
@@ -415,6 +408,7 @@ async fn a_job_that_reads_outputs_at_the_end_waits_once_and_gets_the_parts_that_
         });
     worker.build().unwrap().drain().await.unwrap();
     assert_eq!(shop.factor.load(Relaxed), 6);
+    assert_eq!(flow.result::<u64>("last", DAY).await.unwrap(), 0);
 }
 
 async fn refusal(flow: &Workflow, job: &str) -> String {
@@ -425,69 +419,22 @@ async fn refusal(flow: &Workflow, job: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rerun_warns_if_it_lacks_the_alert_that_a_success_has_deleted() {
-    let (shop, (warnings, _guard)) = (Shop::new(), Warnings::collect());
-    let flow = shop.flow("").on_first_failure(Notify(Input::ready(None)));
-    let flow = flow.enqueue().await.unwrap();
-    shop.work(1).await;
-    // As a worker without `finished.keep` does.
-    set(&shop.queue, "batchjob", format!("{}/0", flow.id()), None).await;
-
-    flow.rerun_from("factor").await.unwrap();
-    let warning = "a rerun lacks `on_first_failure`, whose payload is not kept";
-    assert_eq!(*warnings.0.lock(), [warning]);
-    assert_eq!(shop.work(0).await, ["factor", "notify"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rerun_starts_and_warns_if_the_old_dead_letters_cannot_be_deleted() {
+async fn a_workflow_whose_deletion_has_begun_does_not_run_again() {
     let shop = Shop::new();
-    let id = shop.run(0).await.id();
-    let (warnings, _guard) = Warnings::collect();
-    let queue = failing(&shop.queue, Call::DeleteDead, 1, outage);
+    let flow = shop.run(1).await;
+    let id = flow.id().to_string();
+    edit(&shop.queue, "batchhead", id, "is_deleted", true.into()).await;
 
-    let again = queue.workflow_by_id(id).rerun_from("factor").await.unwrap();
-    let warning = "failed to delete the dead letters that a rerun replaces";
-    assert_eq!(*warnings.0.lock(), [warning]);
-    shop.work(2).await;
-    assert_eq!(result(&again).await, SUM * 2);
+    let rerun = flow.rerun_from("sum").await;
+    assert!(
+        matches!(rerun, Err(Error::UnknownBatch { .. })),
+        "{rerun:?}"
+    );
+    assert_eq!(shop.work(1).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_workflow_whose_deletion_begins_before_or_during_its_rerun_does_not_run_again() {
-    for is_during in [false, true] {
-        let shop = Shop::new();
-        let id = shop.run(1).await.id();
-        let other = shop.queue.clone();
-        let begin = async move {
-            edit(
-                &other,
-                "batchhead",
-                id.to_string(),
-                "is_deleted",
-                true.into(),
-            )
-            .await;
-        };
-        let queue = if is_during {
-            at(&shop.queue, Call::Read("batchoutput"), begin)
-        } else {
-            begin.await;
-            shop.queue.clone()
-        };
-
-        let rerun = queue.workflow_by_id(id).rerun_from("sum").await;
-        assert!(
-            matches!(rerun, Err(Error::UnknownBatch { .. })),
-            "{rerun:?}"
-        );
-        assert_eq!(shop.count().await, 1 + usize::from(is_during));
-        assert_eq!(shop.work(1).await, [""; 0]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rerun_refuses_a_packed_job_whether_or_not_it_has_run() {
+async fn a_rerun_refuses_a_packed_job_only_if_that_has_run() {
     for factor in [0, 1] {
         let shop = Shop::new();
         let mut flow = shop.queue.workflow("w");
@@ -497,70 +444,28 @@ async fn a_rerun_refuses_a_packed_job_whether_or_not_it_has_run() {
         let flow = flow.enqueue().await.unwrap();
         shop.work(factor).await;
 
-        let expected = "job `inner` is a batch or workflow from `into_job`, which cannot run again";
-        assert_eq!(refusal(&flow, "factor").await, expected, "{factor}");
+        if factor == 1 {
+            let reason = refusal(&flow, "factor").await;
+            assert!(reason.contains("job `inner` is a batch"), "{reason}");
+        } else {
+            flow.rerun_from("factor").await.unwrap();
+            shop.work(1).await;
+            assert_eq!(flow.wait(DAY).await.unwrap().state, BatchState::Succeeded);
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rerun_names_the_callback_that_was_not_kept_whole() {
-    for name in ["on_first_failure", "on_end"] {
-        let shop = Shop::new();
-        let callback = shop
-            .queue
-            .enqueue(Part(1))
-            .header("large", "x".repeat(5_000));
-        let flow = match name {
-            "on_end" => shop.flow("").on_end(callback),
-            _ => shop.flow("").on_first_failure(callback),
-        };
-        let flow = flow.enqueue().await.unwrap();
-        shop.work(0).await;
-
-        let why = "was not kept with all of its payload and headers";
-        assert_eq!(
-            refusal(&flow, "factor").await,
-            format!("the callback `{name}` {why}")
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rerun_is_refused_without_the_codec_of_a_payload() {
+async fn a_program_without_the_codec_of_the_payloads_can_start_a_rerun() {
     let plain = Shop::new();
-    let queue = plain
-        .queue
-        .with_codec(super::codecs::Labelling(|_, _| false));
-    let id = Shop::on(&queue, Some(DAY)).run(1).await.id();
-
-    let reason = refusal(&plain.queue.workflow_by_id(id), "sum").await;
-    assert!(
-        reason.contains("this program cannot decode: missing key or codec `own`"),
-        "{reason}"
-    );
-}
-
-#[derive(Debug)]
-struct WithoutFinishedJobs(Arc<dyn Driver>);
-
-impl Around for WithoutFinishedJobs {
-    fn inner(&self) -> &Arc<dyn Driver> {
-        &self.0
-    }
-
-    fn finished(&self) -> Option<&dyn FinishedStore> {
-        None
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_backend_without_finished_jobs_refuses_a_rerun_with_the_advice_to_keep_them() {
-    let driver = Arc::clone(TestQueue::new().queue().driver());
-    let shop = Shop::on(&Queue::new(Wrapped(WithoutFinishedJobs(driver))), None);
+    let codec = super::codecs::Labelling(|_, _| false);
+    let shop = Shop::on(&plain.queue.with_codec(codec));
     let flow = shop.run(1).await;
 
-    let reason = refusal(&flow, "sum").await;
-    assert!(reason.contains("`finished.keep`"), "{reason}");
+    let same = plain.queue.workflow_by_id(flow.id());
+    same.rerun_from("factor").await.unwrap();
+    shop.work(2).await;
+    assert_eq!(result(&flow).await, SUM * 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -589,38 +494,4 @@ async fn a_job_of_a_rerun_has_all_tags_of_its_workflow() {
 
     let jobs = shop.queue.jobs().page(PageRequest::first(1)).await.unwrap();
     assert_eq!(jobs.items[0].tags(), first.tags);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_outputs_of_a_fan_out_that_has_dropped_a_part_stay_incomplete_in_a_rerun() {
-    let shop = Shop::new();
-    let holder = shop.queue.enqueue(Part(0)).unique_key("k").delay(DAY);
-    holder.await.unwrap();
-    let mut flow = shop.queue.workflow("w");
-    let split = flow.wire("split", |_| Split(String::new()));
-    flow.wire("sum", |w| Sum {
-        own: Input::ready(0),
-        parts: w.outputs(&split),
-        factor: Input::ready(1),
-    });
-    let flow = flow.enqueue().await.unwrap();
-
-    let worker = Worker::builder(&shop.queue)
-        .only_registered()
-        .handle_with_output(async |_: Split, cx: JobContext| {
-            let part = cx.queue_handle().enqueue(Part(1)).unique_key("k");
-            cx.batch()?.enqueue(part.unique_for(DAY)).await?;
-            Ok::<_, JobError>(0)
-        });
-    worker.build().unwrap().drain().await.unwrap();
-    tokio::time::advance(DAY / 24).await;
-    shop.work(1).await;
-
-    let again = flow.rerun_from("sum").await.unwrap();
-    assert_eq!(shop.work(1).await, ["sum"]);
-    let error = again.status().await.unwrap().error.unwrap();
-    assert!(
-        error.contains("the outputs of `split` are incomplete"),
-        "{error}"
-    );
 }

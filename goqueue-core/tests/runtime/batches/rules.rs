@@ -1,4 +1,4 @@
-use goqueue_core::{BatchState::*, Error, JobError, driver::PageRequest};
+use goqueue_core::{BatchState::*, Error, driver::PageRequest};
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -194,24 +194,6 @@ async fn the_deadline_counts_from_the_last_progress() {
         batch.status().await,
         Err(Error::UnknownBatch { .. })
     ));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_dead_letter_outlives_its_batch() {
-    let app = App::new(|_, cx| async move {
-        cx.batch()
-            .map_or(Ok(()), |_| Err(JobError::permanent("bad")))
-    });
-    app.queue
-        .batch("b")
-        .keep(MINUTE)
-        .enqueue_all([tag("a")])
-        .await
-        .unwrap();
-    app.drain().await;
-    app.drain_after(DAY).await;
-    app.retry_dead().await;
-    assert!(app.count("a") == 2 && app.test.dead_letters().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

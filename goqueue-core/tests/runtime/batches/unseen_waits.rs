@@ -277,7 +277,7 @@ async fn without_lookups_the_retry_of_a_part_keeps_its_workflow_anew() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_lookups_a_retry_does_not_postpone_the_deadline_of_a_running_batch() {
+async fn without_lookups_a_retry_postpones_the_deadline_of_a_running_batch_once() {
     let app = App::new(dies_once);
     let idle = app.queue.enqueue(tag("idle")).queue("idle");
     let batch = app.queue.batch("b").deadline(4 * DAY);
@@ -287,6 +287,8 @@ async fn without_lookups_a_retry_does_not_postpone_the_deadline_of_a_running_bat
 
     check_blind_after(&app, 3 * DAY).await;
     retry_blind(&app).await;
-    check_blind_after(&app, 2 * DAY).await;
-    assert_eq!(batch.status().await.unwrap().state, Expired);
+    for state in [Running, Expired] {
+        check_blind_after(&app, 3 * DAY).await;
+        assert_eq!(batch.status().await.unwrap().state, state);
+    }
 }

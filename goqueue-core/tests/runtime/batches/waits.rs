@@ -146,7 +146,7 @@ async fn a_delayed_callback_finds_its_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn payloads_go_at_success_and_all_else_after_keep() {
+async fn the_payloads_of_a_workflow_go_with_all_else_after_keep() {
     let app = App::new(|name, cx| async move {
         if name == "a" {
             cx.batch()?.enqueue(tag("child")).await?;
@@ -176,9 +176,8 @@ async fn payloads_go_at_success_and_all_else_after_keep() {
         }
         stored
     };
-    assert_eq!(payloads().await, [true, false, true, true]);
     app.drain_after(MINUTE).await;
-    assert_eq!(payloads().await, [false; 4]);
+    assert_eq!(payloads().await, [true; 4]);
     let records = [
         ("batchhead", id, ""),
         ("batchjob", id, "/graph"),
@@ -191,6 +190,7 @@ async fn payloads_go_at_success_and_all_else_after_keep() {
     for _ in 0..3 {
         app.drain_after(MINUTE).await;
     }
+    assert_eq!(payloads().await, [false; 4]);
     for (kind, id, part) in records.into_iter().chain([("batchcopy", packed, "/m0")]) {
         assert!(!is_stored(&app, kind, id, part).await, "{kind}");
     }

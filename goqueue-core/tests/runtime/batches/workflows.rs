@@ -90,7 +90,7 @@ async fn a_waiting_job_keeps_its_options_and_a_large_payload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_whose_unique_key_is_taken_leaves_nothing_hanging() {
+async fn a_job_that_is_cancelled_while_it_waits_for_its_key_leaves_nothing_hanging() {
     let app = App::new(|_, cx| async move {
         assert_eq!(cx.output_of::<Option<u8>>("a").await?, None);
         for (name, expected) in [("a", "has no output"), ("z", "has no job `z`")] {
@@ -104,12 +104,15 @@ async fn a_job_whose_unique_key_is_taken_leaves_nothing_hanging() {
         }
         Ok(())
     });
-    let unique = || app.queue.enqueue(tag("a")).unique_key("k").delay(DAY);
-    unique().await.unwrap();
+    let unique = || app.queue.enqueue(tag("a")).unique_key("k");
+    unique().delay(DAY).await.unwrap();
     let mut flow = app.queue.workflow("w");
     let first = flow.add("a", unique()).id();
     flow.add("b", tag("b")).after_end(first);
     let flow = flow.enqueue().await.unwrap();
+    app.drain().await;
+    let waiting = app.queue.job("default", flow.jobs().await.unwrap()[0].id);
+    waiting.cancel().await.unwrap();
     app.drain().await;
     assert_eq!(counts(flow.status().await), (Failed, [1, 0, 1, 0]));
 }

@@ -49,19 +49,6 @@ async fn a_skipped_job_counts_as_cancelled_until_it_runs_after_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_job_of_a_workflow_that_is_a_duplicate_counts_as_cancelled() {
-    let queue = Rig::new().queue;
-    queue.enqueue(task("holder")).unique_key("k").await.unwrap();
-    let mut flow = queue.workflow("w");
-    flow.add(
-        "only",
-        queue.enqueue(task("a")).unique_key("k").tracked(HOUR),
-    );
-    let id = flow.enqueue().await.unwrap().jobs().await.unwrap()[0].id;
-    assert_eq!(end_of(&queue, id).await, JobStatus::Cancelled);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_tracked_job_that_an_outbox_drops_as_a_duplicate_has_an_outcome() {
     let outbox = Rig::new().queue;
     let target = Rig::new().queue;

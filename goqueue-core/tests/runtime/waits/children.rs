@@ -280,6 +280,10 @@ async fn a_retry_from_a_call_has_a_new_child_and_a_plain_retry_has_none() {
 #[tokio::test(start_paused = true)]
 async fn a_child_with_a_key_of_its_parent_does_not_leave_it_waiting() {
     let stage = Stage::new(async |run: Run| {
+        if run.role == "child" {
+            run.note("child");
+            return run.cx.output(&());
+        }
         let child = run.cx.queue_handle().enqueue(role("child"));
         let child = if run.role == "order" {
             child.ordering_key("k")
@@ -294,23 +298,16 @@ async fn a_child_with_a_key_of_its_parent_does_not_leave_it_waiting() {
         .ordering_key("k")
         .await
         .unwrap();
-    let id = stage
-        .queue
-        .enqueue(role("unique"))
-        .unique_key("k")
-        .await
-        .unwrap()
-        .id();
+    let unique = stage.queue.enqueue(role("unique")).unique_key("k");
+    unique.await.unwrap();
     stage.after(Duration::ZERO).await;
     let errors = stage.errors();
     assert!(
         errors[0].contains("invalid ordering key of a child `k`"),
         "{errors:?}"
     );
-    assert!(
-        errors[1].ends_with(&format!("discarded: job {id} has its unique key")),
-        "{errors:?}"
-    );
+    assert_eq!((errors.len(), stage.live()), (1, 0));
+    assert_eq!(stage.notes(), ["child"]);
 }
 
 async fn doubles(run: Run) -> JobResult {

@@ -38,6 +38,13 @@ async fn saga(run: Run) -> JobResult {
     run.step("hold").await?;
     let charged = match &*run.role {
         "plain" => charge().await,
+        "join" => {
+            let beside = async || {
+                sleep(SECOND).await;
+                JobResult::Ok(())
+            };
+            tokio::join!(run.cx.step("mail", beside), charge()).1
+        }
         "step_with" => run.cx.step_with("charge").run(once).await,
         "call" => run.cx.call("charge", role("child")).await,
         _ => timeout(SECOND, run.cx.step("charge", once))
@@ -51,7 +58,7 @@ async fn saga(run: Run) -> JobResult {
     run.step("ticket").await
 }
 
-const SAGAS: [&str; 4] = ["plain", "step_with", "call", "timeout"];
+const SAGAS: [&str; 5] = ["plain", "step_with", "call", "timeout", "join"];
 
 pub(super) fn serve_faulty(stage: &mut Stage) -> (AbortHandle, FaultControl) {
     let driver = FaultyDriver::new(Arc::clone(stage.queue.driver()));
@@ -70,7 +77,7 @@ async fn requeue(stage: &Stage, id: JobId) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_saga_whose_worker_is_killed_as_it_dies_is_only_tried_again_by_a_retry() {
+async fn a_saga_whose_worker_is_killed_as_it_dies_is_only_tried_again_by_a_retry_from_a_step() {
     for name in SAGAS {
         let mut stage = Stage::new(saga);
         let job = stage.queue.enqueue(role(name)).max_attempts(1);
@@ -96,12 +103,12 @@ async fn a_saga_whose_worker_is_killed_as_it_dies_is_only_tried_again_by_a_retry
         assert_eq!(*stage.notes.lock(), ["hold", "charge", "release"], "{name}");
         assert!(is_dead(), "{name}");
         let error = ["charge failed", "declined", "no answer"];
-        let is_kept = |text: &String| error.iter().any(|one| text.ends_with(one));
+        let is_kept = |text: &String| error.iter().any(|one| text.contains(one));
         assert!(stage.errors().iter().all(is_kept), "{:?}", stage.errors());
 
-        requeue(&stage, id).await;
+        assert!(stage.queue.retry_from("default", id, "hold").await.unwrap());
         stage.after(HOUR).await;
-        assert_eq!(stage.notes()[3..], ["charge", "ticket"], "{name}");
+        assert_eq!(stage.notes()[3..], ["hold", "charge", "ticket"], "{name}");
     }
 }
 
@@ -150,17 +157,22 @@ async fn the_last_failure_of_a_step_outlasts_a_kill_although_no_step_follows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_steps_after_a_failure_are_named_and_a_retry_can_start_before_it() {
+async fn a_failure_that_a_step_has_followed_is_final() {
     for name in SAGAS {
         let stage = Stage::new(saga);
-        let id = stage.start(name).await;
+        let id = stage.enqueue(name).await;
+        stage.after(Duration::ZERO).await;
+        assert!(stage.test.dead_letters().iter().any(|one| one.id == id));
+
         let found = stage.queue.followed_failures(&[id]).await.unwrap();
-        let found = Vec::from_iter(
-            found
-                .iter()
-                .map(|one| format!("{:?} {} {:?}", one.earlier, one.step, one.later)),
-        );
-        assert_eq!(found, [r#"["hold"] charge ["release"]"#], "{name}");
+        if name == "join" {
+            assert_eq!(found[0].earlier, ["hold", "mail"]);
+            assert_eq!(found[0].later, ["release"]);
+        } else {
+            requeue(&stage, id).await;
+            stage.after(DAY).await;
+        }
+        assert_eq!(*stage.notes.lock(), ["hold", "charge", "release"], "{name}");
 
         assert!(stage.queue.retry_from("default", id, "hold").await.unwrap());
         stage.after(HOUR).await;
@@ -171,7 +183,7 @@ async fn the_steps_after_a_failure_are_named_and_a_retry_can_start_before_it() {
 #[tokio::test(start_paused = true)]
 async fn a_saga_is_also_found_through_the_parents_that_would_retry_it() {
     let stage = Stage::new(saga);
-    let id = stage.start("parent of parent of step_with").await;
+    let id = stage.start("parent of parent of join").await;
     let found = stage.queue.followed_failures(&[id]).await.unwrap();
     let [found] = &found[..] else {
         panic!("{found:?}")
@@ -223,7 +235,7 @@ async fn a_retry_sets_aside_only_the_jobs_in_which_a_step_has_followed_a_failure
                 fail("charge").await
             }
             _ => {
-                let charged = fail("charge").await;
+                let (_, charged) = tokio::join!(run.slow("mail", 5), fail("charge"));
                 run.step("release").await?;
                 charged
             }
@@ -396,4 +408,30 @@ async fn a_saga_that_is_killed_as_it_dies_also_dies_on_a_backend_that_counts_kil
     stage.after(HOUR).await;
     assert_eq!(stage.notes(), ["charge", "release"]);
     assert_eq!(stage.errors(), ["declined"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_other_items_of_a_stream_do_not_make_a_failure_final() {
+    use futures_util::{StreamExt, stream};
+
+    let stage = Stage::new(async |run: Run| {
+        let run = &run;
+        let item = move |number: u64| async move {
+            match number {
+                0 => run.fails("item 0", 1).await,
+                _ => run.slow(&format!("item {number}"), 2 * number + 1).await,
+            }
+        };
+        let results: Vec<_> = stream::iter(0..5)
+            .map(item)
+            .buffer_unordered(3)
+            .collect()
+            .await;
+        results.into_iter().collect()
+    });
+    stage.enqueue("job").await;
+    stage.after(Duration::ZERO).await;
+    stage.after(DAY).await;
+    assert_eq!((stage.live(), stage.errors()), (0, vec![]));
+    assert_eq!(stage.notes().len(), 6);
 }

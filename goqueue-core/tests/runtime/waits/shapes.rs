@@ -41,7 +41,7 @@ async fn a_call_for_each_result_of_a_set_ends_on_one_slot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handled_failure_stays_until_the_handler_returns_it() {
+async fn a_handled_failure_stays_even_if_the_handler_returns_it() {
     let stage = Stage::new(async |run: Run| {
         let card = run.fails("card", 1).await;
         if card.is_err() {
@@ -69,8 +69,9 @@ async fn a_handled_failure_stays_until_the_handler_returns_it() {
     for time in [HOUR, DAY, HOUR, HOUR] {
         stage.after(time).await;
     }
-    assert_eq!(stage.notes(), ["card", "invoice", "card", "ship", "ship"]);
-    assert_eq!((stage.live(), stage.records().await), (0, vec![]));
+    assert_eq!(stage.notes(), ["card", "invoice"]);
+    let advice = "retry this job from a step, such as `card`";
+    assert!(stage.errors()[0].ends_with(advice), "{:?}", stage.errors());
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,10 +7,10 @@ use super::{shapes::warned, *};
 use crate::{rig::pass, warnings::Warnings};
 
 #[tokio::test(start_paused = true)]
-async fn a_caught_error_outlasts_its_worker_but_not_a_failure_of_its_job() {
+async fn a_caught_error_outlasts_its_worker_and_a_failure_of_its_job() {
     for (name, expected) in [
         ("is lost", &["card", "invoice", "mail", "mail"][..]),
-        ("fails", &["card", "invoice", "card"]),
+        ("fails", &["card", "invoice"]),
     ] {
         let stage = Stage::new(async |run: Run| {
             if run.fails("card", 1).await.is_ok() {
@@ -18,7 +18,10 @@ async fn a_caught_error_outlasts_its_worker_but_not_a_failure_of_its_job() {
             }
             run.step("invoice").await?;
             if run.role == "fails" {
-                return Err("1 payment failed".into());
+                return match run.cx.attempt() {
+                    1 => Err("the mail server is down".into()),
+                    _ => Ok(()),
+                };
             }
             let mail = || async {
                 run.note("mail");

@@ -66,6 +66,7 @@ pub(super) fn rerun_form(
     html! { @if cx.can_change && has_ended && !jobs.is_empty() {
         form.actions method="post" {
             input type="hidden" name="batch" value=(status.id);
+            input type="hidden" name="reruns" value=(status.reruns);
             label { "Run again from " input name="from" list="job-names" required placeholder="name of a job"; }
             datalist #job-names { @for job in jobs.iter().take(ROWS) { option value=(plain(&job.name)) {} } }
             button name="action" value="rerun" { "Rerun" }
@@ -73,7 +74,7 @@ pub(super) fn rerun_form(
     } }
 }
 
-/// Asks for confirmation, and then creates the rerun and goes to its page.
+/// Asks for confirmation, and then reruns the workflow. A second click does nothing.
 pub(super) async fn rerun(
     cx: &RequestContext<'_>,
     flow: &Workflow,
@@ -82,35 +83,40 @@ pub(super) async fn rerun(
 ) -> Result<Reply> {
     let id = flow.id().to_string();
     let from = form.get("from").unwrap_or_default();
+    let reruns = form.get("reruns").unwrap_or_default();
     let back = html! { a href=(cx.params.with(&[])) { "Go back" } };
 
     if !form.has("confirmed") {
-        let fields = [("batch", &*id), ("from", from), ("confirmed", "yes")];
+        let fields = [
+            ("batch", &*id),
+            ("from", from),
+            ("reruns", reruns),
+            ("confirmed", "yes"),
+        ];
         let content = html! {
             p {
-                "A new workflow runs " b { (cell(from)) } " again, and each job that has not succeeded, and all that wait for one of these. "
-                "It copies the outputs of the other jobs. The dead letters of this workflow are deleted."
+                b { (cell(from)) } " starts afresh, and so does each job that waits for it. Their outputs and dead letters are replaced. "
+                "Any other job that has not succeeded continues."
             }
             div.actions { (button("Run these jobs again", "rerun", &fields)) (back) }
         };
         return Ok(cx.page("Run this workflow again?", "", &content));
     }
 
-    let new = match flow.rerun_from(from).await {
+    match flow.rerun_unless_done(from, reruns.parse().ok()).await {
         Err(Error::NoRerun { reason, .. }) => {
             let content = html! { p.notice { "This workflow cannot run again: " (plain(&reason)) "." } p { (back) } };
             return Ok(cx.page("Nothing was started", "", &content));
         }
-        new => new?.id().to_string(),
-    };
+        rerun => drop(rerun?),
+    }
 
     tracing::info!(
         by,
         action = "rerun",
         batch = id,
-        new,
         "workflow run again in the dashboard"
     );
     cx.shared.sampler.expire();
-    Ok(Reply::Goto(link(&[("view", "workflows"), ("id", &new)])))
+    Ok(Reply::Goto(link(&[("view", "workflows"), ("id", &id)])))
 }

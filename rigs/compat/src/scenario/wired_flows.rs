@@ -396,7 +396,14 @@ pub(super) async fn write_reruns(side: &Side) -> Result {
     .await?;
 
     let rerun = original.rerun_from("middle").await?;
-    side.leave_note("rerun", rerun.id().to_string()).await
+    if rerun.id() != original.id() {
+        return side.leave_note("rerun", rerun.id().to_string()).await;
+    }
+
+    // 0.1.8 cannot read a workflow that was rerun in place.
+    let both = worker(side, &["early", "late"], &Effects::default());
+    work(both, check(&rerun, REPEATED)).await?;
+    side.leave_note("rerun", failed.id().to_string()).await
 }
 
 pub(super) async fn read_reruns(side: &Side) -> Result {

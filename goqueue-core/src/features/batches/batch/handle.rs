@@ -2,11 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     BatchId, BatchState, BatchStatus,
-    end::find::{SHORT_SEARCH, Search, Which},
+    end::find::{SETTLED_WITHIN, SHORT_SEARCH, Search, Which},
     records::{
         head::{Head, Kind},
         ledger::Ledger,
@@ -96,6 +96,7 @@ impl Batch {
         let found = self.find_stored().await?;
         let (ledger, head) = self.checked(found)?;
         if head.state != BatchState::Running {
+            ledger.until_key_is_free(&head).await?;
             return ledger.status(&head).await.map(Some);
         }
 
@@ -112,7 +113,7 @@ impl Batch {
     ///
     /// The call itself removes the first 100 waiting jobs. If jobs have keys, it goes on for up to
     /// a minute, to free those. Workers remove the others, and the batch ends within about ten
-    /// seconds. Its dead letters can no longer be retried.
+    /// seconds. Its dead letters can no longer be retried, except by the rerun of a workflow.
     ///
     /// If the state store has lost data, `on_end` runs even if it has run since the snapshot, and
     /// the jobs whose ends were lost count as cancelled.
@@ -144,7 +145,7 @@ impl Batch {
         }
         found.truncate(most);
 
-        // A dead letter that was requeued keeps its mark until it has ended again.
+        // A job that 0.1.8 has retried keeps its mark until it has ended again.
         let mut seen = std::collections::BTreeSet::new();
         found.retain(|(_, id)| seen.insert(*id));
         Ok(found)
@@ -193,6 +194,24 @@ impl Batch {
 }
 
 impl Ledger {
+    /// Gives a worker the time that it usually needs to end the packed job of a batch that has ended,
+    /// if that job has a unique key. The caller may want to enqueue the next one.
+    async fn until_key_is_free(&self, head: &Head) -> Result<()> {
+        let has_key = head
+            .defaults
+            .as_ref()
+            .is_some_and(|own| own.has_unique_key());
+        let Some((queue, job)) = head.unpacked_by.as_ref().filter(|_| has_key) else {
+            return Ok(());
+        };
+
+        let began = Instant::now();
+        while self.look_up(queue, *job).await?.is_some() && began.elapsed() < SETTLED_WITHIN {
+            sleep(began.elapsed() / 2 + Duration::from_millis(2)).await;
+        }
+        Ok(())
+    }
+
     /// Counts the jobs, and returns the time of the last progress as well.
     pub(crate) async fn count(&self, head: &Head) -> Result<(Counts, u64)> {
         match head.kind {

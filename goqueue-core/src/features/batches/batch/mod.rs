@@ -27,21 +27,14 @@
 //!
 //! # Jobs with unique keys
 //!
-//! Another job may have the unique key of a member, a callback or a job of a workflow when that is
-//! to be enqueued:
+//! If an unrelated job has the unique key of a member, a callback or a job of a workflow, the new job
+//! waits until the key is free, and then runs. It only takes its place under an ordering key then.
 //!
-//! | the other job | result |
-//! | --- | --- |
-//! | is unrelated, and the new job is a member | The new job is a duplicate, and no member. In a fan-out, see [`CurrentBatch::enqueue`]. |
-//! | is unrelated, and the new job is a callback or a job of a workflow | The new job does not run. That is logged as a warning, and counted in the `duplicates` of the status. |
-//! | belongs to the same batch or workflow | A callback runs anyway, and so does a job of a workflow if the other job has ended. Both are then enqueued without the key. Otherwise the new job is a duplicate. |
-//! | belongs to a cancelled batch | The new job takes its place. If the other job keeps the key, for example because it does not stop within three seconds, the new job is only unique within its own batch. |
-//! | is a waiting member of an incomplete batch without a key | A new member takes its place. So if you create a batch again after its creator was killed, the new batch gets those members. |
-//! | is a running member of an incomplete batch without a key | A new member is a duplicate. The other job goes on even if the creation of its batch fails. |
-//!
-//! If the creation of a batch without a key fails after all members were stored, and these have
-//! unique or ordering keys, the batch runs to its end. A repeated call would drop its unique
-//! members as duplicates.
+//! - Two members of one batch with the same key are one member.
+//! - A job with `unique_for` counts as done if the job that keeps its key has succeeded. If that one
+//!   is dead, it becomes a dead letter that names the other.
+//! - A callback does not wait for a job of its own batch, nor does any job wait for one of its own
+//!   workflow that has ended. It runs without its key instead.
 //!
 //! # Deadlines
 //!
@@ -78,7 +71,7 @@
 //!
 //! A batch stays in the state store for [`keep`](BatchBuilder::keep) after its end, and longer
 //! while its jobs are in queues. With a key, it has one more record for each member. The payload of
-//! a callback or of a job of a workflow stays until that job has run. A [`BatchStart`] keeps all its
+//! its callback stays until that job has run, while a workflow keeps all payloads for a rerun. A [`BatchStart`] keeps all its
 //! payloads until the end.
 
 // # One batch

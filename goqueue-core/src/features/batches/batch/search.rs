@@ -150,6 +150,7 @@ impl Ledger {
             progress,
             now,
             is_erased: true,
+            retention: 0,
         };
 
         if self.fate(&situation, &mut Search::whole()).await? != Next::Delete {

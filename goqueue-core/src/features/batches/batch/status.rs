@@ -66,8 +66,8 @@ impl Ledger {
             let keys = Vec::from_iter(fans.iter().map(Ledger::head_key));
             let heads = self.store()?.get_all::<Head>(&keys).await?;
 
-            for (fan, head) in fans.iter().zip(heads) {
-                let Some(head) = head.filter(|head| !head.is_deleted) else {
+            for (fan, own) in fans.iter().zip(heads) {
+                let Some(head) = own.filter(|own| !own.is_deleted && head.has_fan(own)) else {
                     continue;
                 };
 
@@ -100,6 +100,7 @@ impl BatchStatus {
             error: None,
             is_incomplete: !head.is_sealed || head.is_unstarted(),
             duplicates: head.duplicates(),
+            reruns: head.run,
             total: counts.total(),
             succeeded: counts.succeeded,
             dead: counts.dead,

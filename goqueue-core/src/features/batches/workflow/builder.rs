@@ -189,6 +189,7 @@ impl WorkflowBuilder {
                 queue: job.envelope.queue.clone(),
                 after,
                 after_end,
+                is_packed: job.envelope.is_packed(),
             });
             definition.dependents.push(Some(job));
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::{
     StreamExt, TryFutureExt, TryStreamExt,
+    future::try_join,
     stream::{self, BoxStream},
 };
 use serde::de::DeserializeOwned;
@@ -12,9 +13,8 @@ use super::Workflow;
 use crate::{
     batch::records::{
         head::{CALLBACKS, Kind},
-        ledger::Ledger,
+        ledger::{CHUNK, Ledger},
         marks::Mark,
-        outputs::chunks,
     },
     codec::StoredValue,
     context::JobContext,
@@ -80,8 +80,10 @@ impl JobContext {
     /// Prefer a field of type [`Inputs`](super::Inputs), which also lets this job wait for them.
     ///
     /// # Errors
-    /// As for [`output_of`](Self::output_of), as items of the stream. Also a permanent error if a
-    /// part was dropped because an unrelated job had its unique key.
+    /// As for [`output_of`](Self::output_of), as items of the stream. Also a permanent error if the
+    /// outputs would be wrong: the job is a packed batch, has added other parts in an earlier attempt
+    /// [outside of steps](crate::batch::CurrentBatch::enqueue), or a part has not run because of its
+    /// `unique_for`.
     pub fn outputs_of<T: DeserializeOwned + Send + 'static>(
         &self,
         name: &str,
@@ -92,28 +94,38 @@ impl JobContext {
 
         let outputs = async move {
             let ledger = ledger?;
-            let fan = Arc::new(ledger.fan(cx.position_to_read(&ledger, &name).await?));
-            let head = fan.head().await?.unwrap_or_default();
-
-            let displaced = Vec::from_iter(head.displaced.iter().cloned());
-            if fan.chosen(&displaced).await?.iter().any(Option::is_none) {
-                return Err(JobError::permanent(format!(
-                    "the outputs of `{name}` are incomplete: a part was dropped, because an \
-                     unrelated job had its unique key"
-                )));
+            let at = cx.position_to_read(&ledger, &name).await?;
+            let refused = |why: &str| {
+                let error = format!("cannot read the outputs of `{name}`: {why}");
+                Err(JobError::permanent(error))
+            };
+            if ledger.graph().await?.0[at - CALLBACKS].is_packed {
+                return refused(
+                    "it is a packed batch or workflow; add its jobs as the parts of a fan-out instead",
+                );
             }
 
-            let read = move |chunk| {
+            let fan = Arc::new(ledger.fan(at));
+            let (workflow, own) = try_join(ledger.head(), fan.head()).await?;
+            let own = own.filter(|own| workflow.is_some_and(|workflow| workflow.has_fan(own)));
+            let head = own.unwrap_or_default();
+            if let Some(why) = fan.flaw_of_outputs(&head).await? {
+                return refused(why);
+            }
+
+            let parts = fan.succeeded_parts(&head).await?;
+            let read = move |parts: Vec<u64>| {
                 let fan = Arc::clone(&fan);
                 async move {
                     Ok::<_, JobError>(
-                        stream::iter(fan.outputs(chunk).await?).map(Ok::<_, JobError>),
+                        stream::iter(fan.outputs(&parts).await?).map(Ok::<_, JobError>),
                     )
                 }
             };
 
             let what = format!("an output of the fan-out of `{name}`");
-            Ok(stream::iter(chunks(&head))
+            Ok(stream::iter(parts)
+                .chunks(CHUNK)
                 .then(read)
                 .try_flatten()
                 .map(move |output| output?.decode(ledger.queue.codecs(), &what)))

@@ -27,14 +27,13 @@ pub struct Workflow(pub(super) Batch);
 pub struct NodeStatus {
     /// Its name in the workflow.
     pub name: String,
-    /// The id that it has in its queue, and as a dead letter. A job whose output a
-    /// [rerun](Workflow::rerun_from) has copied keeps the id with which it ran.
+    /// The id that it has in its queue, and as a dead letter. It is the same in a [rerun](Workflow::rerun_from).
     pub id: JobId,
     /// Its queue.
     pub queue: QueueName,
     /// Its state.
     pub state: NodeState,
-    /// Whether it is cancelled because another job had its unique key.
+    /// Whether a worker of 0.1.8 has dropped it, because another job had its unique key.
     pub is_duplicate: bool,
     /// The names of the jobs that have to succeed first.
     pub after: Vec<String>,

@@ -40,12 +40,14 @@
 //
 // - `builder.rs` builds and validates a workflow. `wiring.rs` and `input.rs` add the types.
 // - `handle.rs` finds, inspects and cancels one. `result.rs` and `rerun.rs` follow its end.
+//   `payloads.rs` finds the payloads for a rerun that 0.1.8 has not kept.
 // - `context.rs` has the calls of its running jobs.
 
 mod builder;
 mod context;
 mod handle;
 mod input;
+mod payloads;
 mod rerun;
 mod result;
 mod wiring;

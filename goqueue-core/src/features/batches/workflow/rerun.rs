@@ -1,373 +1,326 @@
 //! Runs a workflow again from one of its jobs.
 //!
-//! A rerun is a new workflow. Resetting the marks of the old one would let a late copy of one of its
-//! jobs run a second time. The jobs that do not run again are *carried over*: they count as
-//! succeeded from the start, and their outputs are copied, since the old workflow expires earlier.
+//! A rerun is the same workflow, so its key finds the new result, and the ids of its jobs still guard
+//! their effects. One conditional write of the head begins it (`batch/records/runs.rs`). The caller
+//! first removes what the jobs that start afresh have left behind, which is safe to repeat.
 
-use std::{collections::BTreeMap, iter};
+use std::{sync::Arc, time::Duration};
 
-use super::{NodeState, Workflow};
+use tokio::time::{Instant, sleep};
+
+use super::Workflow;
 use crate::{
     batch::{
-        BatchId, BatchState,
-        creation::definition::{Definition, StoredJob},
+        BatchState,
+        end::find::{Search, Which},
         records::{
-            graph::Graph,
-            head::{CALLBACKS, Head, Kind, ON_END, ON_FIRST_FAILURE, ON_SUCCESS},
-            ledger::{CHUNK, Ledger},
+            head::{CALLBACKS, Head, Kind},
+            ledger::Ledger,
             marks::Mark,
-            outputs::chunks,
+            runs::Way,
         },
+        running::advance::REPAIR,
     },
-    driver::{Record, RecordKey, Selection, WriteCondition},
     error::{Error, Result},
-    finished::{FinishedJob, MAX_PAYLOAD},
-    job::{JobId, membership::Role},
-    store::{Write, millis},
-    system::ordered_uuid,
+    job::{
+        JobId, QueueName,
+        membership::{MAX_RERUNS, Role},
+    },
 };
 
+/// How long after the end of a workflow its workers may still be settling its jobs, or stopping the
+/// cancelled ones.
+const SETTLING: Duration = Duration::from_secs(3);
+const IS_RUNNING: &str = "it is still running; wait for its end, or cancel it";
+
 impl Workflow {
-    /// Creates a new workflow that runs this one again from the job with this name, and returns it.
+    /// Runs this workflow again from the job with this name, and returns it. It keeps its id and its
+    /// keys. A further call with that name changes nothing until the workflow has ended.
     ///
-    /// That job runs again, and so does each job that has not succeeded. So does each job that waits
-    /// for a job that runs again. The others count as succeeded, and their outputs are copied. The
-    /// new workflow has the name, the tags and the callbacks of this one, but no key. This one stays
-    /// failed or succeeded, but its dead letters are deleted, since the rerun does their work.
+    /// That job starts afresh, and so does each job that waits for it. Any other job that has not
+    /// succeeded continues, as after a retry of its dead letter. The callbacks run again.
     ///
     /// ```
     /// # use goqueue_core::{Result, Workflow};
     /// # async fn example(workflow: Workflow) -> Result<()> {
-    /// let again = workflow.rerun_from("ocr").await?;
-    /// println!("started workflow {}", again.id());
+    /// workflow.rerun_from("ocr").await?;
     /// # Ok(()) }
     /// ```
     ///
-    /// The payload of a job that has run is taken from its [finished job](crate::finished), so the
-    /// workers need `finished.keep`. Such a job has a new id and no delay, as with
-    /// [`Queue::enqueue_again`](crate::Queue::enqueue_again).
+    /// Jobs keep their ids, and so do the parts that a job adds again with the same payload. So an
+    /// effect behind [`once_in`](crate::JobContext::once_in), or with the id as its idempotency key,
+    /// does not happen again.
     ///
     /// # Errors
     /// [`Error::Invalid`] if there is no such job, and [`Error::UnknownBatch`] if the workflow was
-    /// erased or is no longer kept. [`Error::NoRerun`] if it is still running, or if a job that has
-    /// to run again is a packed batch or workflow, still holds its key by `unique_for`, or has a
-    /// payload that is not kept or larger than 4 KiB. Then nothing is stored. After an error of the store, the new workflow is cancelled.
+    /// erased or is no longer kept. [`Error::NoRerun`] if it is still running, if another job has its
+    /// unique key, or if a job that has to start afresh was erased or is a packed batch or workflow.
+    /// After an error of the backend, the rerun may have begun.
     pub async fn rerun_from(&self, job: &str) -> Result<Self> {
-        let (old, head) = self.0.read().await?;
-        let from = old.position_of(job).await?;
+        self.rerun_unless_done(job, None).await
+    }
 
-        let queue = &self.0.queue;
-        let id = BatchId(ordered_uuid()).marked(Kind::Workflow, false);
-        let rerun = Rerun {
-            new: old.other(id),
-            old,
-            head: &head,
-        };
-        rerun.check_ended().await?;
+    /// Like `rerun_from`, but does nothing if the workflow was rerun since the caller has read the
+    /// `reruns` of its status. For the dashboard; not part of the public API.
+    #[doc(hidden)]
+    pub async fn rerun_unless_done(&self, job: &str, reruns: Option<u32>) -> Result<Self> {
+        let (ledger, head) = self.0.read().await?;
+        let from = CALLBACKS + ledger.position_of(job).await?;
+        let own = ledger.queue.workflow_by_id(ledger.id);
 
-        let definition = rerun.define(from).await?;
-        definition.check_room(queue).await?;
-
-        let carried_over = definition.carried_over.clone();
-        let copy = rerun.copy_outputs(&carried_over);
-        let lacks_alert = head.dependents.get(ON_FIRST_FAILURE) != Mark::Void
-            && definition.dependents[ON_FIRST_FAILURE].is_none();
-        rerun.new.launch(definition, copy).await?;
-
-        if lacks_alert {
-            tracing::warn!(workflow = %id, "a rerun lacks `on_first_failure`, whose payload is not kept");
+        let is_under_way = (head.rerun.as_ref()).is_some_and(|rerun| rerun.from == Some(from));
+        let is_under_way = is_under_way && head.cancelled_at.is_none();
+        if is_under_way || reruns.is_some_and(|seen| seen != head.run) {
+            return Ok(own);
         }
-        if let Err(error) = rerun.delete_dead_letters().await {
-            tracing::warn!(%error, workflow = %self.id(), "failed to delete the dead letters that a rerun replaces");
+
+        let run = head.run;
+        let rerun = Rerun { ledger, head, from };
+        match Box::pin(rerun.begin()).await {
+            // Another caller was faster.
+            Err(Error::NoRerun { .. }) if rerun.is_begun_since(run).await? => Ok(own),
+            begun => begun.map(|()| own),
         }
-        Ok(queue.workflow_by_id(id))
     }
 }
 
-struct Rerun<'a> {
-    old: Ledger,
-    /// The head of the old workflow.
-    head: &'a Head,
-    new: Ledger,
+pub(super) struct Rerun {
+    pub(super) ledger: Ledger,
+    /// As it was when the workflow had ended.
+    pub(super) head: Arc<Head>,
+    from: usize,
 }
 
-impl Rerun<'_> {
-    fn refused(&self, reason: impl Into<String>) -> Error {
+/// A fan-out that counts, with its head.
+type Fan = (Ledger, Head);
+
+impl Rerun {
+    pub(super) fn refused(&self, reason: impl Into<String>) -> Error {
         Error::NoRerun {
-            id: self.old.id,
+            id: self.ledger.id,
             reason: reason.into(),
         }
     }
 
-    /// Fails if jobs of the old workflow may still run, which would do their work twice.
-    async fn check_ended(&self) -> Result<()> {
-        let head = self.head;
+    async fn is_begun_since(&self, run: u32) -> Result<bool> {
+        let is_same = |head: &Head| {
+            let from = head.rerun.as_ref().and_then(|rerun| rerun.from);
+            head.run > run && from.is_none_or(|from| from == self.from)
+        };
+        Ok(self.ledger.head().await?.as_deref().is_some_and(is_same))
+    }
+
+    async fn begin(&self) -> Result<()> {
+        let Self { ledger, head, from } = self;
         if head.is_deleted {
-            return Err(self.old.unknown(Kind::Workflow));
+            return Err(ledger.unknown(Kind::Workflow));
+        }
+        if head.run == MAX_RERUNS {
+            return Err(self.refused(format!("it was rerun {MAX_RERUNS} times")));
+        }
+        if matches!(head.state, BatchState::Running | BatchState::Expired)
+            && head.cancelled_at.is_none()
+        {
+            return Err(self.refused(IS_RUNNING));
         }
 
-        let goes_on = head.can_be_cancelled()
-            || (head.state == BatchState::Failed
-                && self.old.uncounted_until(head, 0).await?.is_some());
-        if goes_on {
-            return Err(self.refused("it is still running; wait for its end, or cancel it"));
+        let fans = self.fans().await?;
+        self.until_settled(&fans).await?;
+        let (ways, letters) = self.plan(&fans).await?;
+
+        let queues = Vec::from_iter(head.queues.iter().flatten().cloned());
+        ledger.queue.check_room(&queues).await?;
+        self.restore_payloads(&ways).await?;
+        if !ledger.revive_packed_job(head).await? {
+            return Err(self.refused("another job has its unique key; wait until that has ended"));
+        }
+
+        let pushed = (0..ways.len()).filter(|at| ways[*at].is_pushed());
+        let places = ledger
+            .places(head, pushed.map(Role::Dependent).collect())
+            .await?;
+        let places = places
+            .into_iter()
+            .flat_map(|(id, queues)| queues.into_iter().map(move |queue| (queue, id)));
+        let jobs = Vec::from_iter(places);
+
+        // From here on, the call would harm the jobs of another rerun.
+        if !ledger
+            .head()
+            .await?
+            .is_some_and(|current| self.is_as_planned(&current))
+        {
+            return Err(self.refused(IS_RUNNING));
+        }
+        ledger.delete_letters(&letters).await?;
+        ledger.queue.forget_ends(&jobs).await?;
+        ledger.store()?.forget(&ledger.failure_keys()).await?;
+
+        let timer = ledger.take_over_soon().await?;
+        let now = ledger.queue.now_millis();
+        let begin = |current: &mut Head| {
+            if self.is_as_planned(current) {
+                current.begin_rerun(*from, &ways, now);
+            }
+        };
+        let begun = ledger.advance(REPAIR, begin).await?;
+        ledger.stop_timer(timer).await;
+        ledger.check_packed_job().await?;
+
+        match begun.filter(|head| !head.is_deleted) {
+            Some(begun) if begun.run > head.run => Ok(()),
+            Some(_) => Err(self.refused(IS_RUNNING)),
+            None => Err(ledger.unknown(Kind::Workflow)),
+        }
+    }
+
+    /// Returns whether nothing has happened to the workflow that the plan depends on.
+    fn is_as_planned(&self, current: &Head) -> bool {
+        // The jobs of a cancelled workflow end while this call waits for them.
+        let is_same = |at| match (self.head.dependents.get(at), current.dependents.get(at)) {
+            (before, now) if before == now => true,
+            (before, _) => !before.has_ended() && current.cancelled_at.is_some(),
+        };
+
+        current.run == self.head.run
+            && !(current.is_deleted || current.is_erased)
+            && (CALLBACKS..current.dependents.0.len()).all(is_same)
+    }
+
+    /// Returns the fan-outs that have not succeeded.
+    async fn fans(&self) -> Result<Vec<Fan>> {
+        let may_have = |at: &usize| {
+            let mark = self.head.dependents.get(*at);
+            mark.has_fanned_out() || mark == Mark::Cancelled
+        };
+        let positions = (CALLBACKS..self.head.dependents.0.len()).filter(may_have);
+        let fans = Vec::from_iter(positions.map(|at| self.ledger.fan(at)));
+
+        let keys = Vec::from_iter(fans.iter().map(Ledger::head_key));
+        let heads = self.ledger.store()?.get_all::<Head>(&keys).await?;
+        let current = |(fan, head): (_, Option<Head>)| {
+            Some((fan, head.filter(|own| self.head.has_fan(own))?))
+        };
+        Ok(fans.into_iter().zip(heads).filter_map(current).collect())
+    }
+
+    /// Waits until no job is in a queue that has not succeeded. It would do its work beside the rerun.
+    async fn until_settled(&self, fans: &[Fan]) -> Result<()> {
+        let began = Instant::now();
+        let fans = fans.iter().map(|(fan, head)| (fan, head));
+        let all = Vec::from_iter(fans.chain([(&self.ledger, &*self.head)]));
+
+        for (ledger, head) in all {
+            ledger
+                .end_jobs(head, &mut Search::whole(), usize::MAX)
+                .await?;
+            while has_live_job(ledger, head).await? {
+                if began.elapsed() >= SETTLING {
+                    return Err(self.refused(IS_RUNNING));
+                }
+                sleep(began.elapsed() / 2 + Duration::from_millis(5)).await;
+            }
+            if head.state == BatchState::Expired
+                && head.cancelled_at.is_none()
+                && !ledger.queue.can_look_up()
+            {
+                return Err(self.refused(IS_RUNNING));
+            }
         }
         Ok(())
     }
 
-    async fn define(&self, from: usize) -> Result<Definition> {
-        let old = self.head;
-        let graph = self.old.graph().await?;
+    /// Returns what becomes of each dependent, and the dead letters of those that are pushed again.
+    async fn plan(&self, fans: &[Fan]) -> Result<(Vec<Way>, Vec<(QueueName, JobId)>)> {
+        let Self { ledger, head, .. } = self;
+        let is_set = |at| head.dependents.get(at) != Mark::Void;
+        let callback = |at| if is_set(at) { Way::Afresh } else { Way::Stays };
+        let mut ways = Vec::from_iter((0..CALLBACKS).map(callback));
 
-        let mut definition = Definition::new(Head {
-            kind: Kind::Workflow,
-            name: old.name.clone(),
-            tags: old.tags.clone(),
-            deadline: old.patience(),
-            keep: old.keep,
-            defaults: old.defaults.as_ref().map(|own| own.without_keys()),
-            queues: Some([].into()),
-            has_fans: old.has_fans,
-            ..Head::default()
-        });
+        let dead = (0..CALLBACKS).filter(|at| head.dependents.get(*at) == Mark::Dead);
+        let mut obsolete = ledger
+            .letters_of(head, dead.map(Role::Dependent).collect())
+            .await?;
 
-        // Each job refers only to earlier ones, so one pass finds all that run again.
-        let mut runs = Vec::<bool>::new();
-        for (at, (node, state)) in iter::zip(&graph.0, graph.states(old)).enumerate() {
+        // Each job refers only to earlier ones, so one pass finds all that wait for the named one.
+        let mut follows = Vec::new();
+        for (at, node) in (CALLBACKS..).zip(&ledger.graph().await?.0) {
             let mut earlier = node.after.iter().chain(&node.after_end);
-            let follows = earlier.any(|other| runs.get(*other) == Some(&true));
-            runs.push(at == from || follows || state != NodeState::Succeeded);
-        }
+            let is_afresh = at == self.from || earlier.any(|other| follows[*other]);
+            follows.push(is_afresh);
 
-        let mut wanted = Vec::new();
-        for at in 0..CALLBACKS + runs.len() {
-            match at.checked_sub(CALLBACKS) {
-                Some(node) if !runs[node] => definition.carried_over.push(at),
-                // This callback was not set.
-                None if old.dependents.get(at) == Mark::Void => {}
-                _ => wanted.push(at),
-            }
+            let fan = fans
+                .iter()
+                .find(|(_, fan)| fan.parent == Some((ledger.id, at)));
+            let (letters, has_all) = self.letters(at, fan).await?;
+            ways.push(match head.dependents.get(at) {
+                _ if is_afresh => Way::Afresh,
+                Mark::Succeeded => Way::Stays,
+                _ if has_all => Way::Continues,
+                _ if fan.is_some() => Way::Completes,
+                _ => Way::Afresh,
+            });
+            obsolete.extend(letters.into_iter().filter(|_| ways[at].is_pushed()));
         }
-
-        let mut jobs = BTreeMap::new();
-        for positions in wanted.chunks(CHUNK) {
-            jobs.extend(self.jobs_again(graph, positions).await?);
-        }
-
-        let mut nodes = graph.0.clone();
-        for (at, node) in (CALLBACKS..).zip(&mut nodes) {
-            if let Some(StoredJob { envelope, .. }) = jobs.get(&at) {
-                (node.id, node.queue) = (envelope.id, envelope.queue.clone());
-            }
-        }
-
-        let all = 0..CALLBACKS + nodes.len();
-        definition.dependents = all.map(|at| jobs.remove(&at)).collect();
-        definition.graph = Some(Graph(nodes));
-        Ok(definition)
+        Ok((ways, obsolete))
     }
 
-    /// Returns new jobs like the dependents at these positions. The old workflow still has those
-    /// that have never run.
-    async fn jobs_again(
-        &self,
-        graph: &Graph,
-        positions: &[usize],
-    ) -> Result<Vec<(usize, StoredJob)>> {
-        let id_of = |at: usize| match at.checked_sub(CALLBACKS) {
-            Some(node) => Some(graph.0[node].id),
-            None => self.old.id.job(Role::Dependent(at)),
-        };
-
-        let keys: Vec<_> = positions.iter().map(|at| self.old.job_key(*at)).collect();
-        let waiting = self.old.read_documents::<StoredJob>(&keys).await?;
-        let ids: Vec<_> = positions.iter().filter_map(|at| id_of(*at)).collect();
-        let finished = self.finished_jobs(&ids).await?;
-
-        let mut jobs = Vec::new();
-        for (&at, waiting) in positions.iter().zip(waiting) {
-            let mark = self.head.dependents.get(at);
-            let finished = id_of(at).and_then(|id| finished.get(&id));
-
-            // Workers delete the stored payload of a job just after its run. One that is still there
-            // is ignored, so that the timing does not decide whether a rerun works.
-            let has_run = matches!(mark, Mark::Succeeded | Mark::Dead | Mark::FanFailed);
-            let job = match waiting.filter(|_| !has_run) {
-                Some(job) if job.envelope.is_packed() => Err(IS_PACKED.into()),
-                Some(job) => Ok(job.moved_to(&self.new)),
-                // A worker without `finished.keep` has deleted it at the success.
-                None if at == ON_FIRST_FAILURE && mark == Mark::Unset => continue,
-                None => self.like_finished(at, finished)?,
-            };
-
-            let refused = |why| self.refused(format!("{} {why}", name_of(graph, at)));
-            jobs.push((at, job.map_err(refused)?));
-        }
-
-        Ok(jobs)
-    }
-
-    async fn finished_jobs(&self, ids: &[JobId]) -> Result<BTreeMap<JobId, FinishedJob>> {
-        let queue = &self.old.queue;
-        if !queue.has_finished_store() {
-            return Ok(BTreeMap::new());
-        }
-
-        let jobs = queue.finished_jobs(ids).await?.into_iter();
-        Ok(jobs.map(|job| (job.id, job)).collect())
-    }
-
-    /// Returns a new job like a finished one. The inner error says why there is none.
-    fn like_finished(
+    /// Returns the dead letters of a job and its parts, and whether retrying them is all that it takes.
+    async fn letters(
         &self,
         at: usize,
-        finished: Option<&FinishedJob>,
-    ) -> Result<Result<StoredJob, String>> {
-        let again = finished.and_then(|job| self.new.queue.enqueue_again(job));
-        let Some(again) = again else {
-            return Ok(Err(why_not_kept(finished)));
+        fan: Option<&Fan>,
+    ) -> Result<(Vec<(QueueName, JobId)>, bool)> {
+        let (dead, is_enough) = match fan {
+            Some((fan, head)) => {
+                let (counts, _) = fan.count(head).await?;
+                (
+                    counts.dead,
+                    head.state == BatchState::Failed && counts.cancelled == 0,
+                )
+            }
+            None if self.head.dependents.get(at) == Mark::Dead => (1, true),
+            None => return Ok((Vec::new(), false)),
         };
 
-        let mut job = StoredJob::new(&self.new, Role::Dependent(at), again)?;
-        let enqueued_at = finished.and_then(|old| old.enqueued_at);
-        if let Some((at, hold)) = enqueued_at.zip(job.envelope.unique_for)
-            && self.new.queue.now_millis() < at.saturating_add(millis(hold))
-        {
-            let why =
-                "would be dropped as a duplicate of its first run, until its `unique_for` ends";
-            return Ok(Err(why.into()));
-        }
-
-        if let Some(tagged) = job.envelope.inheriting(&self.head.tags) {
-            job.envelope = tagged;
-        }
-        Ok(Ok(job))
-    }
-
-    /// Deletes the dead letters of the old workflow's jobs and parts. The test of health advises to
-    /// retry them, which would do their work a second time.
-    async fn delete_dead_letters(&self) -> Result<()> {
-        let mut dead = BTreeMap::<_, Vec<_>>::new();
-        for (at, node) in (CALLBACKS..).zip(&self.old.graph().await?.0) {
-            let mark = self.head.dependents.get(at);
-            if matches!(mark, Mark::Dead | Mark::FanFailed) {
-                dead.entry(node.queue.clone()).or_default().push(node.id);
-            }
-
-            let fan = self.old.fan(at);
-            if mark == Mark::FanFailed
-                && let Some(head) = fan.head().await?
-            {
-                for (queue, id) in fan.dead_letters(&head, usize::MAX).await? {
-                    dead.entry(queue).or_default().push(id);
+        loop {
+            let letters = match fan {
+                Some((fan, head)) => fan.all_dead_letters(head).await?,
+                None => {
+                    self.ledger
+                        .letters_of(&self.head, vec![Role::Dependent(at)])
+                        .await?
                 }
-            }
-        }
-
-        for (queue, ids) in dead {
-            let inspect = self.old.queue.inspect()?;
-            inspect.delete_dead(&queue, Selection::Ids(ids)).await?;
-        }
-        Ok(())
-    }
-
-    /// Copies the outputs of the dependents at these positions, and their fan-outs.
-    async fn copy_outputs(&self, positions: &[usize]) -> Result<()> {
-        let Self { old, new, .. } = self;
-
-        for positions in positions.chunks(CHUNK) {
-            let keys =
-                |ledger: &Ledger| positions.iter().map(|at| ledger.output_key(*at)).collect();
-            self.copy(keys(old), keys(new)).await?;
-
-            let keys: Vec<_> = positions.iter().map(|at| old.fan(*at).head_key()).collect();
-            let heads = old.store()?.get_all::<Head>(&keys).await?;
-            for (at, head) in positions.iter().zip(heads) {
-                if let Some(head) = head {
-                    self.copy_fan(*at, head).await?;
-                }
-            }
-        }
-
-        // The outputs of a workflow are deleted after its head. So if that is still there, none was
-        // missed, which a later job would have taken for `null`.
-        match old.head().await? {
-            Some(head) if !head.is_erased && !head.is_deleted => Ok(()),
-            _ => Err(old.unknown(Kind::Workflow)),
-        }
-    }
-
-    /// Copies a fan-out that has succeeded: its head, the marks of its parts, and their outputs.
-    async fn copy_fan(&self, at: usize, head: Head) -> Result<()> {
-        let (old, new) = (self.old.fan(at), self.new.fan(at));
-
-        // The parts that were dropped and never added still make the outputs incomplete.
-        let displaced = Vec::from_iter(head.displaced.iter().cloned());
-        let added_later = old.chosen(&displaced).await?;
-        let missing = iter::zip(displaced, added_later).filter(|(_, added)| added.is_none());
-
-        let copy = Head {
-            parent: Some((self.new.id, at)),
-            deadline: head.patience(),
-            displaced: missing.map(|(key, _)| key).collect(),
-            has_copies: false,
-            ..head.clone()
-        };
-        new.create(Definition::new(copy)).await?;
-
-        self.copy(old.page_keys(&head), new.page_keys(&head))
-            .await?;
-        for parts in chunks(&head) {
-            let keys = |fan: &Ledger| {
-                parts
-                    .clone()
-                    .map(|one| fan.member_output_key(one))
-                    .collect()
             };
-            self.copy(keys(&old), keys(&new)).await?;
+
+            // Without lookups, only the letter tells that a dead job has left its worker.
+            let has_all = letters.len() as u64 >= dead;
+            let ended_for = self
+                .ledger
+                .now()
+                .await?
+                .saturating_sub(self.head.changed_at);
+            if has_all
+                || self.ledger.queue.can_look_up()
+                || Duration::from_millis(ended_for) >= SETTLING
+            {
+                return Ok((letters, has_all && is_enough));
+            }
+            sleep(SETTLING / 10).await;
         }
-        Ok(())
-    }
-
-    /// Copies the records that exist byte by byte, so they keep their encryption and their tags.
-    async fn copy(&self, from: Vec<RecordKey>, to: Vec<RecordKey>) -> Result<()> {
-        let store = self.new.store()?;
-        let records = iter::zip(to, store.read(&from).await?);
-
-        let writes = records.filter_map(|(key, stored)| {
-            let copy = Record::new(stored?.value);
-            Some(Write::raw(key, WriteCondition::Absent, Some(copy)))
-        });
-        store.write(Vec::from_iter(writes)).await.map(drop)
     }
 }
 
-const IS_PACKED: &str = "is a batch or workflow from `into_job`, which cannot run again";
-
-fn name_of(graph: &Graph, at: usize) -> String {
-    match at {
-        ON_FIRST_FAILURE => "the callback `on_first_failure`".into(),
-        ON_SUCCESS => "the callback `on_success`".into(),
-        ON_END => "the callback `on_end`".into(),
-        _ => format!("job `{}`", graph.0[at - CALLBACKS].name),
+/// Returns whether a queue has a job of the batch that counts as pending or dead, except a callback.
+async fn has_live_job(ledger: &Ledger, head: &Head) -> Result<bool> {
+    for which in [Which::Pending, Which::Dead] {
+        let mut search = Search::whole();
+        while let Some(jobs) = ledger.next_jobs(head, which, &mut search).await? {
+            let mut memberships = jobs.iter().filter_map(|job| job.envelope.batch.as_ref());
+            if memberships.any(|of| !of.role.is_callback()) {
+                return Ok(true);
+            }
+        }
     }
-}
-
-/// Returns why a job that has run cannot run again. The text follows the name of the job.
-fn why_not_kept(finished: Option<&FinishedJob>) -> String {
-    let Some(job) = finished else {
-        return "is not among the finished jobs, which have its payload: the workers need \
-                `finished.keep`, and the job must not be erased or older than that"
-            .into();
-    };
-
-    match &job.unreadable {
-        Some(error) => format!("has a payload that this program cannot decode: {error}"),
-        None if job.name == crate::job::reserved::BATCH_START => IS_PACKED.into(),
-        None if job.is_payload_cut() => format!(
-            "has a payload of {} bytes, and a finished job keeps only {MAX_PAYLOAD}",
-            job.payload_size
-        ),
-        None => "was not kept with all of its payload and headers".into(),
-    }
+    Ok(false)
 }

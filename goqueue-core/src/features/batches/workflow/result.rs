@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 
-use super::Workflow;
+use super::{NodeState, Workflow};
 use crate::{
     batch::{
         BatchState,
@@ -28,7 +28,8 @@ impl Workflow {
     ///
     /// # Errors
     /// [`Error::WorkflowFailed`] if the workflow has ended in any other way than a success, with
-    /// the error of the job that has failed. [`Error::Invalid`] at once if it has no such job.
+    /// the error of the job that has failed. The failures of jobs whose [end](super::Wiring::after_end)
+    /// this job has waited for do not count. [`Error::Invalid`] at once if it has no such job.
     /// [`Error::Record`] if the output is not a `T`, and [`Error::Codec`] if it cannot be decoded.
     /// Otherwise as for [`wait`](Self::wait).
     pub async fn result<T: DeserializeOwned>(&self, job: &str, timeout: Duration) -> Result<T> {
@@ -41,13 +42,20 @@ impl Workflow {
         }
 
         let status = self.wait(timeout).await?;
-        if status.state != BatchState::Succeeded {
+        let queue = &self.0.queue;
+        let ledger = Ledger::new(queue, status.id);
+        let at = ledger.position_of(job).await?;
+
+        let has_result = match status.state {
+            BatchState::Succeeded => true,
+            BatchState::Failed => ledger.has_accepted_failures(at).await?,
+            _ => false,
+        };
+        if !has_result {
             return Err(Error::WorkflowFailed(Box::new(status)));
         }
 
-        let queue = &self.0.queue;
-        let ledger = Ledger::new(queue, status.id);
-        let key = ledger.output_key(CALLBACKS + ledger.position_of(job).await?);
+        let key = ledger.output_key(CALLBACKS + at);
         let output: Option<StoredValue> = ledger.store()?.get(&key).await?;
         if output.is_none() {
             // The output may be missing because the workflow is just being deleted.
@@ -60,6 +68,14 @@ impl Workflow {
 }
 
 impl Ledger {
+    /// Returns whether a job has succeeded, and has waited for the end of each job that has not.
+    async fn has_accepted_failures(&self, job: usize) -> Result<bool> {
+        let graph = self.graph().await?;
+        let states = graph.states(&self.head().await?.unwrap_or_default());
+        let mut others = (0..states.len()).filter(|at| states[*at] != NodeState::Succeeded);
+        Ok(states[job] == NodeState::Succeeded && others.all(|at| graph.waits_for(job, at)))
+    }
+
     /// Returns the position in the graph of the job with this name.
     pub(super) async fn position_of(&self, name: &str) -> Result<usize> {
         let mut jobs = self.graph().await?.0.iter();

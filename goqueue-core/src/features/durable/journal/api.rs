@@ -50,7 +50,8 @@ impl JobContext {
     /// # Errors
     /// The error of the step. If the handler catches the error and goes on, later runs get its kind
     /// and text again until the job fails. Once a [wait](crate::wait) has followed, they get it
-    /// until the handler returns this error. A permanent error if the name is invalid or used
+    /// until the handler returns this error. Once a further step has completed, the failure is final,
+    /// and returning it makes the job a dead letter. A permanent error if the name is invalid or used
     /// twice, beyond [`MAX_STEPS`](step::MAX_STEPS), and if the value exceeds
     /// [`MAX_OUTPUT`](crate::state::MAX_OUTPUT) or cannot be deserialized. If the state store fails
     /// to store the value, its error fails the run, even if the handler catches it.
@@ -72,12 +73,16 @@ impl JobContext {
         let ending = match leaf.turn().await? {
             Turn::Ended(ending) => ending,
             Turn::Begin => {
+                self.begin_parts(name);
                 let code = leaf.run(run());
                 let value = code
                     .await
                     .map_err(Into::into)
                     .and_then(|value| StoredValue::new(codecs, &what, &value));
-                leaf.store(value);
+                leaf.store(match (value, self.conclude_parts(name)) {
+                    (Ok(value), Some(conclude)) => leaf.run(conclude).await.map(|()| value),
+                    (value, _) => value,
+                });
                 leaf.ending().await?
             }
         };
@@ -285,7 +290,7 @@ impl JobContext {
     /// that has options, or declares no output.
     ///
     /// - The child's unique key is free when the call returns. If another job has that key, the
-    ///   call fails with a `ChildError`.
+    ///   child waits until it is free.
     /// - A child whose call has lost a `select!` is cancelled when the parent next waits or ends,
     ///   or after five seconds. After that, and after [`retry_from`](crate::Queue::retry_from), the
     ///   same call gets a new child.
@@ -294,7 +299,7 @@ impl JobContext {
     ///   or with more than 100 open calls, it takes up to about a day.
     /// - A retried parent uses the output of a child that has succeeded since, so either may be
     ///   retried first. The same holds when you continue a workflow. A child is not retried if the
-    ///   parent has handled its death by going on to another step or wait, or if its dead letter
+    ///   parent has gone on to another step or wait after its death, or if its dead letter
     ///   was deleted.
     ///
     /// # Errors

@@ -136,19 +136,13 @@ impl Work<'_> {
     }
 
     /// Registers the job as the caller of the children that are in their queues.
-    async fn note_pushes(
-        &self,
-        pushes: Vec<(Waiter, Result<Option<Ending>>)>,
-        now: u64,
-    ) -> Result<()> {
+    async fn note_pushes(&self, pushes: Vec<(Waiter, Result<()>)>, now: u64) -> Result<()> {
         let mut callers = Vec::new();
-        let mut endings = Vec::new();
         let mut result = Ok(());
 
         for (caller, pushed) in pushes {
             match pushed {
-                Ok(None) => callers.push(caller),
-                Ok(Some(ending)) => endings.push((caller.step, ending)),
+                Ok(()) => callers.push(caller),
                 // These errors may go away without a change to the job.
                 Err(error)
                     if error.is_transient()
@@ -163,10 +157,7 @@ impl Work<'_> {
             }
         }
 
-        let writes = endings
-            .iter()
-            .map(|(name, ending)| ending.write(self.cx.id(), name));
-        let writes = Vec::from_iter(writes.chain(callers.iter().map(Waiter::write)));
+        let writes = Vec::from_iter(callers.iter().map(Waiter::write));
         for caller in &callers {
             // Note the waiter before the write, since the reply may be lost.
             self.journal
@@ -177,15 +168,9 @@ impl Work<'_> {
                 .has_waiter = Some(true);
         }
 
-        let done = self.save(writes, Some(now)).await?;
-        let stored = self.first_endings(&endings, &done).await?;
+        self.save(writes, Some(now)).await?;
 
         let mut state = self.journal.lock();
-        for ((name, _), ending) in iter::zip(endings, stored) {
-            state.known.entry(name.clone()).or_default().ending = Some(ending);
-            state.refresh(&name);
-        }
-
         for Waiter { step, child, .. } in callers {
             if let (Some(leaf), Some(child)) = (state.leaves.get_mut(&step), child) {
                 (leaf.phase, leaf.is_live) = (self.waiting_for(&child), true);

@@ -447,8 +447,10 @@ impl State {
             }
         };
 
-        let dies = !is_retried(&error, cx.is_last_attempt());
+        let is_final = self.log.final_error(&error);
+        let dies = is_final.is_some() || !is_retried(&error, cx.is_last_attempt());
         self.log.note_returned(&error, dies, self.leaves.last());
+        let error = is_final.unwrap_or(error);
 
         // A call that has lost against a stored value loses again in the retry.
         // Test: `a_child_that_has_lost_is_cancelled_although_its_parent_fails`.

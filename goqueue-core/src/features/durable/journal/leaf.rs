@@ -37,6 +37,11 @@ tokio::task_local! {
     static WITHIN: Vec<String>;
 }
 
+/// Returns the stored name of the innermost step whose code is being polled.
+pub(crate) fn current_step() -> Option<String> {
+    WITHIN.try_with(|within| within.last().cloned()).ok()?
+}
+
 /// What a leaf may do now.
 pub(super) enum Turn {
     /// Run the code of its step, or prepare its child.

@@ -191,7 +191,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Notify, time::Instant};
 
 pub use self::attempts::StepBuilder;
-pub(crate) use self::{attempts::end_pauses, hooks::Journals, summary::steps_of};
+pub(crate) use self::{
+    attempts::end_pauses, hooks::Journals, leaf::current_step, summary::steps_of,
+};
 use self::{conduct::Wakes, state::State};
 use crate::{
     context::{Attachment, Conductor, HandlerFuture, JobContext},

@@ -170,6 +170,17 @@ impl State {
 
         // This comes before the revision is read below, since it may raise it.
         self.log.note_begin(name, goal.is_wait(), ends_holds);
+        let is_open_effect = |leaf: &&Leaf| leaf.goal.needs_turn_to_begin();
+        if is_effect
+            && self
+                .leaves
+                .all()
+                .filter(is_open_effect)
+                .nth(within.len())
+                .is_none()
+        {
+            self.log.note_alone(name);
+        }
         if is_in_handler {
             self.log.note_inner(name, &within);
             let is_open_wait = |leaf: &Leaf| leaf.is_inside() && leaf.goal.is_wait();

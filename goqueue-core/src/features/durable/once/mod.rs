@@ -121,7 +121,7 @@ impl JobContext {
             });
         }
 
-        let stored = stored_name(self.envelope().restarts, &name);
+        let stored = stored_name(self.envelope().own_restarts(), &name);
         let key = RECEIPT.key(format!("{}/{stored}", self.id()));
         let queue = self.queue_handle();
         let record = Record::new("{}");

@@ -20,7 +20,7 @@ use crate::{
     driver::{JobState, Selection},
     error::{Error, Result, capability},
     job::{CHILD, Envelope, JobId, parent::Parent},
-    queue::{Enqueue, Enqueued, Queue, push},
+    queue::{Enqueue, Queue, push},
     step,
     store::Write,
 };
@@ -56,7 +56,7 @@ pub enum ChildEnd {
     },
     /// It was cancelled, replaced or purged.
     Cancelled,
-    /// Its handler has discarded it for this reason, or another job had its unique key.
+    /// Its handler has discarded it for this reason.
     Discarded(String),
 }
 
@@ -145,8 +145,8 @@ impl NewChild {
     }
 
     /// Pushes the child with the id and queue that the call has stored, unless an earlier run has
-    /// done so. Returns the ending of the call if another job has its unique key.
-    pub(crate) async fn push(self, child: &Child, parent: Parent) -> Result<Option<Ending>> {
+    /// done so. If another job has its unique key, it waits for that.
+    pub(crate) async fn push(self, child: &Child, parent: Parent) -> Result<()> {
         let Self {
             queue,
             mut envelope,
@@ -160,21 +160,23 @@ impl NewChild {
                 .within_deadline(LOOK_UP, queue.has_job(&child.queue, child.id))
                 .await?
         {
-            return Ok(None);
+            return Ok(());
         }
 
         (envelope.id, envelope.queue) = (child.id, child.queue.clone());
         envelope.requires.push(CHILD.into());
         envelope.parent = Some(Box::new(parent));
-        let prepared = queue.prepare_inheriting(envelope, delay, &inherited);
+        let unique = envelope.unique_key.is_some().then(|| envelope.clone());
 
-        Ok(match push(queue, prepared).await? {
-            Enqueued::Duplicate(other) if other != child.id => {
-                let reason = format!("job {other} has its unique key");
-                Some(Ending::failed(Failure::Discarded { reason }).of_child(child.id))
-            }
-            _ => None,
-        })
+        let prepared = queue.prepare_inheriting(envelope, delay, &inherited);
+        if push(queue.clone(), prepared).await?.id() != child.id
+            && let Some(mut stand_in) = unique
+        {
+            stand_in.await_key();
+            let prepared = queue.prepare_inheriting(stand_in, delay, &inherited);
+            push(queue, prepared).await?;
+        }
+        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@
 //! the key of a job that it drops as cancelled, and the result is the same whether or not a worker
 //! had the job.
 
+mod awaiting;
 mod extras;
 
 use std::{sync::Arc, time::Duration};
@@ -22,6 +23,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
+pub(crate) use self::awaiting::StandIns;
 use crate::{
     context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{Feature, KeyHolder, is_extra},

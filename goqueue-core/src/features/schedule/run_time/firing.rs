@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 
 use super::{Editor, TIMER, Timer, is_after, record_key};
 use crate::{
+    batch::BatchStart,
     driver::RecordKey,
     error::Result,
     queue::Queue,
@@ -151,7 +152,15 @@ async fn fire(
         timer.is_taken = true;
         hold.stored.value = encode(&timer).value;
 
-        let make = |_| firing.queue.enqueue_like(template);
+        let queue = &firing.queue;
+        let packed = template.is_packed().then(|| template.payload.get());
+        let make = |_| match packed.map(serde_json::from_str::<BatchStart>) {
+            // Each time has a batch or workflow of its own.
+            Some(Ok(start)) => queue
+                .enqueue(start.renewed(queue.now_millis()))
+                .with_options_of(template),
+            _ => queue.enqueue_like(template),
+        };
         let source = Source {
             name,
             make: &make,

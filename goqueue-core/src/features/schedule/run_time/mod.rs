@@ -19,7 +19,10 @@ mod set;
 
 use serde::{Deserialize, Serialize};
 
+use std::collections::BTreeSet;
+
 use crate::{
+    batch::records::labels::labels_of,
     driver::RecordKey,
     store::{Labels, OnMove, Owner, RecordKind},
 };
@@ -34,11 +37,8 @@ pub(crate) const SCHEDULE: RecordKind = RecordKind {
     on_move: OnMove::Schedule,
     labels: Labels::In(|json| {
         let record: super::Record = serde_json::from_slice(json)?;
-        Ok(record
-            .template
-            .as_ref()
-            .map_or("", |job| job.labels())
-            .into())
+        let labels = record.template.iter().flat_map(|job| labels_of(job));
+        Ok(Vec::from_iter(BTreeSet::from_iter(labels)).join(","))
     }),
 };
 

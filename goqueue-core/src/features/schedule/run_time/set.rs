@@ -2,6 +2,7 @@
 
 use super::{Editor, record_key};
 use crate::{
+    batch::BatchStart,
     driver::{self, MAX_RECORD},
     error::{Error, Result, capability},
     job::{Envelope, check_job_name},
@@ -24,7 +25,8 @@ impl Queue {
     ///
     /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares
     /// the same name later, its schedule replaces this one. An option of the call wins over later
-    /// changes of the job type. `at`, `replace`, an expiry, and a batch or workflow are refused.
+    /// changes of the job type. `at`, `replace` and an expiry are refused. A batch or workflow from
+    /// `into_job` gets a new id each time, and must not have a `key`.
     ///
     /// Workers learn of a change within ten seconds, so a time that comes sooner may run that much
     /// later. These schedules have no metrics of their own.
@@ -72,12 +74,17 @@ impl Queue {
         })?;
 
         let refused = [
-            (job.is_packed(), "a batch or workflow"),
             (job.over.replaces, "`replace`"),
             (job.has_fixed_time(), "`at`"),
             (job.over.headers.contains_key(EXPIRES_AT), "an expiry"),
         ];
-        if let Some((_, given)) = refused.into_iter().find(|(is_given, _)| *is_given) {
+        let refused = refused.into_iter().find(|(is_given, _)| *is_given);
+        let packed = job.is_packed().then(|| job.payload());
+        let packed = packed.and_then(|json| serde_json::from_str::<BatchStart>(json).ok());
+        if let Some(given) = refused
+            .map(|(_, given)| given)
+            .or_else(|| packed?.unrepeatable())
+        {
             return Err(invalid(
                 name,
                 given,

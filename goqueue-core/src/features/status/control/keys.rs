@@ -320,8 +320,8 @@ impl Queue {
     }
 }
 
-/// Returns whether to check if the holder belongs to a cancelled batch. A new job of a batch has
-/// its own rules for that, which `batch/running/push.rs` applies.
+/// Returns whether to check if the holder belongs to a cancelled batch. A new job of a batch waits
+/// for its key instead.
 fn may_yield_for_batch(holder: JobId, new: &NewJob) -> bool {
     BatchId::of_job(holder).is_some() && member_in(&new.body).is_none()
 }

@@ -34,6 +34,6 @@ pub(crate) use pause::PAUSE;
 use pause::pause_key;
 pub use pause::{Pause, PauseInfo};
 pub(crate) use requeue::{
-    DeadLetters, REQUEUED, Runnable, exempt_from_names, is_requeued, lift_cancellations,
-    only_runnable,
+    DeadLetters, REQUEUED, Retried, Runnable, exempt_from_names, is_requeued, lift_by_id,
+    lift_cancellations, only_runnable,
 };

@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,11 +16,16 @@ use serde::{Deserialize, Serialize};
 use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
     batch::{
-        BatchId, end::removal::member_in, records::ledger::Ledger, running::packed_retry::Permit,
+        BatchId,
+        end::removal::member_in,
+        records::{head::Head, ledger::Ledger},
     },
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
-    job::{JobId, QueueName},
+    job::{
+        JobId, QueueName,
+        membership::{Membership, Role},
+    },
     queue::Queue,
     store::{Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, newer_format},
 };
@@ -54,6 +60,9 @@ pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) 
     Ok(found.is_some_and(|found| found.after == cancelled_at))
 }
 
+/// The heads of batches, and the jobs of each that are retried.
+pub(crate) type Retried = BTreeMap<BatchId, (Arc<Head>, Vec<(Role, JobId)>)>;
+
 /// The dead letters of a selection that are to be requeued.
 #[derive(Default)]
 pub(crate) struct Runnable {
@@ -63,8 +72,8 @@ pub(crate) struct Runnable {
     /// Whether some stay dead letters, because their batch or workflow was enqueued as one job (a
     /// *packed* job), and another job now holds the unique key of that job.
     pub(crate) has_duplicates: bool,
-    /// The packed batches and workflows that continue when these jobs are requeued.
-    pub(crate) packed: BTreeSet<BatchId>,
+    /// The batches that run again when these jobs are requeued.
+    pub(crate) batches: Retried,
 }
 
 /// Leaves out the dead letters that must not run: expired jobs, those of cancelled batches, and
@@ -95,7 +104,16 @@ pub(crate) async fn only_runnable(
             runnable.refusal.get_or_insert(Error::Expired(id));
             continue;
         }
-        let (Some((batch, role)), Some(_)) = (member, queue.optional_store()) else {
+        let (
+            Some(Membership {
+                id: batch,
+                role,
+                run,
+                ..
+            }),
+            Some(_),
+        ) = (member, queue.optional_store())
+        else {
             runnable.ids.push(id);
             continue;
         };
@@ -111,21 +129,22 @@ pub(crate) async fn only_runnable(
                 continue;
             }
 
-            // `begin_retry` revives the packed job of a failed batch, once for all its dead
-            // letters. Retrying only a callback does not change the batch's result, so it must not
-            // revive that job. Without lookups, `begin_retry` only notes the retry.
-            let permit = match permits.entry(batch) {
-                _ if role.is_callback() && dead.can_look_up => Permit::Plain,
+            // The packed job of a failed batch comes back once for all its dead letters. Retrying only
+            // a callback does not change the batch's result, so it must not bring that job back.
+            let is_permitted = match permits.entry(batch) {
+                _ if role.is_callback() => true,
                 Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(new) => *new.insert(ledger.begin_retry(head).await?),
+                Entry::Vacant(new) => *new.insert(ledger.permits_retry(head).await?),
             };
-            match permit {
-                Permit::Plain => {}
-                Permit::Packed(whole) => _ = runnable.packed.insert(whole),
-                Permit::KeyTaken => {
-                    runnable.has_duplicates = true;
-                    continue;
-                }
+            if !is_permitted {
+                runnable.has_duplicates = true;
+                continue;
+            }
+
+            if head.is_current(role, run) && !head.is_deleted {
+                let of_batch = runnable.batches.entry(batch);
+                let (_, jobs) = of_batch.or_insert_with(|| (Arc::clone(head), Vec::new()));
+                jobs.push((role, id));
             }
         }
 
@@ -181,12 +200,16 @@ pub(crate) async fn lift_cancellations(
     if ids.is_empty() {
         return Ok(());
     }
+    lift_by_id(store, dead.name, &ids).await
+}
 
+/// Takes jobs off the list of those that are cancelled by their ids.
+pub(crate) async fn lift_by_id(store: Store<'_>, queue: &QueueName, ids: &[JobId]) -> Result<()> {
     let change = |list: &mut Cancellations| {
-        list.remove_jobs(&ids);
+        list.remove_jobs(ids);
         Ok(())
     };
-    store.edit(key, change).await
+    store.edit(cancellations_key(queue), change).await
 }
 
 /// Lets jobs run in a queue although their names are cancelled there. Each id comes with the time
@@ -261,5 +284,27 @@ impl DeadLetters<'_> {
         }
 
         Ok(())
+    }
+}
+
+impl Queue {
+    /// Returns those of these jobs that are dead letters of a queue.
+    pub(crate) async fn letters_among(
+        &self,
+        name: &QueueName,
+        ids: Vec<JobId>,
+    ) -> Result<Vec<JobId>> {
+        let letters = DeadLetters {
+            inspect: self.driver_inspect()?,
+            name,
+            can_look_up: self.can_look_up(),
+        };
+
+        let mut found = Vec::new();
+        let which = Selection::Ids(ids);
+        match letters.visit(&which, |letter| found.push(letter.id)).await {
+            Ok(()) | Err(Error::Unsupported { .. }) => Ok(found),
+            Err(error) => Err(error),
+        }
     }
 }

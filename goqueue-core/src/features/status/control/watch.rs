@@ -250,7 +250,8 @@ impl Controls {
 
         // The pause may have begun while the claim of this job was on its way.
         // Test: `a_job_whose_claim_outlasts_the_start_of_a_pause_waits_for_its_end`.
-        if !self.serves(&job.lease().queue) {
+        let is_end_of_batch = job.is_in_place() && context.envelope().is_packed();
+        if !self.serves(&job.lease().queue) && !is_end_of_batch {
             return Err(Refusal::Later(Duration::ZERO));
         }
 

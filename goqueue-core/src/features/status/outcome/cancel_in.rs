@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 
 use super::JobRef;
 use crate::{
-    batch::end::workflow_job::waits_in_workflow,
+    batch::end::workflow_job::{is_unpacked, waits_in_workflow},
     driver::Removal,
     error::{Error, Result},
     job::{Envelope, QueueName},
@@ -18,7 +18,7 @@ impl JobRef {
     ///
     /// Returns true if the job was waiting. It then does not start while `tx` is open, and never
     /// after the commit. Its unique key is free for a new job in `tx`. Returns false, and changes
-    /// nothing, if the job is running or gone. To stop a running job, call [`cancel`](Self::cancel)
+    /// nothing, if the job is running or gone, or is a packed batch or workflow that has started. To stop a running job, call [`cancel`](Self::cancel)
     /// after the commit.
     ///
     /// ```
@@ -68,6 +68,11 @@ impl JobRef {
             return Err(queue.unsupported(
                 "cancel_in for a job that waits in its workflow (call `cancel` after the commit)",
             ));
+        }
+
+        // Its jobs would go on while the transaction is open.
+        if is_unpacked(queue, connection, self.id()).await? {
+            return Ok(Removal::Running);
         }
 
         // The job may have moved several times.

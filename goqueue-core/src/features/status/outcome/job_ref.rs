@@ -14,7 +14,7 @@ use crate::{
             removal::member_in,
             workflow_job::{WorkflowJob, is_left_out},
         },
-        records::ledger::Ledger,
+        records::{head::Head, ledger::Ledger},
     },
     control::cancel_running,
     driver::{JobInfo, JobState, Removal},
@@ -303,12 +303,14 @@ impl JobRef {
     /// not know of the cancellation.
     async fn is_in_cancelled_batch(&self, job: &JobInfo) -> Result<bool> {
         let member = member_in(&job.body).filter(|_| self.queue.optional_store().is_some());
-        let Some((batch, role)) = member else {
+        let Some(of) = member else {
             return Ok(false);
         };
 
-        let head = Ledger::new(&self.queue, batch).head().await?;
-        Ok(head.is_some_and(|head| head.state == BatchState::Cancelled && head.cancels(role)))
+        let head = Ledger::new(&self.queue, of.id).head().await?;
+        let is_cancelled =
+            |head: &Head| head.state == BatchState::Cancelled && head.cancels(of.role);
+        Ok(head.as_deref().is_some_and(is_cancelled))
     }
 
     /// Returns the status of a job that was just found not to be in its queue.

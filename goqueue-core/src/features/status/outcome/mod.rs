@@ -28,4 +28,5 @@ pub use details::JobDetails;
 pub use job_ref::{Cancelled, JobRef};
 use record::{JobRecord, Outcome};
 pub(crate) use record::{KIND, Tracked, outcome_key};
+pub(crate) use returned::ReturnedOutputs;
 pub use returned::run_with_output;

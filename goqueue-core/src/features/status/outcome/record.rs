@@ -14,10 +14,14 @@ use tokio::sync::Notify;
 
 use super::Progress;
 use crate::{
+    batch::running::retry::by_queue,
     codec::{Codecs, Encoded, StoredValue, Texts},
+    control::lift_by_id,
     dead_letter::DeadReason,
     driver::{Record, RecordKey, RecordWrite},
+    error::Result,
     job::{JobId, QueueName, membership::BatchId},
+    queue::Queue,
     store::{Labels, OnMove, Owner, RecordKind, Versioned, Write},
 };
 
@@ -47,6 +51,22 @@ pub(crate) const KIND: RecordKind = RecordKind {
 
 pub(crate) fn outcome_key(id: JobId) -> RecordKey {
     KIND.key(id.to_string())
+}
+
+impl Queue {
+    /// Deletes what would keep jobs from running that are pushed again with their former ids: their
+    /// outcomes and their cancellations.
+    pub(crate) async fn forget_ends(&self, jobs: &[(QueueName, JobId)]) -> Result<()> {
+        let Some(store) = self.optional_store() else {
+            return Ok(());
+        };
+        for (queue, ids) in by_queue(jobs) {
+            lift_by_id(store, queue, &ids).await?;
+            let outcomes = ids.into_iter().map(outcome_key).map(Write::delete);
+            store.write(Vec::from_iter(outcomes)).await?;
+        }
+        Ok(())
+    }
 }
 
 /// The final outcome of a job.

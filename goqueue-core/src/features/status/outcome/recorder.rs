@@ -303,7 +303,7 @@ async fn keep_to_stored(
 fn write_of(run: &Run) -> Option<RecordWrite> {
     let running = &run.running;
     let outcome = outcome_of(&run.decision, running.attempt());
-    if let Some(Unpacked(awaited)) = running.attachments.get() {
+    if let Some(awaited @ Unpacked { .. }) = running.attachments.get() {
         running.tracked()?.started_batch(awaited.batch);
     }
     Some(running.tracked()?.end(running.lease().id, outcome))

@@ -1,17 +1,20 @@
 //! Stores the value that a handler returns as the output of its job.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{Outcome, Tracked, outcome_key};
 use crate::{
     codec::StoredValue,
-    context::JobContext,
+    context::{Attachment, JobContext},
+    driver::RecordWrite,
     job::{HasOutput, JobError, JobResult, OutputHandler, into_job_error},
     registry::Handled,
-    worker::{Shared, WorkerBuilder},
+    telemetry::JobOutcome,
+    worker::{Run, Shared, WorkerBuilder, hooks::AtEnd},
 };
 
 /// For how long an untracked job keeps its output.
@@ -28,39 +31,64 @@ impl JobContext {
         Ok(())
     }
 
-    /// Stores the outcome of a job whose output only `result` can read. Without an outcome, `result`
+    /// Keeps the outcome of a job whose output only `result` can read. Without an outcome, `result`
     /// cannot tell the job from one that is still in an outbox, and fails only after its whole wait.
-    ///
-    /// The job has not asked for this, so it neither waits for the write nor fails with it.
     fn keep_for_a_while(&self, output: &impl Serialize) {
-        let Some(shared) = Shared::of(self).filter(|shared| !shared.is_store_away()) else {
-            return;
-        };
-        let queue = shared.queue.clone();
-        let Ok(output) = StoredValue::new(queue.codecs(), "output", output) else {
+        let codecs = self.queue_handle().codecs();
+        let Ok(output) = StoredValue::new(codecs, "output", output) else {
             return;
         };
 
-        let (id, name) = (self.id(), self.running().lease().queue.clone());
-        let codecs = queue.codecs().clone();
+        let name = self.running().lease().queue.clone();
         let tracked = Tracked::new(
             self.name(),
             self.tags(),
             name,
             UNTRACKED,
             Arc::default(),
-            codecs,
+            codecs.clone(),
         );
         tracked.output(output);
-        let write = tracked.end(id, Outcome::Done);
 
+        let returned = self.running().attachments.get_or_default::<Returned>();
+        *returned.0.lock() = Some(tracked.end(self.id(), Outcome::Done));
+    }
+}
+
+/// The outcome that an untracked job gets if it succeeds. A layer may still fail it.
+#[derive(Debug, Default)]
+struct Returned(Mutex<Option<RecordWrite>>);
+
+impl Attachment for Returned {}
+
+/// Stores the outputs of untracked jobs. They have not asked for this, so they neither wait for the
+/// write nor fail with it.
+pub(crate) struct ReturnedOutputs;
+
+impl AtEnd for ReturnedOutputs {
+    fn settled(&self, shared: &Shared, runs: &[Run]) {
+        let returned = |run: &Run| {
+            let returned = run.running.attachments.get::<Returned>()?;
+            (run.decision.outcome == JobOutcome::Succeeded).then_some(())?;
+            Some((run.running.lease().id, returned.0.lock().take()?))
+        };
+        // No call may contain a key twice.
+        let writes = BTreeMap::from_iter(runs.iter().filter_map(returned));
+        if writes.is_empty() || shared.is_store_away() {
+            return;
+        }
+
+        let queue = shared.queue.clone();
+        let (ids, writes): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
         let task = async move {
             let Some(store) = queue.optional_store() else {
                 return;
             };
-            match store.write_shared(vec![write]).await {
-                Ok(_) => queue.announce(&outcome_key(id)),
-                Err(error) => tracing::debug!(%error, job = %id, "failed to keep an output"),
+            match store.write_shared(writes).await {
+                Ok(_) => ids
+                    .into_iter()
+                    .for_each(|id| queue.announce(&outcome_key(id))),
+                Err(error) => tracing::debug!(%error, "failed to keep outputs"),
             }
         };
         shared.tasks.spawn(task.boxed());

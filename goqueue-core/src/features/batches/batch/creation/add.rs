@@ -14,21 +14,24 @@ use super::{
 };
 use crate::{
     batch::{
-        Batch, BatchId,
+        Batch,
         records::{
+            additions::Addition,
+            copies::Chosen,
             head::{CALLBACKS, Head, Kind},
             ledger::Ledger,
             marks::Mark,
-            pages::{FAN_PARENT, FIRST_ADDED},
+            pages::FIRST_ADDED,
         },
         running::{advance::NO_REPAIR, member::Member},
     },
     context::JobContext,
     error::{Error, Result},
     job::{
-        Envelope, JobError, JobId,
+        Envelope, JobError,
         membership::{JobCopy, Membership, Role},
     },
+    journal::current_step,
     queue::{Enqueue, Enqueued, Form, IntoEnqueue, Prepared},
 };
 
@@ -80,14 +83,13 @@ impl CurrentBatch {
     /// Adds a member. If an earlier attempt of this job has added one with the same name, queue and
     /// payload, returns that one instead. It inherits the tags of this job.
     ///
-    /// Equal jobs that one run adds are numbered in the order of the calls. So do not add equal
-    /// jobs from different steps: a retry skips the finished step, and the job of the next step
-    /// would be taken for the first.
+    /// In a workflow, call this inside a [step](JobContext::step). When the step succeeds, the parts
+    /// that only its earlier attempts have added are cancelled, and give no output. Outside of steps,
+    /// the last attempt has to add all earlier parts again, or no later job gets their outputs.
     ///
     /// # Errors
     /// As for [`Queue::enqueue`](crate::Queue::enqueue), and [`Error::BatchClosed`] in a callback
-    /// or a cancelled batch. In a workflow also [`Error::PartDisplaced`] and
-    /// [`Error::PartsChanged`], where a later job would otherwise get wrong outputs.
+    /// or a cancelled batch.
     pub async fn enqueue(&self, job: impl IntoEnqueue) -> Result<Enqueued> {
         Ok(self.add(vec![job.into_enqueue(&self.queue)]).await?[0])
     }
@@ -129,60 +131,24 @@ impl CurrentBatch {
             ..
         } = &*self.member;
 
-        // The workflow and its job that has fanned out, if the jobs are its parts.
-        let (ledger, parent, fanned_out) = match *role {
-            Role::Member(number) => (&**ledger, number, head.parent),
+        let run = self.adder.run();
+        let (ledger, workflow) = match *role {
+            Role::Member(_) => (&**ledger, head.parent.map(|(workflow, _)| workflow)),
             Role::Dependent(at) if at >= CALLBACKS => {
-                let fan = added.fan.get_or_try_init(|| ledger.fan_out(head, at));
-                (&**fan.await?, FAN_PARENT, Some((ledger.id, at)))
+                let fan = added.fan.get_or_try_init(|| ledger.fan_out(head, at, run));
+                (&**fan.await?, Some(ledger.id))
             }
             _ => return Err(Error::BatchClosed(self.id)),
         };
 
-        let identities = self.identify(ledger, parent, &jobs)?;
-        let keys = Vec::from_iter(identities.iter().map(|job| job.key.clone()));
-        let holds = Vec::from_iter(jobs.iter().map(Enqueue::has_hold));
+        let step = current_step();
+        let latest = ledger.last_head().unwrap_or_default();
+        let (identities, note) =
+            (self.member).identify(&self.adder, step.as_deref(), &latest, &jobs)?;
 
-        let workflow = fanned_out.map(|(workflow, _)| workflow);
         let prepare = |job, of| self.prepare(job, Membership { workflow, ..of });
-        let results = ledger.add(head, identities, jobs, prepare).await?;
-
-        if let Some(fanned_out) = fanned_out {
-            let parts = iter::zip(keys, holds).zip(&results);
-            let displaced = parts.filter_map(|((key, has_hold), result)| match *result {
-                Enqueued::Duplicate(holder) => Some(Displaced {
-                    key,
-                    has_hold,
-                    holder,
-                }),
-                _ => None,
-            });
-            ledger
-                .note_displaced(fanned_out, displaced.collect())
-                .await?;
-        }
-        Ok(results)
-    }
-
-    /// Returns how `ledger` recognizes the jobs that its member `parent` adds.
-    fn identify(&self, ledger: &Ledger, parent: u64, jobs: &[Enqueue]) -> Result<Vec<Identity>> {
-        let prefix = match self.adder.restarts {
-            0 => format!("{parent:x}-"),
-            restarts => format!("{parent:x}.{restarts:x}-"),
-        };
-
-        // The labels of the running job's payload are the same in each attempt.
-        let labels = self.adder.labels();
-        let head = ledger.last_head().unwrap_or_default();
-        let added = &self.member.added;
-        let mut jobs = added.identify(&prefix, jobs, &head, self.queue.codecs(), labels)?;
-
-        // Only the job that fans out knows that a former form is from its own earlier attempt.
-        let has_fanned_out = matches!(self.member.role, Role::Dependent(_));
-        if !has_fanned_out || self.adder.restarts > 0 {
-            jobs.iter_mut().for_each(|job| job.lost_field = None);
-        }
-        Ok(jobs)
+        let note = workflow.map(|_| note);
+        ledger.add(head, identities, jobs, prepare, note).await
     }
 
     /// Validates a new member, and gives it what it inherits.
@@ -197,13 +163,14 @@ impl CurrentBatch {
 
         let further = self.adder.tags.iter().filter(|tag| !declared.contains(tag));
         let further = Vec::from_iter(further.cloned());
-        if further.is_empty() && defaults.is_none() {
+        if further.is_empty() && defaults.is_none() && self.adder.run() == 0 {
             return Ok(own);
         }
         let Ok(mut job) = Envelope::decode(&own.job.body) else {
             return Ok(own);
         };
 
+        job.join_rerun(self.adder.run());
         if let Some(defaults) = defaults {
             defaults.apply(&mut job, &self.adder.headers);
         }
@@ -211,15 +178,6 @@ impl CurrentBatch {
             .queue
             .prepare_inheriting(job, own.job.delay, &further)
     }
-}
-
-/// A part that was dropped, because another job has its unique key.
-struct Displaced {
-    /// Its copy key.
-    key: String,
-    /// Whether it has a `unique_for`.
-    has_hold: bool,
-    holder: JobId,
 }
 
 impl Ledger {
@@ -236,33 +194,49 @@ impl Ledger {
             return Ok(false);
         }
 
-        match self.add(&head, keys, jobs, prepare).await {
+        match self.add(&head, keys, jobs, prepare, None).await {
             Err(Error::BatchClosed(_)) => Ok(false),
             added => added.map(|_| true),
         }
     }
 
-    /// Adds the jobs whose keys are new. The token of a copy is its number in the batch.
+    /// Adds the jobs whose keys are new. The token of a copy is its number in the batch. A fan-out
+    /// gets the `note` of this call.
     async fn add<T>(
         &self,
         head: &Head,
         keys: Vec<Identity>,
         jobs: Vec<T>,
         prepare: impl Fn(T, Membership) -> Result<Prepared>,
+        mut note: Option<Addition>,
     ) -> Result<Vec<Enqueued>> {
         let mut chosen = self.recognize(&keys).await?;
-        let mut new: Vec<_> = keys.into_iter().zip(jobs).enumerate().collect();
-        new.retain(|(at, _)| chosen[*at].is_none());
 
-        let forms = forms_of(new.iter().map(|(_, (identity, _))| identity));
-        let first = self
+        let new = iter::zip(&keys, &chosen).filter(|(_, chosen)| chosen.is_none());
+        let ask = (
+            new.clone().count() as u64,
+            forms_of(new.map(|(key, _)| key)),
+        );
+        let mut unused = self
             .numbering
-            .submit((new.len() as u64, forms), |asks| self.take_numbers(asks))
-            .await?;
+            .submit(ask, |asks| self.take_numbers(asks))
+            .await?..;
+
+        let number = |one: &Option<Chosen>| one.map(|one| one.token).or_else(|| unused.next());
+        let numbers = Vec::from_iter(chosen.iter().filter_map(number));
+        let mut is_revived = false;
+        if let Some(note) = &mut note {
+            note.set_parts(&numbers);
+            self.note_addition(note).await?;
+            is_revived = self.revive(note, &mut chosen).await?;
+        }
 
         let mut copies = Vec::new();
         let mut prepared = Vec::new();
-        for (token, (at, (Identity { key, .. }, job))) in (first..).zip(new) {
+        let all = iter::zip(keys, jobs).zip(&numbers).enumerate();
+        for (at, ((Identity { key, .. }, job), &token)) in
+            all.filter(|(at, _)| chosen[*at].is_none())
+        {
             let copy = JobCopy { key, token };
             let membership = Membership {
                 copy: Some(copy.clone()),
@@ -273,40 +247,87 @@ impl Ledger {
             prepared.push(job);
         }
 
+        if is_revived {
+            let jobs = prepared
+                .iter()
+                .map(|one| (one.job.queue.clone(), one.job.id));
+            self.queue.forget_ends(&Vec::from_iter(jobs)).await?;
+        }
+
         let mut places = Vec::new();
         let mut stored = Vec::new();
-        let mut duplicates = Vec::new();
+        let mut results = Vec::from_iter(
+            chosen
+                .iter()
+                .map(|one| one.map(|one| Enqueued::Stored(one.job))),
+        );
         let pushed = self.push(prepared).await?;
         for ((at, copy, queue), pushed) in copies.into_iter().zip(pushed) {
             let copy = match pushed {
                 Enqueued::Stored(_) => Some(copy),
                 _ => self.earlier_copy(copy.key, &queue, pushed.id()).await?,
             };
+            results[at] = Some(pushed);
             if let Some(copy) = copy {
                 places.push(at);
                 stored.push((copy, pushed.id()));
-            } else {
-                duplicates.push(pushed);
             }
         }
 
         let firsts = self.choose(head.keeps_choices(), &stored).await?;
         for (at, first) in places.into_iter().zip(firsts) {
-            chosen[at] = Some(first);
+            (chosen[at], results[at]) = (Some(first), Some(Enqueued::Stored(first.job)));
         }
 
-        let numbers = chosen.iter().flatten().map(|one| one.token).collect();
+        let own = chosen.iter().flatten().map(|one| one.token).collect();
         self.enlisting
-            .submit(numbers, |lists| self.enlist(head, lists))
+            .submit(own, |lists| self.enlist(head, lists))
             .await?;
 
-        let mut duplicates = duplicates.into_iter();
-        let results = chosen
-            .into_iter()
-            .map(|one| one.map(|one| Enqueued::Stored(one.job)));
-        Ok(results
-            .filter_map(|stored| stored.or_else(|| duplicates.next()))
-            .collect())
+        // A part that another copy or a twin stands for counts as that one.
+        let results = Vec::from_iter(results.into_iter().flatten());
+        let part = |(result, number): (&Enqueued, &u64)| match self.id.role_of(result.id()) {
+            Some(Role::Member(other @ FIRST_ADDED..)) => other,
+            _ => *number,
+        };
+        let parts = Vec::from_iter(iter::zip(&results, &numbers).map(part));
+        if let Some(note) = note.as_mut().filter(|_| parts != numbers) {
+            note.set_parts(&parts);
+            self.note_addition(note).await?;
+        }
+        Ok(results)
+    }
+
+    /// Takes the parts out of `chosen` that have to be pushed again: those from an earlier run of the
+    /// workflow, and those that were dropped. Returns whether there are any.
+    async fn revive(&self, note: &Addition, chosen: &mut [Option<Chosen>]) -> Result<bool> {
+        let head = self.last_head().unwrap_or_default();
+        if !head.is_added_again {
+            return Ok(false);
+        }
+
+        let mut parts = Vec::from_iter(note.parts().chain([note.adder]));
+        let mut marks = self.marks_among(&parts).await?;
+        if marks.pop() == Some(Mark::Void) || head.run != note.run {
+            // The job that adds them no longer counts itself.
+            return Err(Error::BatchClosed(self.id));
+        }
+
+        parts.clear();
+        for (chosen, mark) in iter::zip(chosen, marks) {
+            let is_gone = mark == Mark::Void || (mark == Mark::Unset && head.run > 0);
+            parts.extend(chosen.take_if(|_| is_gone).map(|one| one.token));
+        }
+
+        let unset = |mark| {
+            if mark == Mark::Void {
+                Mark::Unset
+            } else {
+                mark
+            }
+        };
+        self.reset_marks(&head, &parts, unset).await?;
+        Ok(!parts.is_empty())
     }
 
     /// Reserves a range of new member numbers for each count, and notes the forms of those members.
@@ -351,58 +372,15 @@ impl Ledger {
         Ok(vec![(); lists.len()])
     }
 
-    /// Notes the parts of this fan-out whose work an unrelated job does, since their outputs are
-    /// missing. Fails if a later job waits for such a part, and a retry can add it.
-    async fn note_displaced(
-        &self,
-        (workflow, at): (BatchId, usize),
-        mut parts: Vec<Displaced>,
-    ) -> Result<()> {
-        const MAX_NOTED: usize = 100;
-
-        let is_own = |holder: JobId| {
-            let role = BatchId::of_job(holder).map(|(_, role)| role);
-            role.and_then(|role| self.id.job(role)) == Some(holder)
-                || workflow.job(Role::Dependent(at)) == Some(holder)
-        };
-        let own = Vec::from_iter(parts.extract_if(.., |part| is_own(part.holder)));
-
-        // A part that was displaced before may now be a duplicate of its twin, which has the output.
-        let head = self.last_head().unwrap_or_default();
-        if parts.is_empty() && !own.iter().any(|part| head.displaced.contains(&part.key)) {
-            return Ok(());
-        }
-
-        let note = |head: &mut Head| {
-            for part in &own {
-                head.displaced.remove(&part.key);
-            }
-
-            let room = MAX_NOTED.saturating_sub(head.displaced.len());
-            let keys = parts.iter().map(|part| part.key.clone());
-            head.displaced.extend(keys.take(room));
-        };
-        self.update_head(note).await?;
-
-        // With `unique_for`, the program has asked that the work is not repeated.
-        let Some(part) = parts.iter().find(|part| !part.has_hold) else {
-            return Ok(());
-        };
-        if self
-            .other(workflow)
-            .graph()
-            .await?
-            .is_awaited(at - CALLBACKS)
-        {
-            return Err(Error::PartDisplaced(part.holder));
-        }
-        Ok(())
-    }
-
-    /// Gives a job of this workflow a batch, with the job as its first member.
-    async fn fan_out(&self, head: &Head, at: usize) -> Result<Box<Self>> {
+    /// Gives a job of this workflow a batch, with the job as its first member. `run` is that of the
+    /// job.
+    async fn fan_out(&self, head: &Head, at: usize, run: u32) -> Result<Box<Self>> {
         let fan = Box::new(self.fan(at));
-        if fan.head().await?.is_none() {
+        if let Some(earlier) = fan.head().await? {
+            if earlier.run < run {
+                fan.reset_fan(&earlier, run, head.keeps_parts(at)).await?;
+            }
+        } else {
             let job = self.graph().await?.0.get(at - CALLBACKS);
             let head = Head {
                 name: format!("{}: {}", head.name, job.map_or("", |job| &job.name)),
@@ -411,6 +389,7 @@ impl Ledger {
                 tags: head.tags.clone(),
                 defaults: head.defaults.clone(),
                 parent: Some((self.id, at)),
+                run,
                 initial: 1,
                 is_sealed: true,
                 queues: job.map(|job| BTreeSet::from([job.queue.clone()])),
@@ -419,7 +398,11 @@ impl Ledger {
             fan.create(Definition::new(head)).await?;
         }
 
+        let is_current = |head: &Head| head.is_current(Role::Dependent(at), run);
         let mark = |head: &mut Head| {
+            if !is_current(head) {
+                return;
+            }
             for from in [Mark::Released, Mark::Queued, Mark::Dead] {
                 head.dependents.change(at, from, Mark::FannedOut);
             }
@@ -427,7 +410,7 @@ impl Ledger {
         };
 
         match self.advance(NO_REPAIR, mark).await? {
-            Some(head) if head.dependents.get(at).has_fanned_out() => {
+            Some(head) if is_current(&head) && head.dependents.get(at).has_fanned_out() => {
                 self.cancel_fans(&head).await?;
                 Ok(fan)
             }

@@ -5,12 +5,13 @@ use tracing::Instrument;
 
 use super::{
     definition::{Definition, Options, StoredJob, option_setters},
-    recognition::{Added, CREATOR},
+    recognition::{CREATOR, Seen},
 };
 use crate::{
     batch::{
         Batch, BatchStart,
         records::{head::Kind, ledger::Ledger, marks::Mark},
+        running::advance::End,
     },
     error::Result,
     job::membership::{Membership, Role},
@@ -56,8 +57,7 @@ impl BatchBuilder {
     /// As for [`Queue::enqueue`], and [`Error::Unsupported`](crate::Error::Unsupported) without a
     /// state store. After an error, or if the future is dropped, some members may have run. A batch
     /// with a [`key`](Self::key) then stays incomplete until the call is repeated. One without is
-    /// cancelled if the store can be reached, but members with a unique key may still run, so that
-    /// a repetition loses none of them.
+    /// cancelled if the store can be reached.
     pub fn enqueue_all<'a>(
         self,
         jobs: impl IntoIterator<Item: IntoEnqueue, IntoIter: Send + 'a>,
@@ -156,7 +156,7 @@ async fn enqueue_with_key(
 ) -> Result<Batch> {
     let (ledger, head) = own.claim(key, definition).await?;
     let mut is_open = !head.is_sealed && head.cancelled_at.is_none();
-    let added = Added::default();
+    let mut seen = Seen::default();
 
     while is_open {
         let chunk = next_chunk(&ledger.queue);
@@ -166,7 +166,7 @@ async fn enqueue_with_key(
         }
 
         let codecs = ledger.queue.codecs();
-        let keys = added.identify(CREATOR, &chunk, &head, codecs, &head.hashed_with)?;
+        let keys = seen.identify(CREATOR, &chunk, &head, codecs, &head.hashed_with)?;
 
         let prepare = |job: Enqueue, of| job.inheriting(&head.tags).prepare_as(&ledger.queue, of);
         is_open = ledger.fill(keys, chunk, prepare).await?;
@@ -217,7 +217,7 @@ async fn push(ledger: &Ledger, first: u64, jobs: Vec<Prepared>) -> Result<u64> {
     let duplicates: Vec<_> = (first..)
         .zip(&pushed)
         .filter(|(_, pushed)| pushed.is_duplicate())
-        .map(|(number, _)| (Role::Member(number), Mark::Void))
+        .map(|(number, _)| End::new(Role::Member(number), Mark::Void))
         .collect();
     ledger.record(&duplicates, false).await?;
 

@@ -15,6 +15,7 @@ use crate::{
             head::{CALLBACKS, Head, Kind},
             ledger::Ledger,
             marks::Mark,
+            runs,
             shape::Shape,
         },
         running::advance::{Decided, NO_REPAIR},
@@ -66,9 +67,7 @@ impl Ledger {
         for (at, job) in dependents.iter().enumerate() {
             if let Some(job) = job {
                 head.note_stored(job);
-                let mut parts = document(&self.job_key(at), job).into_iter();
-                writes.extend(parts.next().map(|first| first.tagged(&job.envelope.tags)));
-                writes.extend(parts);
+                writes.extend(job.writes(&self.job_key(at)));
             }
         }
 
@@ -112,8 +111,7 @@ impl Ledger {
             // head.
             steps[1].push(write);
 
-            // The jobs of a rerun must not start before `fill` has copied the outputs.
-            if definition.head.kind == Kind::Workflow && definition.carried_over.is_empty() {
+            if definition.head.kind == Kind::Workflow {
                 return self.start_new(definition, steps, timer).await;
             }
 
@@ -273,7 +271,7 @@ impl Ledger {
         }
 
         let released = head.dependents.positions(Mark::Released);
-        let keys: Vec<_> = released.iter().map(|at| format!("d{at}")).collect();
+        let keys: Vec<_> = released.iter().map(|at| runs::copy_key(*at, 0)).collect();
         if self.chosen(&keys).await?.iter().any(Option::is_some) {
             // A job is running.
             return Ok(());

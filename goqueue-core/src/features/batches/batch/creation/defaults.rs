@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     batch::BatchId,
-    job::{Envelope, GROUP, Group, Headers, Priority, QueueName, TRACEPARENT, hash_key},
+    job::{Envelope, GROUP, Group, Headers, Priority, QueueName, TRACEPARENT, TRACKED, hash_key},
     queue::{EXPIRES_AT, RELATIVE},
     retry::RetryPolicy,
 };
@@ -34,6 +34,11 @@ pub(crate) struct Defaults {
     /// The queue of the first job, and the other queue that the packed job is in.
     moved: Option<(QueueName, QueueName)>,
     keys: Option<Keys>,
+    /// These two stay with the packed job, like its keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tracked_for: Option<Duration>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_debounced: bool,
 }
 
 /// The keys that the packed job holds.
@@ -59,11 +64,13 @@ impl BatchId {
 
 impl Defaults {
     /// Returns the options of a packed job in `queue`, or `None` if it has none. `first` is the
-    /// queue of its first job, and `tags` are those of its builder.
+    /// queue of its first job, `priority` the highest of its first jobs, and `tags` are those of its
+    /// builder.
     pub(super) fn of(
         packed: &Envelope,
         queue: &QueueName,
         first: Option<&QueueName>,
+        priority: Priority,
         tags: &[String],
     ) -> Option<Box<Self>> {
         // Such an expiry is from a hook, and says how long each job may wait in its queue.
@@ -81,8 +88,13 @@ impl Defaults {
 
         let further_tags = packed.tags.iter().filter(|tag| !tags.contains(tag));
         let left = first.filter(|first| *first != queue);
+        let is_of_first_jobs = packed.from_type.priority && packed.priority == priority;
         let defaults = Self {
-            priority: packed.priority,
+            priority: if is_of_first_jobs {
+                Priority::Normal
+            } else {
+                packed.priority
+            },
             group: packed.group.clone(),
             timeout: packed.timeout,
             max_attempts: packed.max_attempts,
@@ -101,17 +113,24 @@ impl Defaults {
                 .cloned(),
             moved: left.map(|first| (first.clone(), queue.clone())),
             keys,
+            tracked_for: packed.tracked_for,
+            is_debounced: packed.is_debounced,
         };
 
         (defaults != Self::default()).then(|| Box::new(defaults))
     }
 
-    /// Returns the options for a rerun of the workflow, which has no packed job to hold keys.
-    pub(crate) fn without_keys(&self) -> Box<Self> {
-        Box::new(Self {
-            keys: None,
-            ..self.clone()
-        })
+    /// Gives a packed job that is pushed again what applies to its batch as a whole.
+    pub(crate) fn restore(&self, packed: &mut Envelope) {
+        if let Some(keys) = &self.keys {
+            packed.unique_key.clone_from(&keys.unique);
+            packed.ordering_key.clone_from(&keys.ordering);
+        }
+        packed.is_debounced = self.is_debounced;
+        packed.tracked_for = self.tracked_for;
+        packed
+            .requires
+            .extend(self.tracked_for.map(|_| TRACKED.into()));
     }
 
     pub(crate) fn has_unique_key(&self) -> bool {
@@ -181,8 +200,8 @@ impl Defaults {
 }
 
 impl Keys {
-    /// Replaces the keys of a job that the packed job holds too. The job would otherwise be dropped
-    /// as its duplicate, or wait for it while it waits for the job. The new keys still apply among
+    /// Replaces the keys of a job that the packed job holds too. Each would otherwise wait for
+    /// the other. The new keys still apply among
     /// the jobs of the batch, and the packed job keeps all others out.
     fn avoid(&self, job: &mut Envelope, is_callback: bool) {
         let own = |key: &str| self.batch.own_key(key);

@@ -10,19 +10,23 @@ use crate::{
     batch::{
         BatchId,
         records::{
+            documents::document,
             graph::Graph,
             head::{CALLBACKS, Head, Kind},
             ledger::Ledger,
             marks::{Mark, Marks},
+            runs,
             shape::Shape,
         },
     },
+    driver::RecordKey,
     error::{Error, Result, capability},
     job::{
         Envelope, check_key, checked_tags,
         membership::{JobCopy, Membership, Role},
     },
     queue::{Enqueue, Queue},
+    store::Write,
     system::MAX_RANDOM,
     telemetry::span,
 };
@@ -95,8 +99,8 @@ macro_rules! option_setters {
             self
         }
 
-        /// Sets how long the status is kept after the end, and a retried dead letter still counts.
-        /// The default is 14 days.
+        /// Sets how long the status is kept after the end, and a workflow can be rerun. The default is
+        /// 14 days. With dead letters, it is at least as long as those are kept.
         pub fn keep(mut self, after_end: std::time::Duration) -> Self {
             self.options.keep = after_end;
             self
@@ -196,9 +200,6 @@ pub(crate) struct Definition {
     pub(crate) head: Head,
     pub(crate) graph: Option<Graph>,
     pub(crate) dependents: Vec<Option<StoredJob>>,
-    /// In a rerun, the positions of the dependents that count as succeeded. They have no job.
-    #[serde(skip)]
-    pub(crate) carried_over: Vec<usize>,
 }
 
 impl Definition {
@@ -224,10 +225,6 @@ impl Definition {
         };
 
         self.head.dependents = Marks(self.dependents.iter().map(mark).collect());
-        for at in &self.carried_over {
-            self.head.dependents.set(*at, Mark::Succeeded);
-        }
-
         self.head.shape = self
             .graph
             .as_ref()
@@ -240,7 +237,6 @@ impl Definition {
             head,
             graph: None,
             dependents: (0..CALLBACKS).map(|_| None).collect(),
-            carried_over: Vec::new(),
         }
     }
 }
@@ -258,7 +254,7 @@ pub(crate) struct StoredJob {
 impl StoredJob {
     pub(crate) fn new(ledger: &Ledger, role: Role, mut job: Enqueue) -> Result<Self> {
         let key = match role {
-            Role::Dependent(at) => format!("d{at}"),
+            Role::Dependent(at) => runs::copy_key(at, 0),
             Role::Member(number) => format!("m{number}"),
             Role::Start => "start".into(),
         };
@@ -295,13 +291,11 @@ impl StoredJob {
         })
     }
 
-    /// Returns the same job for another workflow.
-    pub(crate) fn moved_to(mut self, ledger: &Ledger) -> Self {
-        if let Some(of) = &mut self.envelope.batch {
-            (of.id, of.declared_at) = (ledger.id, Some(ledger.queue.now_millis()));
-            self.envelope.id = ledger.id.job(of.role).unwrap_or_default();
-        }
-        self
+    /// Returns the writes that store it as a dependent.
+    pub(crate) fn writes(&self, key: &RecordKey) -> impl Iterator<Item = Write> + use<> {
+        let mut parts = document(key, self).into_iter();
+        let first = parts.next().map(|first| first.tagged(&self.envelope.tags));
+        first.into_iter().chain(parts)
     }
 }
 

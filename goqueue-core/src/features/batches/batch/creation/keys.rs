@@ -5,12 +5,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::definition::Definition;
 use crate::{
     batch::{
         Batch, BatchId, BatchStart,
-        end::phase::KEEP_PENDING,
+        end::{find::SETTLED_WITHIN, phase::KEEP_PENDING},
         records::{
             head::{Head, Kind},
             kinds,
@@ -44,8 +45,8 @@ fn packed_key(kind: Kind, key: &str) -> RecordKey {
 
 impl Queue {
     /// Returns the batch with this [key](crate::batch::BatchBuilder::key), while it is kept. A
-    /// batch from `into_job` is also found while it waits for a worker, except on SQS. If it was
-    /// enqueued in a transaction, that may take a moment after the commit.
+    /// batch from `into_job` is also found while it waits for a worker, except on SQS. If another process
+    /// has enqueued it in a transaction, that may take a moment after the commit.
     ///
     /// # Errors
     /// An invalid key, [`Error::Unsupported`](crate::Error::Unsupported) without a state store, or
@@ -58,6 +59,9 @@ impl Queue {
         check(key)?;
         let store = self.store(capability::BATCHES)?;
         let keys = [record_key(kind, key), packed_key(kind, key)];
+
+        // A transaction notes the key in the background. On SQLite, that waits for its end.
+        _ = timeout(SETTLED_WITHIN, self.finish_calls()).await;
 
         for Keyed { id } in store.get_all(&keys).await?.into_iter().flatten() {
             let batch = Batch {

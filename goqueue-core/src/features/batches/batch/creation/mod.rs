@@ -7,6 +7,7 @@
 // - `start.rs` packs it into one job, and unpacks it. `defaults.rs` passes the options of that job
 //   on.
 // - `add.rs` lets members add members, and `recognition.rs` tells which they have added before.
+//   `parts.rs` decides which parts of a fan-out count, if they are added again.
 
 pub(crate) mod add;
 pub(crate) mod builder;
@@ -14,5 +15,6 @@ pub(crate) mod create;
 pub(crate) mod defaults;
 pub(crate) mod definition;
 pub(crate) mod keys;
+pub(crate) mod parts;
 pub(crate) mod recognition;
 pub(crate) mod start;

@@ -3,9 +3,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use parking_lot::Mutex;
-use tokio::sync::OnceCell;
-
 use crate::{
     batch::records::{copies::Chosen, head::Head, ledger::Ledger},
     codec::Codecs,
@@ -17,25 +14,18 @@ use crate::{
 /// numbers of members, so none equals it.
 pub(crate) const CREATOR: &str = "key-";
 
-/// What one run has added.
+/// How many jobs with each fingerprint an attempt has added.
 #[derive(Debug, Default)]
-pub(crate) struct Added {
-    /// How many jobs had each fingerprint.
-    seen: Mutex<HashMap<u64, u64>>,
-    /// The batch of a job of a workflow.
-    pub(super) fan: OnceCell<Box<Ledger>>,
-}
+pub(crate) struct Seen(HashMap<u64, u64>);
 
 /// How a job that is to be added is recognized.
 #[derive(Default)]
 pub(crate) struct Identity {
     /// Its copy key.
     pub(super) key: String,
-    /// Its copy keys in the former forms of its type.
-    former_keys: Vec<String>,
+    /// Its copy keys in the former forms of its type, and outside of its step.
+    pub(super) former_keys: Vec<String>,
     form: Option<Form>,
-    /// A field of a former form that its type has lost. It is then not recognized in that form.
-    pub(super) lost_field: Option<String>,
 }
 
 impl From<String> for Identity {
@@ -53,16 +43,11 @@ pub(super) fn forms_of<'a>(jobs: impl Iterator<Item = &'a Identity>) -> BTreeSet
     forms.into_iter().cloned().collect()
 }
 
-impl Added {
-    /// Forgets what was added, since the handler is called again in the same run.
-    pub(crate) fn restart(&self) {
-        self.seen.lock().clear();
-    }
-
+impl Seen {
     /// Returns the identities of the next jobs for the batch with this head. The other arguments
     /// are those of [`keys`](Self::keys).
     pub(crate) fn identify(
-        &self,
+        &mut self,
         prefix: &str,
         jobs: &[Enqueue],
         head: &Head,
@@ -82,12 +67,10 @@ impl Added {
             }
 
             let mut keys = self.keys(prefix, fingerprints, codecs, labels)?;
-            let lost_field = former_forms.iter().find_map(|form| job.lost_field(form));
             identities.push(Identity {
                 key: keys.remove(0),
                 former_keys: keys,
                 form: Some(job.form()),
-                lost_field: lost_field.map(String::from),
             });
         }
         Ok(identities)
@@ -99,7 +82,7 @@ impl Added {
     /// The keys are readable, so the codecs that `labels` names hide the fingerprints. Every
     /// repetition has to pass the same labels, whichever key encrypts its jobs.
     pub(crate) fn keys(
-        &self,
+        &mut self,
         prefix: &str,
         fingerprints: impl IntoIterator<Item = u64>,
         codecs: &Codecs,
@@ -113,8 +96,7 @@ impl Added {
                     source: error.into(),
                 })?;
 
-            let mut seen = self.seen.lock();
-            let nth = seen.entry(hash).or_default();
+            let nth = self.0.entry(hash).or_default();
             *nth += 1;
             Ok(format!("{prefix}{hash:x}-{nth}"))
         };
@@ -125,12 +107,10 @@ impl Added {
 
 impl Ledger {
     /// Returns for each job the copy that an earlier call has added, in any form. Takes one read.
-    ///
-    /// Fails if a job may have been added in a form in which it cannot be recognized.
     pub(super) async fn recognize(&self, jobs: &[Identity]) -> Result<Vec<Option<Chosen>>> {
         let keys = jobs
             .iter()
-            .flat_map(|job| job.former_keys.iter().chain([&job.key]));
+            .flat_map(|job| [&job.key].into_iter().chain(&job.former_keys));
         let found = self.chosen(&Vec::from_iter(keys.cloned())).await?;
 
         let mut rest = &found[..];
@@ -139,14 +119,7 @@ impl Ledger {
             let (own, others) = rest.split_at(job.former_keys.len() + 1);
             rest = others;
 
-            let copy = own.iter().find_map(|copy| *copy);
-            if let (None, Some(field), Some(form)) = (copy, &job.lost_field, &job.form) {
-                return Err(Error::PartsChanged {
-                    name: form.name.clone(),
-                    field: field.clone(),
-                });
-            }
-            earlier.push(copy);
+            earlier.push(own.iter().find_map(|copy| *copy));
         }
         Ok(earlier)
     }

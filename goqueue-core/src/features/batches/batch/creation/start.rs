@@ -6,14 +6,14 @@
 //!
 //! `running/packed.rs` has the life of that job after the unpacking.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 use super::{
     defaults::Defaults,
     definition::{Definition, StoredJob},
-    recognition::{Added, CREATOR, Identity},
+    recognition::{CREATOR, Identity, Seen},
 };
 use crate::{
     batch::{
@@ -24,15 +24,17 @@ use crate::{
             ledger::Ledger,
             marks::{Mark, Marks},
         },
-        running::advance::NO_REPAIR,
+        running::advance::{End, NO_REPAIR},
     },
     codec::{Codecs, EncodeError, StoredValue},
     error::{BoxError, Error, Result},
     job::{
-        Envelope, Job, JobOptions, QueueName,
+        Envelope, Job, JobOptions, Priority, QueueName,
         membership::{Membership, Role},
         to_json,
     },
+    queue::{EXPIRES_AT, RELATIVE},
+    system::ordered_uuid,
 };
 
 /// A whole batch or workflow as one job. From
@@ -40,8 +42,8 @@ use crate::{
 /// [`WorkflowBuilder::into_job`](crate::workflow::WorkflowBuilder::into_job).
 ///
 /// Enqueue it in a transaction, return it from a schedule, call it as a child, or add it to another
-/// workflow. It goes to the queue of the first job, and the size limit of a job applies. Any worker
-/// of that queue unpacks it, without a handler.
+/// workflow. It goes to the queue of the first job, with the highest priority of the jobs that wait
+/// for no other. The size limit of a job applies. Any worker of that queue unpacks it, without a handler.
 ///
 /// It then waits in its queue until the batch has ended, and ends like the batch. If that has
 /// failed, it has the error of the first dead job, but leaves no dead letter of its own. Removing
@@ -110,7 +112,7 @@ impl BatchStart {
     /// Decodes a packed job that is in `queue`, and passes its options on to the jobs inside it.
     pub(crate) fn of(packed: &Envelope, queue: &QueueName) -> serde_json::Result<Self> {
         let mut start: Self = serde_json::from_str(packed.payload.get())?;
-        let first = start.first_queue().cloned();
+        let (first, priority) = (start.first_queue().cloned(), start.first_priority());
         let Definition {
             head,
             graph,
@@ -124,7 +126,7 @@ impl BatchStart {
         head.unpacked_by = Some((queue.clone(), packed.id));
         head.caller = Caller::of(packed);
 
-        if let Some(defaults) = Defaults::of(packed, queue, first.as_ref(), &head.tags) {
+        if let Some(defaults) = Defaults::of(packed, queue, first.as_ref(), priority, &head.tags) {
             for job in start
                 .members
                 .iter_mut()
@@ -150,6 +152,74 @@ impl BatchStart {
         let dependents = dependents.clone().skip(CALLBACKS).chain(dependents.rev());
         let first = self.members.iter().chain(dependents.flatten()).next();
         first.map(|job| &job.envelope.queue)
+    }
+
+    /// Returns the highest priority of the members, or of the jobs that wait for no other.
+    fn first_priority(&self) -> Priority {
+        let nodes = self.definition.graph.iter().flat_map(|graph| &graph.0);
+        let jobs = nodes.zip(self.definition.dependents.iter().skip(CALLBACKS).flatten());
+        let first = jobs.filter(|(node, _)| node.after.is_empty() && node.after_end.is_empty());
+
+        let first = first.map(|(_, job)| job).chain(&self.members);
+        let first = HashSet::<_>::from_iter(first.map(|job| job.envelope.priority));
+        let highest = Priority::ALL.iter().find(|one| first.contains(one));
+        highest.copied().unwrap_or_default()
+    }
+
+    /// Returns the same batch with new ids, as if it were defined at `now`.
+    pub(crate) fn renewed(mut self, now: u64) -> Self {
+        self.id = BatchId(ordered_uuid()).marked(self.kind(), true);
+        let Definition {
+            graph, dependents, ..
+        } = &mut self.definition;
+
+        for job in self
+            .members
+            .iter_mut()
+            .chain(dependents.iter_mut().flatten())
+        {
+            let job = &mut job.envelope;
+            if job.is_packed()
+                && let Ok(inner) = serde_json::from_str::<Self>(job.payload.get())
+                && let Ok(payload) = to_json(&inner.renewed(now))
+            {
+                job.payload = payload;
+            }
+            if let Some(of) = &mut job.batch {
+                (of.id, of.declared_at) = (self.id, Some(now));
+                job.id = self.id.job(of.role).unwrap_or_default();
+            }
+        }
+
+        let nodes = graph.iter_mut().flat_map(|graph| &mut graph.0);
+        for (node, job) in nodes.zip(dependents.iter().skip(CALLBACKS).flatten()) {
+            node.id = job.envelope.id;
+        }
+        self
+    }
+
+    /// Returns what a schedule cannot repeat of this batch, if anything.
+    pub(crate) fn unrepeatable(&self) -> Option<&'static str> {
+        if self.key().is_some() {
+            return Some("a batch or workflow with a `key`");
+        }
+
+        let dependents = self.definition.dependents.iter().flatten();
+        self.members.iter().chain(dependents).find_map(|job| {
+            let StoredJob { envelope, .. } = job;
+            let headers = &envelope.headers;
+            if job.has_fixed_time {
+                Some("`at`")
+            } else if headers.contains_key(EXPIRES_AT) && !headers.contains_key(RELATIVE) {
+                Some("an expiry")
+            } else if envelope.is_packed() {
+                serde_json::from_str::<Self>(envelope.payload.get())
+                    .ok()?
+                    .unrepeatable()
+            } else {
+                None
+            }
+        })
     }
 
     pub(crate) fn has_on_end(&self) -> bool {
@@ -249,7 +319,7 @@ impl BatchStart {
         if let Some(head) = head.filter(|head| !head.is_sealed) {
             if head.cancelled_at.is_some() {
                 let members =
-                    (0..head.initial).map(|number| (Role::Member(number), Mark::Cancelled));
+                    (0..head.initial).map(|number| End::new(Role::Member(number), Mark::Cancelled));
                 ledger.record(&Vec::from_iter(members), NO_REPAIR).await?;
             } else if key.is_none() {
                 ledger.push_members(self.members, is_new).await?;
@@ -291,7 +361,7 @@ fn copy_keys(ledger: &Ledger, head: &Head, fingerprints: &StoredValue) -> Result
         source,
     })?;
 
-    let keys = Added::default().keys(CREATOR, fingerprints, codecs, &head.hashed_with)?;
+    let keys = Seen::default().keys(CREATOR, fingerprints, codecs, &head.hashed_with)?;
     Ok(keys.into_iter().map(Identity::from).collect())
 }
 
@@ -312,7 +382,8 @@ impl Ledger {
             .unzip();
 
         let marks = roles.into_iter().zip(self.push_stored(members).await?);
-        let duplicates = Vec::from_iter(marks.filter(|(_, mark)| *mark == Mark::Void));
+        let duplicates = marks.filter(|(_, mark)| *mark == Mark::Void);
+        let duplicates = Vec::from_iter(duplicates.map(|(role, mark)| End::new(role, mark)));
         self.record(&duplicates, NO_REPAIR).await
     }
 }
@@ -323,6 +394,7 @@ impl Job for BatchStart {
     fn options(&self) -> JobOptions {
         JobOptions {
             queue: self.first_queue().cloned(),
+            priority: Some(self.first_priority()).filter(|priority| !priority.is_normal()),
             tags: self.definition.head.tags.clone(),
             batch: Some(Box::new(Membership {
                 has_key: self.key().is_some(),

@@ -18,12 +18,12 @@ use crate::{
             ledger::Ledger,
             marks::Mark,
         },
-        running::advance::NO_REPAIR,
+        running::{advance::NO_REPAIR, retry::by_queue},
     },
-    driver::{JobState, Removal},
+    driver::{JobState, Removal, Selection},
     ending::{self, Ends, Ties},
     error::Result,
-    job::JobId,
+    job::{JobId, QueueName, membership::Role},
     queue::Queue,
 };
 
@@ -68,8 +68,7 @@ impl Ledger {
         Ok(true)
     }
 
-    /// Cancels a batch whose creation has failed. The call may have been repeated already, so this
-    /// leaves the members of which another batch may have dropped a duplicate.
+    /// Cancels a batch whose creation has failed.
     pub(crate) async fn withdraw(&self) -> Result<()> {
         self.cancel_for(Cause::FailedCreation).await.map(drop)
     }
@@ -96,10 +95,8 @@ impl Ledger {
         self.check_at(now + CANCEL_WAIT).await?;
 
         let cancel = |head: &mut Head| {
-            match cause {
-                Cause::Request | Cause::Workflow => head.spared.clear(),
-                Cause::FailedCreation if head.is_relied_on() => return,
-                Cause::FailedCreation => {}
+            if !matches!(cause, Cause::FailedCreation) {
+                head.spared.clear();
             }
             if head.can_be_cancelled() {
                 head.cancelled_at.get_or_insert(now);
@@ -161,7 +158,8 @@ impl Ledger {
         let is_cancelled = |job: &Found| {
             job.envelope.batch.as_ref().is_some_and(|of| {
                 if of.id == self.id {
-                    head.cancels(of.role)
+                    // The workflow may have been rerun since this head was read.
+                    head.cancels(of.role) && of.run <= head.run
                 } else {
                     parent.as_ref().is_some_and(|head| head.cancels(of.role))
                 }
@@ -171,39 +169,24 @@ impl Ledger {
         let mut found = 0;
         let mut removed = 0;
         while found < most
-            && let Some(jobs) = self.next_jobs(head, Which::Pending, search).await?
+            && let Some(mut jobs) = self.next_jobs(head, Which::Pending, search).await?
         {
             found += jobs.len();
-
-            let mut queues = BTreeMap::<_, Vec<_>>::new();
-            for job in jobs
-                .into_iter()
-                .filter(|job| is_cancelled(job) && job.info.state != JobState::Running)
-            {
-                queues
-                    .entry(job.queue)
-                    .or_default()
-                    .push(Ties::of_listed(&job.info));
-            }
-
-            for (queue, jobs) in queues {
-                let removals = self
-                    .queue
-                    .end_jobs(&queue, jobs, ending::Cause::BatchCancelled)
-                    .await?;
-                removed += removals
-                    .iter()
-                    .filter(|one| matches!(one, Removal::Removed(_)))
-                    .count();
-            }
+            jobs.retain(is_cancelled);
+            removed += self.end_waiting(jobs).await?;
         }
 
         Ok(removed)
     }
 
-    /// Ends the jobs of a cancelled workflow that were never released. Their payloads are deleted
-    /// last, and so serve as the intention.
+    /// Ends the jobs of a cancelled workflow that were never released. The head notes that last, so it is
+    /// repeated after a crash.
     async fn end_unpushed(&self, head: &Head) -> Result<()> {
+        if head.has_ended_unpushed {
+            return Ok(());
+        }
+
+        let mut has_any = false;
         let unpushed = (CALLBACKS..head.dependents.0.len())
             .filter(|dependent| head.dependents.get(*dependent) == Mark::Unset);
         for keys in Vec::from_iter(unpushed.map(|dependent| self.job_key(dependent))).chunks(STEP) {
@@ -228,12 +211,56 @@ impl Ledger {
                     .tell(&self.queue)
                     .await?;
             }
-            if !queues.is_empty() {
-                self.delete_documents(keys).await?;
-            }
+            has_any |= !queues.is_empty();
         }
 
+        if has_any {
+            let note = |current: &mut Head| current.has_ended_unpushed |= current.run == head.run;
+            self.update_head(note).await?;
+        }
         Ok(())
+    }
+
+    /// Removes the jobs with these roles from their queues, and deletes their dead letters.
+    pub(crate) async fn remove_jobs(&self, head: &Head, roles: Vec<Role>) -> Result<()> {
+        for roles in roles.chunks(STEP).filter(|_| self.queue.can_look_up()) {
+            let found = self.look_up_all(head, roles.to_vec()).await?;
+            self.end_waiting(found).await?;
+        }
+        self.delete_letters(&self.letters_of(head, roles).await?)
+            .await
+    }
+
+    pub(crate) async fn delete_letters(&self, letters: &[(QueueName, JobId)]) -> Result<()> {
+        for (queue, ids) in by_queue(letters) {
+            self.queue
+                .inspect()?
+                .delete_dead(queue, Selection::Ids(ids))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Ends those of these jobs that no worker has, and returns how many it has removed.
+    async fn end_waiting(&self, jobs: Vec<Found>) -> Result<usize> {
+        let mut queues = BTreeMap::<_, Vec<_>>::new();
+        for job in jobs
+            .into_iter()
+            .filter(|job| job.info.state != JobState::Running)
+        {
+            let ties = Ties::of_listed(&job.info);
+            queues.entry(job.queue).or_default().push(ties);
+        }
+
+        let mut removed = 0;
+        for (queue, jobs) in queues {
+            let removals = self
+                .queue
+                .end_jobs(&queue, jobs, ending::Cause::BatchCancelled);
+            let is_removed = |one: &&Removal| matches!(one, Removal::Removed(_));
+            removed += removals.await?.iter().filter(is_removed).count();
+        }
+        Ok(removed)
     }
 
     /// Removes those of these pushed dependents that were cancelled during their push, so that they

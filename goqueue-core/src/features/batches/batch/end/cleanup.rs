@@ -6,15 +6,12 @@ use super::{
     phase::{Answers, KEEP_PENDING, Next, Presence, Question, Situation},
 };
 use crate::{
-    batch::{
-        BatchState,
-        records::{
-            head::{CALLBACKS, Head, Kind, ON_FIRST_FAILURE},
-            ledger::Ledger,
-            marks::Mark,
-        },
+    batch::records::{
+        head::{CALLBACKS, Head, Kind},
+        ledger::Ledger,
+        marks::Mark,
     },
-    error::{Error, Result},
+    error::Result,
 };
 
 impl Ledger {
@@ -83,8 +80,8 @@ impl Ledger {
         Ok(false)
     }
 
-    /// Returns whether a dead letter of this batch was retried, and has not ended. Its mark stays
-    /// dead meanwhile.
+    /// Returns whether a job that counts as dead is in a queue: its worker was lost, or 0.1.8 has
+    /// retried it.
     pub(crate) async fn has_retried_job(&self, head: &Head) -> Result<bool> {
         if !head.has_failure || head.is_final() || !self.has_known_ids(head) {
             return Ok(false);
@@ -97,23 +94,6 @@ impl Ledger {
             }
         }
         Ok(false)
-    }
-
-    /// Lets the time for which a failed batch and its workflow are kept begin again, before a dead
-    /// letter is retried. That is for a backend on which `has_retried_job` cannot find the job.
-    pub(crate) async fn note_retry(&self, head: &Head) -> Result<()> {
-        if head.state != BatchState::Failed {
-            return Ok(());
-        }
-
-        let workflow = head.parent.map(|(workflow, _)| self.other(workflow));
-        for ledger in workflow.iter().chain([self]) {
-            match ledger.change_head(|_| {}).await {
-                Ok(_) | Err(Error::UnknownBatch { .. }) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
     }
 
     /// Returns the last progress or planned wait of the jobs that the counts do not show as pending:
@@ -131,8 +111,10 @@ impl Ledger {
         let keys = Vec::from_iter(fans.iter().map(Self::head_key));
 
         let mut until = None;
-        for (fan, head) in fans.iter().zip(self.store()?.get_all::<Head>(&keys).await?) {
-            let Some(head) = head else { continue };
+        for (fan, own) in fans.iter().zip(self.store()?.get_all::<Head>(&keys).await?) {
+            let Some(head) = own.filter(|own| head.has_fan(own)) else {
+                continue;
+            };
             if fan.has_retried_job(&head).await? {
                 return Ok(Some(now));
             }
@@ -162,8 +144,8 @@ impl Ledger {
     /// Notes that the deletion begins, so that it cannot revive the batch. Returns false if the
     /// batch has changed since `head`.
     pub(crate) async fn begin_deletion(&self, head: &Head) -> Result<bool> {
-        // A batch that has succeeded has its counts in the head.
-        if head.succeeded.is_some() || head.is_deleted {
+        // A batch that has succeeded has its counts in the head, and cannot be rerun.
+        if (head.kind == Kind::Batch && head.succeeded.is_some()) || head.is_deleted {
             return Ok(true);
         }
 
@@ -212,13 +194,7 @@ impl Ledger {
     /// Deletes the payloads that a batch that has succeeded will never push. After an error they go
     /// with the batch.
     pub(crate) async fn delete_unused_jobs(&self, head: &Head) {
-        let mut unused = head.dependents.positions(Mark::Unset);
-        // A rerun needs this callback, which has no finished job. Without it, nobody would be told
-        // if the rerun fails.
-        if head.kind == Kind::Workflow && self.queue.keeps_finished() {
-            unused.retain(|at| *at != ON_FIRST_FAILURE);
-        }
-
+        let unused = head.dependents.positions(Mark::Unset);
         let keys = Vec::from_iter(unused.into_iter().map(|at| self.job_key(at)));
         if let Err(error) = self.delete_documents(&keys).await {
             tracing::debug!(%error, batch = %self.id, "failed to delete unused jobs");

@@ -21,6 +21,7 @@ use crate::{
             marks::Mark,
             pages::{FAN_PARENT, FIRST_ADDED, PAGE},
         },
+        running::retry::by_queue,
     },
     driver::{JobInfo, JobState},
     error::Result,
@@ -310,8 +311,41 @@ impl Ledger {
         Ok(found)
     }
 
+    /// Returns all dead letters of the jobs that count as dead, on any backend.
+    pub(crate) async fn all_dead_letters(&self, head: &Head) -> Result<Vec<(QueueName, JobId)>> {
+        let mut roles = Vec::new();
+        let mut position = 0;
+        while position < head.size() {
+            roles.extend(self.next_roles(head, Which::Dead, &mut position).await?);
+        }
+        self.letters_of(head, roles).await
+    }
+
+    /// Returns the dead letters of the jobs with these roles.
+    pub(crate) async fn letters_of(
+        &self,
+        head: &Head,
+        roles: Vec<Role>,
+    ) -> Result<Vec<(QueueName, JobId)>> {
+        let places = self.places(head, roles).await?.into_iter();
+        let places =
+            places.flat_map(|(id, queues)| queues.into_iter().map(move |queue| (queue, id)));
+        let places = Vec::from_iter(places);
+
+        let mut found = Vec::new();
+        for (queue, ids) in by_queue(&places) {
+            let ids = self.queue.letters_among(queue, ids).await?;
+            found.extend(ids.into_iter().map(|id| (queue.clone(), id)));
+        }
+        Ok(found)
+    }
+
     /// Returns the id of the job with each role, and the queues that it may be in.
-    async fn places(&self, head: &Head, roles: Vec<Role>) -> Result<Vec<(JobId, Vec<QueueName>)>> {
+    pub(crate) async fn places(
+        &self,
+        head: &Head,
+        roles: Vec<Role>,
+    ) -> Result<Vec<(JobId, Vec<QueueName>)>> {
         let mut places = Vec::new();
         let mut queues = None;
         let mut targets = BTreeMap::new();
@@ -322,9 +356,20 @@ impl Ledger {
                 (Role::Dependent(at @ CALLBACKS..), _) => Some((self.id, at)),
                 _ => None,
             };
-            let id = node.map_or(self.id.job(role), |(workflow, at)| {
-                workflow.job(Role::Dependent(at))
-            });
+            let id = match node {
+                // The ids of such jobs may not follow from that of their workflow.
+                Some((workflow, at))
+                    if workflow == self.id && (head.run > 0 || !workflow.names_its_jobs()) =>
+                {
+                    self.graph()
+                        .await?
+                        .0
+                        .get(at - CALLBACKS)
+                        .map(|node| node.id)
+                }
+                Some((workflow, at)) => workflow.job(Role::Dependent(at)),
+                None => self.id.job(role),
+            };
 
             if queues.is_none() {
                 queues = Some(self.queues(Some(head)).await?);
@@ -356,7 +401,7 @@ impl Ledger {
         Ok(places)
     }
 
-    async fn look_up_all(&self, head: &Head, roles: Vec<Role>) -> Result<Vec<Found>> {
+    pub(crate) async fn look_up_all(&self, head: &Head, roles: Vec<Role>) -> Result<Vec<Found>> {
         let places = self.places(head, roles).await?;
         let find = async |(id, queues): (JobId, Vec<QueueName>)| {
             for queue in queues {

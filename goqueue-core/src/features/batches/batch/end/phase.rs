@@ -108,6 +108,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) now: u64,
     /// Whether it is to be deleted as soon as no job needs it.
     pub(crate) is_erased: bool,
+    /// For how long dead letters are kept.
+    pub(crate) retention: u64,
 }
 
 impl Situation<'_> {
@@ -187,6 +189,14 @@ impl Situation<'_> {
         };
         if let Some(next) = self.kept_until(since.saturating_add(head.keep)) {
             return Ok(Some(next));
+        }
+        // A retried dead letter needs its batch. Backends delete old ones a little late.
+        let letters_end = self.progress + self.retention.min(KEEP_CANCELLED) + 60 * MINUTE;
+        if counts.dead > 0 && !self.is_erased && now < letters_end {
+            // The pauses double, so that the deadline applies soon after a retry.
+            return Ok(Some(
+                letters_end.min(self.soon().max(now + (now - self.progress))),
+            ));
         }
         if is_healing && head.queues.is_some() && answers.is_held.ok_or(Question::IsHeld)? {
             return Ok(Some(self.soon()));
@@ -294,6 +304,7 @@ mod tests {
             progress: 0,
             now,
             is_erased: false,
+            retention: 0,
         };
 
         situation.next(&Answers {

@@ -11,14 +11,17 @@ use crate::{
         BatchId, BatchStart,
         records::{kinds::TIMER, ledger::Ledger, marks::Mark},
         running::{
-            advance::{NO_REPAIR, REPAIR},
+            advance::{End, NO_REPAIR, REPAIR},
             member::AT_ONCE,
         },
     },
     driver::PageRequest,
     ending::{Cause, Ends, OnEnd, Ties},
     error::Result,
-    job::{Envelope, JobId, QueueName, membership::Role},
+    job::{
+        Envelope, JobId, QueueName,
+        membership::{CALLBACKS, Membership, Role},
+    },
     queue::Queue,
     store::Store,
 };
@@ -94,7 +97,7 @@ async fn cancel_batches(
 }
 
 /// Gives the jobs that were removed this mark in their batches, and then deletes the payloads of the
-/// dependents among them.
+/// callbacks among them. A workflow keeps its payloads for a rerun.
 async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Result<()> {
     let mut batches = BTreeMap::<_, Vec<_>>::new();
     for (job, of) in jobs
@@ -117,13 +120,15 @@ async fn record(queue: &Queue, jobs: &[Ties], mark: Mark, repairs: bool) -> Resu
 
         ledger
             .record(
-                &Vec::from_iter(jobs.iter().map(|(_, of)| (of.role, mark))),
+                &Vec::from_iter(jobs.iter().map(|(_, of)| End::of(of, mark))),
                 repairs,
             )
             .await?;
 
         let payloads = jobs.iter().filter_map(|(_, of)| match of.role {
-            Role::Dependent(at) => Some(ledger.job_key(at)),
+            Role::Dependent(at @ ..CALLBACKS) if !batch.is_of_workflow() => {
+                Some(ledger.job_key(at))
+            }
             _ => None,
         });
         ledger
@@ -141,11 +146,8 @@ fn packed_id(job: &Ties) -> Option<BatchId> {
     job.packed.or(start.map(|of| of.id))
 }
 
-pub(crate) fn member_in(body: &[u8]) -> Option<(BatchId, Role)> {
-    Envelope::decode(body)
-        .ok()?
-        .batch
-        .map(|of| (of.id, of.role))
+pub(crate) fn member_in(body: &[u8]) -> Option<Membership> {
+    Envelope::decode(body).ok()?.batch.map(|of| *of)
 }
 
 /// Records the end of a cancelled job that a move leaves out, if it belongs to a batch.
@@ -226,7 +228,7 @@ impl Ledger {
         let mut ends = Vec::new();
         for (role, id) in &removing.jobs {
             if self.look_up(&removing.queue, *id).await?.is_none() {
-                ends.push((*role, Mark::Cancelled));
+                ends.push(End::new(*role, Mark::Cancelled));
             }
         }
 

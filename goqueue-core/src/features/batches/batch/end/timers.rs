@@ -16,7 +16,7 @@ use super::{
 use crate::{
     batch::{
         BatchId, BatchState,
-        creation::create::TOO_LATE,
+        creation::create::{TAKE_OVER, TOO_LATE},
         records::{
             head::{CANCEL_WAIT, Head, Kind},
             kinds::TIMER,
@@ -24,13 +24,13 @@ use crate::{
         },
         running::{
             advance::{NO_REPAIR, REPAIR},
-            member::AT_ONCE,
+            member::{AT_ONCE, Batches},
+            retry::Retrying,
         },
     },
     driver::RecordKey,
     error::Result,
-    queue::Queue,
-    store::{Clock, Pages, Write},
+    store::{Clock, Pages, Write, millis},
     system::random_number,
     worker::Shared,
 };
@@ -49,6 +49,8 @@ struct Timer {
     removing: Option<Removing>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     from: Option<Resume>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    retrying: Option<Retrying>,
 }
 
 /// The position at which a [`Search`] goes on, if the batch still has this state.
@@ -63,17 +65,17 @@ pub(crate) struct Owned {
 }
 
 /// Runs until aborted.
-pub(crate) async fn run(shared: &Shared) {
+pub(crate) async fn run(shared: &Shared, batches: &Batches) {
     let what = "the deadlines of batches";
-    let fire = || fire_due(&shared.patient);
+    let fire = || fire_due(batches);
     let timers = shared.fire_timers(what, Some(Duration::ZERO), LONGEST_PAUSE, fire);
     timers.await;
 }
 
 /// Fires the timers that are due, and that no other worker has. Returns the time until the next one
 /// is due.
-pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
-    let Some(store) = queue.optional_store() else {
+pub(crate) async fn fire_due(batches: &Batches) -> Result<Option<Duration>> {
+    let Some(store) = batches.queue.optional_store() else {
         return Ok(None);
     };
 
@@ -82,7 +84,7 @@ pub(crate) async fn fire_due(queue: &Queue) -> Result<Option<Duration>> {
         let clock = Clock::starting_with(due.clock);
         let mut fires = Vec::new();
         for (key, timer) in due.timers {
-            let ledger = Ledger::with_clock(queue, timer.value.batch, &clock);
+            let ledger = batches.new_ledger(timer.value.batch, &clock);
             fires.push(async move {
                 if let Err(error) = ledger.fire(&key, timer.value).await {
                     tracing::warn!(%error, batch = %ledger.id, "failed to check a batch; retrying");
@@ -136,17 +138,33 @@ impl Ledger {
         owns: Option<Owned>,
         from: Option<Resume>,
     ) -> Result<(RecordKey, Write)> {
-        let key = TIMER.key(format!("{time:015}-{:x}", random_number()));
-        let batch = self.id;
-        let wait = time.saturating_sub(self.now().await?);
         let timer = Timer {
-            batch,
+            batch: self.id,
             owns,
             removing: None,
             from,
+            retrying: None,
         };
+        self.write_of(time, &timer).await
+    }
 
-        let write = Write::insert(key.clone(), &timer);
+    /// Lets a worker finish a retry unless the caller deletes the returned timer.
+    pub(crate) async fn finish_retry_soon(&self, jobs: &Retrying) -> Result<RecordKey> {
+        let timer = Timer {
+            batch: self.id,
+            owns: None,
+            removing: None,
+            from: None,
+            retrying: Some(jobs.clone()),
+        };
+        let (key, write) = self.write_of(self.now().await? + TAKE_OVER, &timer).await?;
+        self.store()?.write_one(write).await.map(|_| key)
+    }
+
+    async fn write_of(&self, time: u64, timer: &Timer) -> Result<(RecordKey, Write)> {
+        let key = TIMER.key(format!("{time:015}-{:x}", random_number()));
+        let wait = time.saturating_sub(self.now().await?);
+        let write = Write::insert(key.clone(), timer);
         Ok((key, write.listed().wakes_in(Duration::from_millis(wait))))
     }
 
@@ -157,6 +175,9 @@ impl Ledger {
         let owns = timer.owns;
         if let Some(removing) = &timer.removing {
             self.record_removal(removing).await?;
+        }
+        if let Some(retrying) = &timer.retrying {
+            Box::pin(self.finish_retry(retrying)).await?;
         }
 
         if let Some(head) = self.head().await? {
@@ -251,6 +272,7 @@ impl Ledger {
             progress,
             now,
             is_erased: false,
+            retention: millis(self.queue.config().dead_letter.retention),
         };
 
         match self.fate(&situation, search).await? {

@@ -13,13 +13,14 @@ use crate::{
     batch::{
         BatchId, BatchState,
         records::{head::Head, ledger::Ledger, marks::Mark},
-        running::advance::NO_REPAIR,
+        running::advance::{End, NO_REPAIR},
     },
     codec::StoredValue,
     driver::JobState,
     ending::Cause,
     error::Result,
     job::{Envelope, JobId, Priority, QueueName, membership::Role, parent::Parent},
+    queue::Queue,
     wait::{family::end_calls_now, record::Ending, wake::run_now},
 };
 
@@ -89,7 +90,13 @@ impl Ledger {
         if found.state != JobState::Running {
             let priority = Envelope::decode(&found.body).map(|job| job.priority);
             let priority = priority.unwrap_or_default();
-            self.move_to_front(&queue, priority, &[job]).await;
+            self.queue.move_to_front(&queue, priority, &[job]).await;
+
+            // A worker ends it even if it cannot be reserved (`running/packed_end.rs`).
+            match &self.ended {
+                Some(worker) => drop(worker.send((queue, job))),
+                None => drop(self.check_at(self.now().await?).await?),
+            }
         }
         Ok(true)
     }
@@ -102,27 +109,31 @@ impl Ledger {
             }
             (Some(Caller::Workflow(id, role)), _) => {
                 let outer = self.other(*id);
-                outer.record(&[(*role, Mark::Succeeded)], NO_REPAIR).await
+                outer
+                    .record(&[End::new(*role, Mark::Succeeded)], NO_REPAIR)
+                    .await
             }
             _ => Ok(()),
         }
     }
+}
 
-    /// Lets jobs go before the backlog of a queue, since their packed job has waited for its turn
-    /// already. If that fails, they wait a second time.
+impl Queue {
+    /// Lets jobs go before the backlog of a queue, since a job that stood for them has waited for its
+    /// turn already. If that fails, they wait a second time.
     pub(crate) async fn move_to_front(
         &self,
         queue: &QueueName,
         priority: Priority,
         jobs: &[JobId],
     ) {
-        let Some(transfer) = self.queue.driver().transfer().filter(|_| !jobs.is_empty()) else {
+        let Some(transfer) = self.driver().transfer().filter(|_| !jobs.is_empty()) else {
             return;
         };
 
         let call = transfer.move_to_front(queue, priority, jobs);
-        if let Err(error) = self.queue.within_deadline("move jobs", call).await {
-            tracing::debug!(%error, batch = %self.id, "failed to move jobs to the front of their queue");
+        if let Err(error) = self.within_deadline("move jobs", call).await {
+            tracing::debug!(%error, %queue, "failed to move jobs to the front of their queue");
         }
     }
 }

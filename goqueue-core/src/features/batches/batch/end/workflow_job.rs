@@ -30,7 +30,8 @@ const SEARCHED: usize = 100;
 /// How much older than the job's id such a workflow may be, in milliseconds.
 const BUILDING: u64 = 3_600_000;
 
-/// Returns whether a workflow does not run one of its jobs: the job is skipped, or was a duplicate.
+/// Returns whether a workflow does not run one of its jobs: the job is skipped, or 0.1.8 has dropped
+/// it as a duplicate.
 ///
 /// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
 /// workflow is retried.
@@ -80,6 +81,22 @@ pub(crate) async fn waits_in_workflow(
         // This includes a job that is skipped, which a retry may still release.
         None => head.dependents.get(dependent) == Mark::Unset && head.cancelled_at.is_none(),
     })
+}
+
+/// Returns whether a job is a packed one whose batch exists. Reads on the connection of the program's
+/// transaction.
+pub(crate) async fn is_unpacked(
+    queue: &Queue,
+    connection: &mut Connection<'_>,
+    job: JobId,
+) -> Result<bool> {
+    let Some(batch) = BatchId::of_packed_job(job) else {
+        return Ok(false);
+    };
+
+    let key = Ledger::new(queue, batch).head_key();
+    let head: Option<Head> = queue.store_of_cancel_in()?.get_in(connection, &key).await?;
+    Ok(head.is_some())
 }
 
 /// Returns the workflow and the position among its dependents that the id of a job stands for.
@@ -180,11 +197,12 @@ impl WorkflowJob {
         ledger.abandon_if_late(&head, ledger.now().await?).await?;
 
         let key = [ledger.job_key(*dependent)];
-        let job = ledger
+        let mut job = ledger
             .read_documents::<StoredJob>(&key)
             .await?
             .pop()
             .flatten();
+        job.iter_mut().for_each(|job| head.stamp(&mut job.envelope));
         let ends = Ends::new(
             &self.queue,
             ending::Cause::Cancelled,

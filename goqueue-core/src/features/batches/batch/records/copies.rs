@@ -14,6 +14,7 @@ use super::{
     kinds,
     ledger::{CHUNK, Ledger},
     marks::Mark,
+    runs,
 };
 use crate::{
     batch::{BatchId, BatchState, creation::recognition::CREATOR, end::phase::KEEP_CANCELLED},
@@ -187,7 +188,8 @@ impl Ledger {
 
         let is_used = |at: &usize| head.dependents.get(*at) != Mark::Void;
         let dependents = (0..head.dependents.0.len()).filter(is_used);
-        let mut keys: Vec<_> = dependents.map(|at| format!("d{at}")).collect();
+        let of_all_runs = |at| (0..=head.run).map(move |run| runs::copy_key(at, run));
+        let mut keys = Vec::from_iter(dependents.flat_map(of_all_runs));
         // The creator's members only have a choice if they were unpacked. A stored head may lack
         // `is_accepted` although they were.
         if head.is_accepted || (head.initial > 0 && self.chosen(&["m0".into()]).await?[0].is_some())

@@ -39,11 +39,11 @@ struct Failure {
 impl Ledger {
     /// Returns the keys of the first and the last death, and of the first discarded job. The last
     /// death is for a batch whose first dead job has been retried and has succeeded.
-    fn failure_keys(&self) -> [RecordKey; 3] {
+    pub(crate) fn failure_keys(&self) -> [RecordKey; 3] {
         ["first", "last", "discarded"].map(|which| self.key(kinds::FAILURE, which))
     }
 
-    /// Returns the key of the packed job that has ended as dead, which a retry pushes again.
+    /// Returns the key under which 0.1.8 has stored a packed job that has ended as dead.
     pub(crate) fn ended_key(&self) -> RecordKey {
         self.key(kinds::FAILURE, "job")
     }

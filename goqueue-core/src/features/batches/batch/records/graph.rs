@@ -22,7 +22,7 @@ pub enum NodeState {
     Succeeded,
     /// It has failed for good, or its batch has not succeeded.
     Dead,
-    /// It was cancelled, purged or discarded, or another job had its unique key.
+    /// It was cancelled, purged or discarded.
     Cancelled,
     /// A job that it comes after did not succeed.
     Skipped,
@@ -48,11 +48,14 @@ pub(crate) struct Graph(pub(crate) Vec<Node>);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
-    /// A job that a rerun carries over keeps its id, by which its finished job is found.
+    /// It follows from the id of the workflow, except in some that older releases have stored.
     pub(crate) id: JobId,
     pub(crate) queue: QueueName,
     pub(crate) after: Vec<usize>,
     pub(crate) after_end: Vec<usize>,
+    /// Whether it is a packed batch or workflow.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_packed: bool,
 }
 
 impl Graph {
@@ -74,12 +77,6 @@ impl Graph {
         }
 
         false
-    }
-
-    /// Returns whether any job waits for this one.
-    pub(crate) fn is_awaited(&self, job: usize) -> bool {
-        let waits = |node: &Node| node.after.contains(&job) || node.after_end.contains(&job);
-        self.0.iter().any(waits)
     }
 
     pub(crate) fn states(&self, head: &Head) -> Vec<NodeState> {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     kinds,
     marks::{Counts, Mark, Marks},
+    runs::Rerun,
     shape::Shape,
 };
 pub(crate) use crate::job::membership::CALLBACKS;
@@ -18,7 +19,7 @@ use crate::{
         end::wake::Caller,
         running::packed_retry::Retry,
     },
-    job::{JobId, QueueName, membership::Role},
+    job::{JobId, QueueName, is_zero, membership::Role},
     queue::{Form, Prepared},
     store::RecordKind,
 };
@@ -120,7 +121,7 @@ pub(crate) struct Head {
     /// Whether its creator was told that it will start, although no job may have been pushed yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_accepted: bool,
-    /// How many callbacks were duplicates. Their marks are those of callbacks that were not set.
+    /// How many callbacks 0.1.8 has dropped as duplicates. Their marks are those of callbacks that were not set.
     #[serde(default)]
     pub(crate) duplicate_callbacks: u64,
     /// The dependencies of a workflow, if they are known and short enough.
@@ -140,8 +141,8 @@ pub(crate) struct Head {
     /// again does not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_erased: bool,
-    /// The members that do the work of a member of another batch. They also run if the creation of
-    /// this one fails.
+    /// The members on which a batch of 0.1.8 relies for the work of its own duplicates. They also run
+    /// if the creation of this batch fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,
     /// The `BatchStart` that has created it. If that job came again after the deletion, it would do
@@ -164,10 +165,23 @@ pub(crate) struct Head {
     /// The forms of the types of added members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) forms: BTreeSet<Form>,
-    /// In a fan-out, the copy keys of parts that were dropped because an unrelated job had their
-    /// unique key. A later attempt may have added them.
+    /// In a fan-out, why its outputs are wrong: one of the words in `outputs.rs`, or the copy key of a
+    /// part that 0.1.8 has dropped as a duplicate. Such a key does not count once its part is added.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) displaced: BTreeSet<String>,
+    /// In a fan-out, whether parts were added a second time. Their numbers are then not their order,
+    /// and some may no longer count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_added_again: bool,
+    /// How often the workflow was rerun. In a fan-out, the number of the rerun that it belongs to.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) run: u32,
+    /// The last rerun of the workflow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rerun: Option<Box<Rerun>>,
+    /// In a cancelled workflow, whether the jobs that were never released have got their outcomes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_ended_unpushed: bool,
 }
 
 impl Head {
@@ -217,13 +231,6 @@ impl Head {
         self.queues.take_if(|queues| queues.len() > MAX_QUEUES);
     }
 
-    /// Sets the mark of a dependent, as [`Marks::record`] does.
-    pub(crate) fn record(&mut self, at: usize, mark: Mark) -> bool {
-        let had_ended = self.dependents.record(at, mark);
-        self.duplicate_callbacks += u64::from(!had_ended && at < CALLBACKS && mark == Mark::Void);
-        had_ended
-    }
-
     /// Returns how many dependents do not run because another job had their unique key.
     pub(crate) fn duplicates(&self) -> u64 {
         let jobs = self.dependents.0.iter().skip(CALLBACKS);
@@ -240,30 +247,6 @@ impl Head {
 
     fn spares(&self, role: Role) -> bool {
         matches!(role, Role::Member(number) if self.spared.contains(&number))
-    }
-
-    /// Returns whether other batches count on all members as the holders of their keys.
-    pub(crate) fn is_relied_on(&self) -> bool {
-        self.kind == Kind::Batch && self.is_sealed && self.has_keys
-    }
-
-    /// Keeps a member from being cancelled if the creation of the batch fails, unless it is too
-    /// late or too many are kept.
-    pub(crate) fn spare(&mut self, role: Role) {
-        const MAX_SPARED: usize = 2_000;
-
-        if let Role::Member(number) = role
-            && !self.is_sealed
-            && self.cancelled_at.is_none()
-            && self.spared.len() < MAX_SPARED
-        {
-            self.spared.insert(number);
-        }
-    }
-
-    /// Returns whether a member runs although the creation of the batch fails, or has failed.
-    pub(crate) fn is_safe(&self, role: Role) -> bool {
-        self.spares(role) || (self.is_relied_on() && self.cancelled_at.is_none())
     }
 
     /// Returns whether this is a whole workflow of which no job is known to be pushed, and its
@@ -340,6 +323,10 @@ impl Head {
 
         if let (BatchState::Succeeded, Some(counts)) = (self.state, ended) {
             self.succeeded = Some(counts.succeeded);
+        }
+
+        if let Some(rerun) = &mut self.rerun {
+            rerun.from.take_if(|_| self.state != BatchState::Running);
         }
 
         let has_succeeded = self.state == BatchState::Succeeded;

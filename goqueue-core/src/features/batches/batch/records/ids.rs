@@ -89,6 +89,12 @@ impl BatchId {
         (number <= NUMBER).then(|| Uuid::from_u128(id).into())
     }
 
+    /// Returns the role of a job, if its id is that of a job of this batch.
+    pub(crate) fn role_of(self, job: JobId) -> Option<Role> {
+        let (_, role) = Self::of_job(job)?;
+        (self.job(role) == Some(job)).then_some(role)
+    }
+
     /// Returns the batch and role that a job has if that batch exists.
     pub(crate) fn of_job(job: JobId) -> Option<(Self, Role)> {
         let id = job.as_uuid().as_u128();

@@ -59,7 +59,7 @@ pub(crate) const PAGE: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The choice among the copies of a job.
+/// The choice among the copies of a job, or the note of a call that has added parts.
 pub(crate) const COPY: RecordKind = RecordKind {
     name: "batchcopy",
     owner: Owner::Batch,
@@ -108,8 +108,8 @@ pub(crate) const PACKED_KEY: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The error of a dead or discarded job, for its workflow or its packed job. Also that packed job
-/// once it has ended as dead.
+/// The error of a dead or discarded job, for its workflow or its packed job. 0.1.8 has also
+/// stored that packed job here, once it had ended as dead.
 pub(crate) const FAILURE: RecordKind = RecordKind {
     name: "batcherror",
     owner: Owner::Batch,

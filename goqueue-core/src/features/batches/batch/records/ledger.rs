@@ -3,7 +3,10 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tokio::{sync::OnceCell, time::Instant};
+use tokio::{
+    sync::{OnceCell, mpsc::UnboundedSender},
+    time::Instant,
+};
 use uuid::Uuid;
 
 use super::{
@@ -20,6 +23,7 @@ use crate::{
     },
     driver::{Record, RecordKey},
     error::{Error, Result, capability},
+    job::{JobId, QueueName},
     queue::{Form, Queue},
     store::{Clock, Combiner, Entry, Reading, RecordKind, Store},
     system::hash,
@@ -36,6 +40,8 @@ pub(crate) struct Ledger {
     pub(crate) queue: Queue,
     pub(crate) id: BatchId,
     clock: Clock,
+    /// Set in a worker, which ends the packed jobs that are sent here.
+    pub(crate) ended: Option<UnboundedSender<(QueueName, JobId)>>,
     /// The last head that was read or written, and when. The inner `None` means that the read found
     /// no head.
     recent: Mutex<Option<(Instant, Option<Arc<Head>>)>>,
@@ -61,6 +67,7 @@ impl Ledger {
             queue: queue.clone(),
             id,
             clock: clock.clone(),
+            ended: None,
             recent: Mutex::default(),
             reading: Combiner::default(),
             known: Mutex::default(),
@@ -74,7 +81,10 @@ impl Ledger {
     }
 
     pub(crate) fn other(&self, id: BatchId) -> Self {
-        Self::with_clock(&self.queue, id, &self.clock)
+        Self {
+            ended: self.ended.clone(),
+            ..Self::with_clock(&self.queue, id, &self.clock)
+        }
     }
 
     /// Returns the batch into which a job of this workflow fans out.

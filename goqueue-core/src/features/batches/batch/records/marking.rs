@@ -11,7 +11,7 @@
 //! one with fewer fields. That page is then rewritten whole. A new field has to come before
 //! `marks`, so that the patches of this release fail.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, future::ready};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -156,6 +156,37 @@ impl Ledger {
             // last one of the batch.
             has_pending: marked.iter().all(|page| page.has_pending),
         })
+    }
+
+    /// Replaces the marks of members with what `change` returns for them, even if they have ended.
+    pub(crate) async fn reset_marks(
+        &self,
+        head: &Head,
+        members: &[u64],
+        change: impl Fn(Mark) -> Mark,
+    ) -> Result<()> {
+        let mut members = members.to_vec();
+        members.sort_unstable();
+        let now = self.roughly_now().await?;
+
+        for members in members.chunk_by(|one, next| one / PAGE == next / PAGE) {
+            let number = members[0] / PAGE;
+            let reset = |mut entry: Entry<Page>| {
+                let page = &mut entry.value;
+                let mut is_changed = false;
+                for member in members {
+                    let before = page.mark_of(*member);
+                    is_changed |= change(before) != before;
+                    page.marks.set((member % PAGE) as usize, change(before));
+                }
+
+                page.changed_at = now;
+                page.widen(number, head);
+                ready(Ok((is_changed.then(|| entry.write()), ())))
+            };
+            self.store()?.update(self.page_key(number), reset).await?;
+        }
+        Ok(())
     }
 
     /// Sets the marks of one page. Keeps the page in `seen`, which may save `counts_at_end` a read.

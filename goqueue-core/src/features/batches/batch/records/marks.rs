@@ -18,7 +18,8 @@ pub(crate) enum Mark {
     Dead = b'd',
     /// The job was cancelled, discarded or purged.
     Cancelled = b'c',
-    /// There is no such job: a duplicate, or a callback that was not set.
+    /// There is no such job: a duplicate of another member, a callback that was not set, or a part
+    /// that the last attempt has not added again.
     Void = b'x',
 }
 

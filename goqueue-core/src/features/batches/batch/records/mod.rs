@@ -20,6 +20,7 @@
 //!   record with the other's id.
 //! - A repeated push stores another *copy* of a job. All copies have the same *copy key*, and a
 //!   record called the *choice* says which one runs.
+//! - A *run* of a workflow is its first one, with the number 0, or a rerun.
 
 // The files:
 //
@@ -32,8 +33,11 @@
 //   those jobs.
 // - `copies.rs` chooses the copy that runs.
 // - `outputs.rs` has the outputs of a fan-out, and `failure.rs` the error of a packed job.
+// - `additions.rs` notes which attempt has added which parts, and `runs.rs` which rerun a job
+//   belongs to.
 // - `ids.rs` derives the ids of jobs from that of their batch.
 
+pub(crate) mod additions;
 pub(crate) mod copies;
 pub(crate) mod documents;
 pub(crate) mod failure;
@@ -47,4 +51,5 @@ mod marking;
 pub(crate) mod marks;
 pub(crate) mod outputs;
 pub(crate) mod pages;
+pub(crate) mod runs;
 pub(crate) mod shape;

@@ -3,7 +3,7 @@
 //! Each is a record of its own, written before the member's mark. Only those of members that have
 //! succeeded count.
 
-use std::ops::Range;
+use std::iter;
 
 use super::{
     head::Head,
@@ -33,14 +33,15 @@ impl Member {
     }
 }
 
-/// Returns the numbers of the members that were added, in chunks.
-pub(crate) fn chunks(head: &Head) -> impl Iterator<Item = Range<u64>> + use<> {
-    // A power of two, so that the marks of a chunk are in one record.
-    const SIZE: u64 = CHUNK.next_power_of_two() as u64;
+/// The words in [`Head::displaced`]. Unlike a copy key, they never get a choice.
+pub(crate) const ADDED_AGAIN: &str = "added again";
+pub(crate) const DONE_BY_OTHER: &str = "done by another job";
 
-    let end = FIRST_ADDED + head.added;
-    let firsts = (FIRST_ADDED..end).step_by(SIZE as usize);
-    firsts.map(move |first| first..end.min(first + SIZE))
+impl Head {
+    /// Returns the numbers that members have taken for further members.
+    pub(crate) fn added_members(&self) -> Vec<u64> {
+        Vec::from_iter(FIRST_ADDED..FIRST_ADDED + self.added)
+    }
 }
 
 impl Ledger {
@@ -48,23 +49,54 @@ impl Ledger {
         self.key(kinds::OUTPUT, number)
     }
 
-    /// Returns the outputs of the members of a chunk that have succeeded. That of a member without
-    /// one is `null`.
-    pub(crate) async fn outputs(&self, chunk: Range<u64>) -> Result<Vec<StoredValue>> {
-        let marks = self.marks_of(chunk.clone()).await?;
-        let succeeded = chunk
-            .zip(marks)
-            .filter(|(_, mark)| *mark == Mark::Succeeded);
+    /// Returns why no job may get the outputs of this fan-out, if there is a reason.
+    pub(crate) async fn flaw_of_outputs(&self, head: &Head) -> Result<Option<&'static str>> {
+        if head.displaced.contains(ADDED_AGAIN) {
+            return Ok(Some(
+                "an earlier attempt has added parts that the last one has not added again, so some \
+                 may count twice; add the parts inside `cx.step`, and rerun the workflow from that job",
+            ));
+        }
 
-        let keys = Vec::from_iter(succeeded.map(|(number, _)| self.member_output_key(number)));
+        let dropped = Vec::from_iter(head.displaced.iter().cloned());
+        let is_missing = self.chosen(&dropped).await?.iter().any(Option::is_none);
+        Ok(is_missing.then_some("a part has not run, because an unrelated job had its unique key"))
+    }
+
+    /// Returns the parts that have succeeded, in the order in which they were last added.
+    pub(crate) async fn succeeded_parts(&self, head: &Head) -> Result<Vec<u64>> {
+        let all = head.added_members();
+        let marks = self.marks_among(&all).await?;
+        let succeeded = iter::zip(all, marks).filter(|(_, mark)| *mark == Mark::Succeeded);
+        let mut parts = Vec::from_iter(succeeded.map(|(part, _)| part));
+
+        if head.is_added_again {
+            let order = self.additions("").await?.order(head.run);
+            parts.sort_by_key(|part| order.get(part));
+        }
+        Ok(parts)
+    }
+
+    /// Returns the outputs of parts. That of a part without one is `null`.
+    pub(crate) async fn outputs(&self, parts: &[u64]) -> Result<Vec<StoredValue>> {
+        let keys = Vec::from_iter(parts.iter().map(|part| self.member_output_key(*part)));
         let outputs = self.store()?.get_all(&keys).await?.into_iter();
         Ok(outputs.map(Option::unwrap_or_default).collect())
     }
 
     pub(crate) async fn delete_outputs(&self, head: &Head) -> Result<()> {
-        for chunk in chunks(head).filter(|_| head.parent.is_some()) {
-            let deletions = chunk.map(|number| Write::delete(self.member_output_key(number)));
-            self.store()?.write(Vec::from_iter(deletions)).await?;
+        match head.parent {
+            Some(_) => self.delete_outputs_of(&head.added_members()).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn delete_outputs_of(&self, parts: &[u64]) -> Result<()> {
+        for parts in parts.chunks(CHUNK) {
+            let keys = parts.iter().map(|part| self.member_output_key(*part));
+            self.store()?
+                .write(Vec::from_iter(keys.map(Write::delete)))
+                .await?;
         }
         Ok(())
     }

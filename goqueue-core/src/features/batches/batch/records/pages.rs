@@ -4,7 +4,10 @@
 //! counts once. The head is only checked when a page has no pending member left, or a member is
 //! dead. `marking.rs` sets the marks.
 
-use std::{collections::BTreeMap, iter};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -85,7 +88,8 @@ impl SeenPages {
             })
     }
 
-    /// Returns whether the first members of a page have all succeeded. Such marks never change.
+    /// Returns whether the first members of a page have all succeeded. Such marks of a batch never
+    /// change.
     fn have_succeeded(&self, number: u64, members: usize) -> bool {
         let pages = self.0.lock();
         let marks = pages
@@ -125,6 +129,18 @@ impl Ledger {
         Ok(members
             .map(|member| page.marks.get((member % PAGE) as usize))
             .collect())
+    }
+
+    /// Returns the marks of any members.
+    pub(crate) async fn marks_among(&self, members: &[u64]) -> Result<Vec<Mark>> {
+        let numbers = BTreeSet::from_iter(members.iter().map(|member| member / PAGE));
+        let keys = Vec::from_iter(numbers.iter().map(|number| self.page_key(*number)));
+        let pages = self.store()?.get_all::<Page>(&keys).await?;
+
+        let pages = pages.into_iter().map(Option::unwrap_or_default);
+        let pages = BTreeMap::from_iter(numbers.into_iter().zip(pages));
+        let mark = |member: &u64| pages[&(member / PAGE)].mark_of(*member);
+        Ok(members.iter().map(mark).collect())
     }
 
     /// Returns the marks of the first `count` members of the creator.
@@ -187,7 +203,8 @@ impl Ledger {
         let mut changed_at = head.changed_at;
         let mut pages = pages(head);
 
-        if stops_at_pending {
+        // A rerun resets the marks of a fan-out.
+        if stops_at_pending && head.parent.is_none() {
             pages.retain(|number| {
                 let members = initial_in(*number, head);
                 let is_known = members > 0 && self.seen.have_succeeded(*number, members);

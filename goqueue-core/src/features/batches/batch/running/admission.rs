@@ -37,6 +37,7 @@ pub(crate) struct Ask {
     pub(crate) role: Role,
     pub(crate) copy: Option<JobCopy>,
     pub(crate) attempt: u32,
+    pub(crate) run: u32,
 }
 
 /// What is stored about such a job. `None` if its batch is gone.
@@ -52,6 +53,9 @@ pub(crate) struct Standing {
 impl Ask {
     /// Returns whether a head that was read a moment ago tells enough about the job.
     fn is_settled_by(&self, head: &Head) -> bool {
+        if self.run != head.run {
+            return false;
+        }
         let Role::Dependent(at) = self.role else {
             // An unsealed head is read again: once a `BatchStart` has sealed it, later members need
             // no choice.
@@ -75,6 +79,7 @@ impl Ledger {
         };
 
         match &of.copy {
+            _ if of.run != head.run => false,
             None => true,
             // Each copy has its own number, and only the chosen one is marked.
             Some(copy) if copy.is_added() => self.seen.is_queued(number),

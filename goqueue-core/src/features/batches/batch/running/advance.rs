@@ -27,7 +27,7 @@ use crate::{
     },
     driver::Record,
     error::Result,
-    job::membership::Role,
+    job::membership::{Membership, Role},
     store::{Attempt, Entry, Write, until_written},
     system::random_number,
 };
@@ -68,37 +68,53 @@ pub(crate) struct Decided {
     pub(crate) repairs: bool,
 }
 
+/// How a job has ended.
+#[derive(Clone, Copy)]
+pub(crate) struct End {
+    pub(crate) role: Role,
+    pub(crate) mark: Mark,
+    /// The run of the workflow that has pushed the job. `None` stands for the current one.
+    pub(crate) run: Option<u32>,
+}
+
+impl End {
+    pub(crate) fn new(role: Role, mark: Mark) -> Self {
+        let run = None;
+        Self { role, mark, run }
+    }
+
+    pub(crate) fn of(job: &Membership, mark: Mark) -> Self {
+        let (role, run) = (job.role, Some(job.run));
+        Self { role, mark, run }
+    }
+
+    fn counts_in(&self, head: &Head) -> bool {
+        self.run.is_none_or(|run| head.is_current(self.role, run))
+    }
+}
+
 impl Ledger {
     /// Records the ends of jobs, and enqueues what they release.
-    pub(crate) async fn record(&self, ends: &[(Role, Mark)], repairs: bool) -> Result<()> {
-        let mut members = Vec::new();
-        let mut dependents = Vec::new();
-        for (role, mark) in ends {
-            match *role {
-                Role::Member(number) => members.push((number, *mark)),
-                Role::Dependent(at) => dependents.push((at, *mark)),
-                Role::Start => {}
-            }
-        }
+    pub(crate) async fn record(&self, ends: &[End], repairs: bool) -> Result<()> {
+        self.record_members(ends, repairs).await?;
 
-        self.record_members(&members, repairs).await?;
+        let dependents = Vec::from_iter(ends.iter().filter_map(|end| match end.role {
+            Role::Dependent(at) => Some((at, *end)),
+            _ => None,
+        }));
         if dependents.is_empty() {
             return Ok(());
         }
 
         let change = |head: &mut Head| {
             let mut repairs = repairs;
-            for (at, mark) in &dependents {
-                if head
-                    .dependents
-                    .0
-                    .get(*at)
-                    .is_some_and(|mark| !mark.has_fanned_out())
-                {
+            for (at, end @ End { mark, .. }) in &dependents {
+                let before = head.dependents.0.get(*at).copied();
+                if before.is_some_and(|mark| !mark.has_fanned_out()) && end.counts_in(head) {
                     // Its push may be under way, and only the head then keeps it from running.
-                    head.has_copies |= (head.dependents.get(*at), *mark, repairs)
-                        == (Mark::Released, Mark::Cancelled, true);
-                    repairs |= head.record(*at, *mark);
+                    head.has_copies |=
+                        (before, *mark, repairs) == (Some(Mark::Released), Mark::Cancelled, true);
+                    repairs |= head.dependents.record(*at, *mark);
                     // A job of a workflow that was given up had been pushed after all, and has run.
                     head.is_sealed |= *at >= CALLBACKS
                         && head.cancelled_at.is_none()
@@ -112,27 +128,37 @@ impl Ledger {
             return Ok(());
         };
 
-        for (at, mark) in dependents {
+        for (at, end) in dependents {
             // A cancellation may have ended the batch of the job first.
             let own = head.dependents.get(at);
-            if own.has_fanned_out() || (own == Mark::Cancelled && at >= CALLBACKS) {
-                self.fan(at)
-                    .record_members(&[(FAN_PARENT, mark)], repairs)
-                    .await?;
+            if (own.has_fanned_out() || (own == Mark::Cancelled && at >= CALLBACKS))
+                && end.counts_in(&head)
+            {
+                let role = Role::Member(FAN_PARENT);
+                let end = End { role, ..end };
+                self.fan(at).record_members(&[end], repairs).await?;
             }
         }
 
         Ok(())
     }
 
-    /// Sets the marks of members, and advances the head if they may affect it.
-    async fn record_members(&self, ends: &[(u64, Mark)], repairs: bool) -> Result<()> {
-        if ends.is_empty() {
+    /// Sets the marks of the members among these jobs, and advances the head if they may affect it.
+    async fn record_members(&self, ends: &[End], repairs: bool) -> Result<()> {
+        if !ends.iter().any(|end| matches!(end.role, Role::Member(_))) {
             return Ok(());
         }
         let Some(head) = self.recent_head().await? else {
             return Ok(());
         };
+
+        // The head may be older than the run of a job.
+        let ends = &Vec::from_iter(ends.iter().filter_map(|end| match end.role {
+            Role::Member(number) if end.run.is_none_or(|run| run >= head.run) => {
+                Some((number, end.mark))
+            }
+            _ => None,
+        }));
 
         let marked = self.mark(&head, ends).await?;
         let repairs = repairs || marked.is_repeated;
@@ -167,6 +193,7 @@ impl Ledger {
             parent: Some((workflow, at)),
             state,
             has_failure,
+            run,
             ..
         }) = head
         {
@@ -179,7 +206,9 @@ impl Ledger {
             };
 
             let report = |head: &mut Head| {
-                if head.dependents.get(at).has_fanned_out() {
+                if head.dependents.get(at).has_fanned_out()
+                    && head.is_current(Role::Dependent(at), run)
+                {
                     head.dependents.record(at, mark);
                     head.has_failure |= has_failure;
                 }
@@ -214,9 +243,11 @@ impl Ledger {
         let mut has_ended = last.has_ended;
         let repairs = last.repairs;
 
-        while !open.is_empty() {
+        // A rerun pushes its own jobs.
+        let run = last.head.run;
+        while !open.is_empty() && last.head.run == run {
             let rest = open.split_off(open.len().min(NOTED_AT_ONCE));
-            let marks = match self.push_dependents(&open, &mut jobs).await {
+            let marks = match self.push_dependents(&last.head, &open, &mut jobs).await {
                 Ok(marks) => marks,
                 Err(error) => {
                     // The caller does not wait: its own jobs may be what fills the queue.
@@ -228,8 +259,8 @@ impl Ledger {
 
             let pushed = |head: &mut Head| {
                 for (at, mark) in open.iter().zip(&marks) {
-                    if head.dependents.get(*at) == Mark::Released {
-                        head.record(*at, *mark);
+                    if head.run == run {
+                        head.dependents.change(*at, Mark::Released, *mark);
                     }
                 }
                 head.senders
@@ -263,7 +294,7 @@ impl Ledger {
             self.check_at(self.now().await? + PUSH_AGAIN).await?;
         }
 
-        if has_ended && last.head.state == BatchState::Succeeded {
+        if has_ended && (last.head.kind, last.head.state) == (Kind::Batch, BatchState::Succeeded) {
             self.delete_unused_jobs(&last.head).await;
         }
         Ok(Some(last.head))
@@ -342,8 +373,10 @@ impl Ledger {
         }
 
         let is_changed = head != *before;
+        // Workers of 0.1.8 would take the jobs of one run for those of another.
+        let is_first_rerun = head.rerun.is_some() && before.rerun.is_none();
         entry.value = head;
-        let write = is_changed.then(|| entry.write());
+        let write = is_changed.then(|| entry.write().in_newest_format_if(is_first_rerun));
         let stored = write.as_ref().map_or(entry.stored(), Write::record);
 
         let decided = Decided {
@@ -357,7 +390,7 @@ impl Ledger {
         Ok((write, Some(decided)))
     }
 
-    /// Reads waiting dependents. The payload of one is gone if an earlier copy has ended by now.
+    /// Reads waiting dependents. The payload of one may be gone if an earlier copy has ended by now.
     async fn read_jobs(&self, dependents: &[usize]) -> Result<BTreeMap<usize, StoredJob>> {
         let keys: Vec<_> = dependents.iter().map(|at| self.job_key(*at)).collect();
         let jobs = iter::zip(dependents, self.read_documents(&keys).await?);
@@ -367,32 +400,34 @@ impl Ledger {
     /// Pushes dependents, and returns their new marks. Reads those that are not in `jobs`.
     async fn push_dependents(
         &self,
+        head: &Head,
         dependents: &[usize],
         jobs: &mut BTreeMap<usize, StoredJob>,
     ) -> Result<Vec<Mark>> {
-        let mut marks = Vec::with_capacity(dependents.len());
-        let has_all = dependents.iter().all(|at| jobs.contains_key(at));
+        let (continued, new): (Vec<_>, Vec<_>) =
+            dependents.iter().partition(|at| head.continues(**at));
+        let mut marks = BTreeMap::new();
+        for at in continued {
+            marks.insert(at, Box::pin(self.continue_job(head, at)).await?);
+        }
 
-        for chunk in dependents.chunks(if has_all { NOTED_AT_ONCE } else { CHUNK }) {
+        let has_all = new.iter().all(|at| jobs.contains_key(at));
+        for chunk in new.chunks(if has_all { NOTED_AT_ONCE } else { CHUNK }) {
             let missing = Vec::from_iter(chunk.iter().copied().filter(|at| !jobs.contains_key(at)));
             jobs.extend(self.read_jobs(&missing).await?);
 
-            let is_stored: Vec<_> = chunk.iter().map(|at| jobs.contains_key(at)).collect();
-            let stored = chunk.iter().filter_map(|at| jobs.remove(at)).collect();
-            let mut pushed = self.push_stored(stored).await?.into_iter();
-
-            let mark = |is_stored: bool| is_stored.then(|| pushed.next()).flatten();
-            // A payload is only deleted once the end of its job is recorded. So this mark only
-            // applies if the payload was lost.
-            marks.extend(
-                is_stored
-                    .into_iter()
-                    .map(mark)
-                    .map(|mark| mark.unwrap_or(Mark::Cancelled)),
-            );
+            let stored = chunk.iter().filter_map(|at| Some((*at, jobs.remove(at)?)));
+            let (positions, mut stored): (Vec<_>, Vec<_>) = stored.unzip();
+            stored
+                .iter_mut()
+                .for_each(|job| head.stamp(&mut job.envelope));
+            marks.extend(iter::zip(positions, self.push_stored(stored).await?));
         }
 
-        Ok(marks)
+        // A payload is only deleted once the end of its job is recorded. So this default only applies
+        // if the payload was lost.
+        let mark = |at| marks.get(at).copied().unwrap_or(Mark::Cancelled);
+        Ok(dependents.iter().map(mark).collect())
     }
 
     fn report_end(&self, head: &Head) {

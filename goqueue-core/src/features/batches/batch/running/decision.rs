@@ -1,16 +1,15 @@
-//! Decides what follows from a change of a head, whether a job starts, and who gets a unique key.
+//! Decides what follows from a change of a head, and whether a job starts.
 //! This code makes no calls to the backend. `records/mod.rs` explains the terms.
 
 use crate::{
     batch::{
-        BatchId, BatchState,
+        BatchState,
         records::{
             head::{Head, Kind},
             marks::{Counts, Mark},
         },
     },
     dead_letter::DeadReason,
-    ending::Cause,
     job::membership::Role,
     worker::Decision,
 };
@@ -31,16 +30,6 @@ pub(super) struct Effects {
     /// Whether to set a timer first, since there may be no other job left that advances the batch.
     pub(super) needs_timer: bool,
     pub(super) has_ended: bool,
-}
-
-/// What a job does whose unique key is taken by a job of a batch.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Claim {
-    StayDuplicate,
-    DropKey,
-    /// A job that has ended keeps its key until what waited for it is pushed.
-    DropKeyIfHolderHasEnded,
-    RemoveHolder(Cause),
 }
 
 impl Head {
@@ -98,36 +87,10 @@ impl Head {
                 DeadReason::Permanent,
                 "the job was not run again: its batch or workflow is cancelled",
             )),
+            (Mark::Void, _) if self.parent.is_some() => Some(Decision::cancelled()),
             (Mark::Cancelled, _) | (_, true) => Some(Decision::cancelled()),
             // A dead one runs, since its dead letter may have been requeued.
             (_, false) => None,
-        }
-    }
-
-    /// Returns what `job` does about its key, which `holder` has. `self` is the head of the
-    /// holder's batch.
-    pub(super) fn claim(&self, holder: (BatchId, Role), job: (BatchId, Role)) -> Claim {
-        let (holders_batch, holder) = holder;
-        let (batch, job) = job;
-        let is_member = matches!(job, Role::Member(_));
-
-        if holders_batch == batch || self.parent.is_some_and(|(parent, _)| parent == batch) {
-            return match is_member {
-                _ if job.is_callback() || holder.is_callback() => Claim::DropKey,
-                true => Claim::StayDuplicate,
-                false => Claim::DropKeyIfHolderHasEnded,
-            };
-        }
-
-        // This may be the repetition of a call that has failed, whose cancellation is still on its
-        // way.
-        let is_unfinished = is_member
-            && self.kind == Kind::Batch
-            && !(self.is_sealed || self.is_accepted || self.key.is_some() || holder.is_callback());
-        match (self.cancels(holder), is_unfinished) {
-            (true, _) => Claim::RemoveHolder(Cause::BatchCancelled),
-            (false, true) => Claim::RemoveHolder(Cause::Duplicate),
-            (false, false) => Claim::StayDuplicate,
         }
     }
 }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use super::member::Member;
 use crate::{
     batch::{
@@ -57,19 +55,10 @@ async fn admit(
         return Ok(Ok(()));
     };
     // After a retry, the packed job stays until the batch has ended once more.
-    if waited >= PATIENCE || (head.retry.is_some() && !head.is_final()) {
+    if waited >= PATIENCE || head.can_be_cancelled() {
         return Ok(Ok(()));
     }
 
-    // The callback gives up its slot, which the packed job may need. A drain would end during a
-    // pause, so the first tries have none.
     ledger.wake(queue, *packed, head.state).await?;
-    let pause = if waited < SETTLED_WITHIN * 3 {
-        // It would spin while it has the place in its group that the packed job needs.
-        sleep(waited / 4 + Duration::from_millis(1)).await;
-        Duration::ZERO
-    } else {
-        SETTLED_WITHIN
-    };
-    Ok(Err(Refusal::Later(pause)))
+    Ok(Err(Refusal::for_other_job(waited, SETTLED_WITHIN).await))
 }

@@ -2,15 +2,21 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::future::{BoxFuture, try_join};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join, try_join},
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::admission::{Ask, Standing};
+use super::{
+    admission::{Ask, Standing},
+    packed_end::EndedBatches,
+};
 use crate::{
     batch::{
         BatchId,
-        creation::recognition::Added,
+        creation::parts::Added,
         end::{stalled::Missing, timers},
         records::{
             head::{CALLBACKS, Head},
@@ -102,10 +108,11 @@ impl RunningJob {
 /// The batches of which a worker has jobs.
 #[derive(Debug)]
 pub(crate) struct Batches {
-    queue: Queue,
+    pub(crate) queue: Queue,
     clock: Clock,
     ledgers: Mutex<BTreeMap<BatchId, Arc<Ledger>>>,
     missing: Missing,
+    ended: EndedBatches,
 }
 
 impl Batches {
@@ -115,12 +122,20 @@ impl Batches {
             clock: Clock::default(),
             ledgers: Mutex::default(),
             missing: Missing::default(),
+            ended: EndedBatches::new(),
         }
     }
 
     pub(super) fn ledger(&self, id: BatchId) -> Arc<Ledger> {
-        let new = || Arc::new(Ledger::with_clock(&self.queue, id, &self.clock));
+        let new = || Arc::new(self.new_ledger(id, &self.clock));
         Arc::clone(self.ledgers.lock().entry(id).or_insert_with(new))
+    }
+
+    /// Returns a ledger that remembers nothing yet.
+    pub(crate) fn new_ledger(&self, id: BatchId, clock: &Clock) -> Ledger {
+        let mut ledger = Ledger::with_clock(&self.queue, id, clock);
+        ledger.ended = Some(self.ended.sender());
+        ledger
     }
 
     /// Admits a job if that needs no call, as with most members. Returns false if `admit` has to
@@ -154,6 +169,7 @@ impl Batches {
             role: of.role,
             copy: of.copy.clone(),
             attempt: running.attempt(),
+            run: of.run,
         };
         // A dead letter may outlive its batch, and then runs as an ordinary job.
         let Some(Standing { head, chosen, mark }) = ledger.standing(ask).await? else {
@@ -161,7 +177,12 @@ impl Batches {
             return Ok(Ok(()));
         };
 
-        let mut is_repeated = running.attempt() > 1;
+        if !head.is_current(of.role, of.run) {
+            let surplus = Decision::discarded("its workflow has been rerun since");
+            return Ok(Err(Refusal::Surplus(surplus)));
+        }
+
+        let mut is_repeated = running.attempt() > 1 || of.run > 0;
         if let (Some(copy), Some(chosen)) = (&of.copy, chosen) {
             if chosen.token != copy.token {
                 return Ok(Err(Refusal::Surplus(Decision::discarded(
@@ -221,8 +242,12 @@ impl Watch for Batches {
 
             self.ledger(id).remember(&head);
             if head.cancelled_at.is_some() {
-                let is_meant =
-                    |member: &Arc<Member>| member.ledger.id == id && head.cancels(member.role);
+                // The read may have begun before a rerun.
+                let is_meant = |member: &Arc<Member>| {
+                    member.ledger.id == id
+                        && head.cancels(member.role)
+                        && member.head.run <= head.run
+                };
                 for job in shared
                     .running
                     .matching(|job| job.member().is_some_and(is_meant))
@@ -236,11 +261,15 @@ impl Watch for Batches {
 
 impl Background for Batches {
     fn run<'a>(&'a self, shared: &'a Shared, _: Mode) -> BoxFuture<'a, ()> {
-        Box::pin(shared.until_settled(timers::run(shared)))
+        let both = join(
+            timers::run(shared, self),
+            self.ended.end_packed_jobs(shared),
+        );
+        Box::pin(shared.until_settled(both.map(drop)))
     }
 
     /// The callbacks of batches whose deadline has passed are to be run as well.
     fn before_drain<'a>(&'a self, _: &'a Shared) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { timers::fire_due(&self.queue).await.map(drop) })
+        Box::pin(async move { timers::fire_due(self).await.map(drop) })
     }
 }

@@ -6,8 +6,9 @@
 //   `admission.rs`.
 // - `recorder.rs` collects the ends of jobs, and `advance.rs` stores them and releases dependents.
 // - `push.rs` pushes jobs, and handles conflicts of unique keys.
-// - `packed.rs` runs a packed job, which lives as long as its batch. `packed_retry.rs` brings it
-//   back for a retry, and `last_callbacks.rs` lets callbacks wait for its end.
+// - `packed.rs` runs a packed job, which lives as long as its batch. `packed_end.rs` ends it
+//   without a slot, `packed_retry.rs` brings it back for a retry, and `last_callbacks.rs` lets callbacks wait for its end.
+// - `retry.rs` lets a batch run again when its dead letters are retried.
 // - `decision.rs` has the decisions, which make no calls.
 
 pub(crate) mod admission;
@@ -16,6 +17,8 @@ mod decision;
 pub(crate) mod last_callbacks;
 pub(crate) mod member;
 pub(crate) mod packed;
+mod packed_end;
 pub(crate) mod packed_retry;
 pub(crate) mod push;
 pub(crate) mod recorder;
+pub(crate) mod retry;

@@ -54,27 +54,13 @@ const MAX_JOINED: usize = 100;
 /// After this many milliseconds, the caller that has released jobs is taken to be lost.
 const PUSHED_WITHIN: u64 = 10_000;
 
-/// Marks the delivery of a job with the batch for whose end a packed job waits.
-#[derive(Debug)]
-pub(crate) struct Awaited {
-    pub(crate) batch: BatchId,
-    worker: Weak<Shared>,
-}
-
-impl Awaited {
-    pub(super) fn new(batch: BatchId, job: &JobContext) -> Self {
-        let worker = Shared::of(job).as_ref().map(Arc::downgrade);
-        let worker = worker.unwrap_or_default();
-        Self { batch, worker }
-    }
-}
-
-impl Attachment for Awaited {}
-
 /// Marks the delivery of a packed job that has found its batch: its own, or the one with the same
 /// key that it has joined.
 #[derive(Debug)]
-pub(crate) struct Unpacked(pub(crate) Awaited);
+pub(crate) struct Unpacked {
+    pub(crate) batch: BatchId,
+    worker: Weak<Shared>,
+}
 
 impl Attachment for Unpacked {}
 
@@ -129,7 +115,8 @@ impl PackedJobs {
 
                 if batch == id {
                     let priority = context.envelope().priority;
-                    own.move_to_front(&lease.queue, priority, &first_jobs(id, &head))
+                    (own.queue)
+                        .move_to_front(&lease.queue, priority, &first_jobs(id, &head))
                         .await;
                     (own, head, Counted::AsSuccess)
                 } else {
@@ -140,20 +127,19 @@ impl PackedJobs {
             }
         };
 
-        let decision = decide(&ledger, &head, context.envelope(), &place).await?;
-        let unpacked = Unpacked(Awaited::new(ledger.id, context));
+        let decision = decide(&ledger, &head, context.envelope()).await?;
+        let worker = Shared::of(context).as_ref().map(Arc::downgrade);
+        let unpacked = Unpacked {
+            batch: ledger.id,
+            worker: worker.unwrap_or_default(),
+        };
         context.running().attachments.add(Box::new(unpacked));
         Ok(Err(Refusal::OnBehalf(decision, counted)))
     }
 }
 
 /// Lets a packed job wait for its batch, or end like it.
-async fn decide(
-    ledger: &Ledger,
-    head: &Head,
-    job: &Envelope,
-    place: &(QueueName, JobId),
-) -> Result<Decision> {
+async fn decide(ledger: &Ledger, head: &Head, job: &Envelope) -> Result<Decision> {
     let dead = match ledger.status_as_job(head).await? {
         JobStatus::Done => return Ok(Decision::succeeded()),
         JobStatus::Cancelled => return Ok(Decision::cancelled()),
@@ -170,7 +156,7 @@ async fn decide(
     }
 
     // Without a caller, the dead letter to retry is that of the job which has failed.
-    ledger.note_death(head, job, &place.0).await?;
+    ledger.note_death(head, has_letter).await?;
     Ok(if has_letter {
         dead
     } else {
@@ -239,31 +225,20 @@ async fn pause(ledger: &Ledger, head: &Head, job: &Envelope) -> Result<Duration>
 enum FollowUp {
     /// The packed job waits again. No one could wake it if the batch has ended while it ran.
     WakeIfEnded,
-    /// A job inside has died. The packed job may have mistaken it for a retried job that still runs.
-    WakeIfRetried,
     /// This packed job has ended on a backend without lookups, and no longer needs the head.
     Leave(JobId),
 }
 
 impl FollowUp {
-    fn of(run: &Run, can_wake: bool) -> Vec<(Self, &Awaited)> {
+    fn of(run: &Run, can_wake: bool) -> Option<(Self, &Unpacked)> {
         let (job, outcome) = (&run.running, run.decision.outcome);
+        let unpacked = job.attachments.get()?;
 
-        // A packed job inside another one has both marks.
-        let mut all = Vec::new();
-        if let Some(Unpacked(own)) = job.attachments.get() {
-            if can_wake && outcome == JobOutcome::Released {
-                all.push((Self::WakeIfEnded, own));
-            } else if !can_wake && outcome.is_final() {
-                all.push((Self::Leave(job.lease().id), own));
-            }
+        if can_wake {
+            (outcome == JobOutcome::Released).then_some((Self::WakeIfEnded, unpacked))
+        } else {
+            (outcome.is_final()).then_some((Self::Leave(job.lease().id), unpacked))
         }
-        if let JobOutcome::Dead(_) = outcome
-            && let Some(around) = job.attachments.get()
-        {
-            all.push((Self::WakeIfRetried, around));
-        }
-        all
     }
 
     async fn run(self, ledger: &Ledger) -> Result<()> {
@@ -275,14 +250,8 @@ impl FollowUp {
         let Some(head) = ledger.head().await? else {
             return Ok(());
         };
-        let wakes = match self {
-            // Waking it during a retry would only bring it back here, in a loop.
-            Self::WakeIfEnded if head.is_retried() => !ledger.goes_on(&head).await?,
-            Self::WakeIfEnded => head.state != BatchState::Running,
-            _ => head.is_retried(),
-        };
-
-        if wakes {
+        // Waking it during a retry would only bring it back here, in a loop.
+        if !ledger.goes_on(&head).await? {
             ledger.wake_packed_jobs(&head).await?;
         }
         Ok(())
@@ -292,7 +261,7 @@ impl FollowUp {
 impl AtEnd for PackedJobs {
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let can_wake = shared.queue.can_look_up();
-        let mut all = Vec::from_iter(runs.iter().flat_map(|run| FollowUp::of(run, can_wake)));
+        let mut all = Vec::from_iter(runs.iter().filter_map(|run| FollowUp::of(run, can_wake)));
         all.dedup_by_key(|(follow_up, awaited)| (*follow_up, awaited.batch));
 
         for (follow_up, awaited) in all {

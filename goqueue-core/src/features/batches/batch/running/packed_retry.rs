@@ -1,9 +1,8 @@
-//! Brings a packed job back when a dead job of its batch is retried, and the other way round.
+//! Brings a packed job back when its batch runs again, and the other way round.
 //! `records/mod.rs` explains the terms.
 //!
-//! A retry lets the batch go on, so its packed job has to hold its keys again, and be there to be
-//! cancelled. That job usually leaves no dead letter. So it is stored without its payload when it
-//! ends, and the caller of the retry pushes that.
+//! After a retry or a rerun, the packed job has to hold its keys again, and be there to be cancelled.
+//! It usually leaves no dead letter, so the caller builds it anew from the head.
 //!
 //! A packed job for which a parent or a workflow waits does leave a dead letter, as any job in its
 //! place would. So the retry of a parent reaches it, and through it the jobs that have failed.
@@ -13,28 +12,29 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
-use super::packed::{Awaited, CHECKS};
+use super::packed::CHECKS;
 use crate::{
     batch::{
-        BatchId, BatchState,
-        end::wake::Caller,
+        BatchState,
         records::{head::Head, ledger::Ledger},
     },
     context::JobContext,
-    driver::{JobState, Selection, Standing},
+    driver::{JobState, Standing},
     error::{Error, Result},
-    job::{Envelope, Headers, JobId, QueueName},
+    job::{
+        BATCH, Envelope, JobId, QueueName,
+        membership::{Membership, Role},
+        reserved::BATCH_START,
+    },
     queue::{Enqueued, answer},
-    store::Write,
     worker::{
         Shared, ask_store,
         hooks::{Admission, BeforeRun, Check, Refusal},
     },
 };
 
-/// The most dead jobs of one batch or fan-out that the retry of its packed job requeues.
-const MOST: usize = 1_000;
 /// The pause of a retried job while other work has the ordering key of its packed job.
 const BLOCKED_POLL: Duration = Duration::from_secs(5);
 
@@ -45,105 +45,82 @@ const BLOCKED_POLL: Duration = Duration::from_secs(5);
 pub(crate) enum Retry {
     /// It has become a dead letter, so this delivery is a retry, and requeues the dead jobs.
     Possible,
-    /// Dead jobs were requeued, and it waits for them. The head of a fan-out has this when one of
-    /// its parts was requeued, so that the fan-out can be cancelled again.
+    /// 0.1.8 has requeued dead jobs, and has left the batch failed. The packed job waits for them.
     Begun,
 }
 
-/// The record of a packed job that has ended as dead without a dead letter.
-#[derive(Serialize, Deserialize)]
+/// The record in which 0.1.8 has kept a packed job that had ended as dead. Its heads lack some of
+/// the job's options.
+#[derive(Deserialize)]
 struct Ended {
     packed: Envelope,
 }
 
-/// Whether the dead jobs of a batch may be requeued.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Permit {
-    /// They may, and no packed job is concerned.
-    Plain,
-    /// They may. Call `finish_retry` for this batch or workflow afterwards.
-    Packed(BatchId),
-    /// They stay, as any dead letter does while another job has its unique key.
-    KeyTaken,
-}
-
-/// The side of the caller that retries a job inside.
+/// The side of the caller that lets a batch or workflow run again.
 impl Ledger {
-    /// Prepares the retry of dead jobs of this batch or fan-out.
-    pub(crate) async fn begin_retry(&self, own: &Head) -> Result<Permit> {
-        if !self.queue.can_look_up() {
-            return self.note_retry(own).await.map(|()| Permit::Plain);
-        }
-
-        let workflow = self.workflow_of(own).await?;
-        let head = workflow.as_deref().unwrap_or(own);
-        let Some((queue, job)) = head.revivable_job() else {
-            return Ok(Permit::Plain);
+    /// Brings the packed job back, before the batch runs again. Returns false if another live job has
+    /// its unique key.
+    pub(crate) async fn revive_packed_job(&self, head: &Head) -> Result<bool> {
+        let Some((queue, job)) = head
+            .unpacked_by
+            .as_ref()
+            .filter(|_| self.queue.can_look_up())
+        else {
+            return Ok(true);
         };
 
-        let whole = self.other(own.parent.map_or(self.id, |(workflow, _)| workflow));
-        if head.caller.is_none()
-            && whole.look_up(queue, *job).await?.is_none()
-            && !whole.push_again().await?
-        {
-            return Ok(Permit::KeyTaken);
+        // A dead letter has no delay, so it is only requeued once the batch runs.
+        let has_letter = head.caller.is_some() && head.state == BatchState::Failed;
+        if has_letter || self.look_up(queue, *job).await?.is_some() {
+            return Ok(true);
         }
-
-        // If the dead letter of the packed job is retried too, it still has to requeue all others.
-        if head.caller.is_none() || head.retry != Some(Retry::Possible) {
-            whole.set_retry(Some(Retry::Begun)).await?;
-        }
-        if own.parent.is_some() {
-            self.set_retry(Some(Retry::Begun)).await?;
-        }
-        Ok(Permit::Packed(whole.id))
+        self.push_again(head, queue, *job).await
     }
 
-    /// Makes the packed job agree with the dead jobs that were requeued.
+    /// Makes the packed job agree with its batch, after an attempt to let the batch run again.
     ///
-    /// A program may retry a job as soon as it is dead, for example in `on_end`. `begin_retry` then
-    /// finds the packed job, whose worker sees no retried job yet and ends it.
-    pub(crate) async fn finish_retry(&self) -> Result<()> {
-        let Some(head) = self.head().await? else {
+    /// A program may retry a job as soon as it is dead, for example in `on_end`. `revive_packed_job`
+    /// then finds the packed job, whose worker is just ending it.
+    pub(crate) async fn check_packed_job(&self) -> Result<()> {
+        let Some(head) = self.head().await?.filter(|_| self.queue.can_look_up()) else {
             return Ok(());
         };
-        let Some((queue, job)) = head.revivable_job() else {
+        let Some((queue, job)) = &head.unpacked_by else {
             return Ok(());
         };
+        if head.state != BatchState::Running {
+            // The dead letters have stayed. The packed job must not hold its keys until its next check.
+            return self.wake_packed_jobs(&head).await;
+        }
 
         // A packed job with a dead letter requeues jobs during its own delivery. It would then wait
         // here for itself.
-        let has_letter = head.caller.is_some();
-        let found = if has_letter {
-            self.look_up(queue, *job).await?
-        } else {
-            self.look_up_settled(queue, *job).await?
+        let found = match head.retry {
+            Some(Retry::Possible) => self.look_up(queue, *job).await?,
+            _ => self.look_up_settled(queue, *job).await?,
         };
-        match (found.is_some(), self.goes_on(&head).await?) {
-            (false, true) => {}
-            // The driver has kept the dead letters, for their own keys. The packed job must not
-            // hold its keys until its next check.
-            (true, false) => return self.wake_packed_jobs(&head).await,
-            _ => return Ok(()),
+        if found.is_some() {
+            return Ok(());
         }
 
-        self.set_retry(Some(Retry::Begun)).await?;
-        if has_letter {
+        if head.caller.is_some() && self.queue.has_job_in(queue, *job).await? {
+            self.set_retry(None).await?;
             self.requeue(&[(queue.clone(), *job)]).await
         } else {
-            self.push_again().await.map(drop)
+            self.push_again(&head, queue, *job).await.map(drop)
         }
     }
 
     /// Pushes the packed job that has ended. Returns false if another live job has its unique key.
-    async fn push_again(&self) -> Result<bool> {
-        // The record has expired or was erased, or the job has ended without storing one.
-        let Some(Ended { packed: mut job }) = self.store()?.get(&self.ended_key()).await? else {
-            return Ok(true);
+    async fn push_again(&self, head: &Head, queue: &QueueName, id: JobId) -> Result<bool> {
+        let mut job = match self.store()?.get(&self.ended_key()).await? {
+            Some(Ended { packed }) => packed,
+            None => self.packed_job(head, queue, id),
         };
+        self.queue.forget_ends(&[(job.queue.clone(), id)]).await?;
 
         loop {
-            // The delay keeps it from ending before the dead jobs are requeued. Their end wakes it.
+            // The delay keeps it from ending before the batch runs. The next end wakes it.
             let new = self.queue.prepare_again(job.clone(), CHECKS.0)?.job;
             let push = self.queue.push_job(new);
             let pushed = self.queue.within_deadline("enqueue", push).await?;
@@ -163,26 +140,26 @@ impl Ledger {
         }
     }
 
+    /// Returns the packed job without its payload. The head exists for as long as that job does, so
+    /// it is never unpacked again.
+    fn packed_job(&self, head: &Head, queue: &QueueName, id: JobId) -> Envelope {
+        let (now, payload) = (self.queue.now_millis(), RawValue::NULL.to_owned());
+        let mut job = Envelope::at(now, id, BATCH_START.into(), queue.clone(), payload);
+
+        job.batch = Some(Box::new(Membership::new(self.id, Role::Start)));
+        job.requires.push(BATCH.into());
+        job.tags.clone_from(&head.tags);
+        if let Some(defaults) = &head.defaults {
+            defaults.restore(&mut job);
+        }
+        job
+    }
+
     async fn set_retry(&self, retry: Option<Retry>) -> Result<()> {
         match self.update_head(|head| head.retry = retry).await {
             Ok(_) | Err(Error::UnknownBatch { .. }) => Ok(()),
             Err(error) => Err(error),
         }
-    }
-
-    async fn requeue(&self, jobs: &[(QueueName, JobId)]) -> Result<()> {
-        let inspect = self.queue.inspect()?;
-        for of_queue in jobs.chunk_by(|one, next| one.0 == next.0) {
-            let ids = Selection::Ids(of_queue.iter().map(|(_, id)| *id).collect());
-            match inspect.requeue_dead(&of_queue[0].0, ids).await {
-                // Such jobs stay dead, and so does the packed job.
-                Ok(_)
-                | Err(Error::Unsupported { .. } | Error::Expired(_) | Error::CancelledBatch(_)) => {
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
     }
 }
 
@@ -191,53 +168,34 @@ impl Ledger {
     /// Returns whether the packed job of this failed batch has to wait for jobs that are retried.
     /// If the packed job itself was retried, it requeues them first.
     pub(super) async fn awaits_retry(&self, head: &Head, has_letter: bool) -> Result<bool> {
-        match head.retry {
-            Some(Retry::Possible) if has_letter => {
-                self.requeue(&self.dead_jobs(head).await?).await?;
-                self.set_retry(Some(Retry::Begun)).await?;
-            }
-            Some(Retry::Begun) => {}
-            _ => return Ok(false),
+        if head.retry != Some(Retry::Possible) || !has_letter {
+            return self.goes_on(head).await;
         }
-        self.goes_on(head).await
+
+        let mut dead = self.all_dead_letters(head).await?;
+        for fan in self.fans(head) {
+            if let Some(head) = fan.head().await? {
+                dead.extend(fan.all_dead_letters(&head).await?);
+            }
+        }
+        self.requeue(&dead).await?;
+
+        let head = self.update_head(|head| head.retry = None).await?;
+        Ok(head.state != BatchState::Failed)
     }
 
-    /// Stores what a retry needs of the packed job, before that ends as dead in `queue`.
-    pub(super) async fn note_death(
-        &self,
-        head: &Head,
-        job: &Envelope,
-        queue: &QueueName,
-    ) -> Result<()> {
-        if Caller::of(job).is_some() {
-            return self.set_retry(Some(Retry::Possible)).await;
-        }
-        if head.revivable_job().is_none_or(|(_, id)| *id != job.id) {
-            return Ok(());
-        }
-
-        let ended = Envelope {
-            queue: queue.clone(),
-            // The head exists for as long as this job does, so it is never unpacked again.
-            payload: serde_json::value::RawValue::NULL.to_owned(),
-            headers: Headers::new(),
-            unique_for: None,
-            ..job.clone()
-        };
-
-        let write = Write::set(self.ended_key(), &Ended { packed: ended }).tagged(&job.tags);
-        let write = write.expires_in(head.keeps_choices());
-        self.store()?.write_one(write).await?;
-
-        if head.retry.is_some() {
-            self.set_retry(None).await?;
+    /// Notes what the next delivery of the packed job means, before that ends as dead.
+    pub(super) async fn note_death(&self, head: &Head, has_letter: bool) -> Result<()> {
+        let retry = has_letter.then_some(Retry::Possible);
+        if head.retry != retry {
+            self.set_retry(retry).await?;
         }
         Ok(())
     }
 
-    /// Returns whether the batch is running, or has a retried job in a queue.
+    /// Returns whether the batch is running, or has a job in a queue that 0.1.8 has retried.
     pub(super) async fn goes_on(&self, head: &Head) -> Result<bool> {
-        if head.state != BatchState::Failed {
+        if !head.is_retried() {
             return Ok(head.state == BatchState::Running);
         }
 
@@ -256,29 +214,10 @@ impl Ledger {
         let latest = self.head().await?;
         Ok(latest.is_some_and(|head| head.state != BatchState::Failed))
     }
-
-    /// Returns the jobs and parts that have died, as dead letters or back in their queues.
-    async fn dead_jobs(&self, head: &Head) -> Result<Vec<(QueueName, JobId)>> {
-        let mut dead = self.dead_letters(head, MOST).await?;
-        for fan in self.fans(head) {
-            if let Some(head) = fan.head().await? {
-                dead.extend(fan.dead_letters(&head, MOST).await?);
-            }
-        }
-        Ok(dead)
-    }
 }
 
 impl Head {
-    /// Returns the packed job, if a retry can let the batch go on.
-    fn revivable_job(&self) -> Option<&(QueueName, JobId)> {
-        let is_open = matches!(self.state, BatchState::Running | BatchState::Failed)
-            && self.cancelled_at.is_none()
-            && !self.is_deleted;
-        self.unpacked_by.as_ref().filter(|_| is_open)
-    }
-
-    /// Returns whether the batch has failed, and goes on with jobs that were retried.
+    /// Returns whether the batch has failed, and goes on with jobs that 0.1.8 has retried.
     pub(crate) fn is_retried(&self) -> bool {
         (self.state, self.retry) == (BatchState::Failed, Some(Retry::Begun))
     }
@@ -294,12 +233,10 @@ impl BeforeRun for InnerJobs {
         if !shared.queue.can_look_up() {
             return None;
         }
-        job.running()
-            .attachments
-            .add(Box::new(Awaited::new(whole, job)));
 
         let head = &member.head;
-        if !(head.has_failure && head.defaults.as_ref()?.has_ordering_key()) {
+        let runs_again = head.has_failure || head.run > 0;
+        if !(runs_again && head.defaults.as_ref()?.has_ordering_key()) {
             return None;
         }
 
@@ -319,13 +256,12 @@ impl BeforeRun for InnerJobs {
     }
 }
 
-/// Holds a retried job back while its packed job is blocked. Later work with the same ordering key
-/// has started when the batch failed, and the packed job has come back behind it.
+/// Holds a job of a retry or a rerun back while its packed job is blocked. Later work with the same ordering key
+/// has started when the batch ended, and the packed job has come back behind it.
 async fn wait_for_turn(whole: Ledger) -> Result<Admission> {
     let head = whole.head().await?;
-    let retried = head.as_ref().filter(|head| head.retry.is_some());
     let (Some((queue, id)), Some(blocking)) = (
-        retried.and_then(|head| head.revivable_job()),
+        head.as_ref().and_then(|head| head.unpacked_by.as_ref()),
         whole.queue.inspect()?.blocking(),
     ) else {
         return Ok(Ok(()));

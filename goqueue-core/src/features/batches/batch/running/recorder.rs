@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt,
-    future::{BoxFuture, try_join3},
+    future::{BoxFuture, try_join_all, try_join3},
     stream::FuturesUnordered,
 };
 use tokio::{
@@ -20,7 +20,8 @@ use tokio::{
 use crate::{
     batch::{
         BatchId,
-        records::{documents::PART, ledger::Ledger, marks::Mark},
+        records::{documents::PART, head::Kind, ledger::Ledger, marks::Mark},
+        running::advance::End,
     },
     context::RunningJob,
     error::Result,
@@ -217,6 +218,7 @@ async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
 async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
     let mut ends = Vec::with_capacity(runs.len());
     let mut outputs = BTreeMap::new();
+    let mut conclusions = Vec::new();
 
     for run in runs {
         let Some(member) = run.running.member() else {
@@ -228,6 +230,7 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
             _ => Mark::Cancelled,
         };
         let job = run.running.envelope().ok();
+        let number = job.as_ref().map_or(0, |job| job.run());
         let tagged = |write: Write| write.tagged(job.as_ref().map_or(&[], |job| &job.tags));
 
         if let (Role::Dependent(at), Mark::Succeeded) = (member.role, mark)
@@ -239,6 +242,7 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
                 outputs
                     .extend(value.map(|value| (key.clone(), tagged(Write::insert(key, &value)))));
             } else if let Some(head) = ledger.head().await?
+                && head.is_current(member.role, number)
                 && ledger.mark_of_job(&head, member.role).await? != Mark::Succeeded
             {
                 // An earlier run may have stored its output, and was lost before its end counted.
@@ -258,8 +262,15 @@ async fn record(ledger: &Ledger, runs: &[Run], repairs: bool) -> Result<()> {
             );
         }
 
-        ends.push((member.role, mark));
+        ends.push(End {
+            run: Some(number),
+            ..End::new(member.role, mark)
+        });
+        if let Some(job) = job.filter(|_| mark == Mark::Succeeded) {
+            conclusions.extend(member.conclude_parts(&job, ""));
+        }
     }
+    try_join_all(conclusions).await?;
 
     let failures = runs.iter().filter_map(|run| match run.decision.outcome {
         JobOutcome::Dead(reason) => Some((run, Some(reason))),
@@ -314,12 +325,16 @@ async fn record_waits(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the stored payloads of callbacks and workflow jobs whose end is recorded. A dead letter
-/// has its own copy.
+/// Deletes the stored payloads of a batch's callbacks whose end is recorded. A dead letter has its
+/// own copy. A workflow keeps its payloads for a rerun.
 async fn delete_payloads(ledger: &Ledger, runs: &[Run]) -> Result<()> {
     let mut sizes = BTreeMap::new();
     for run in runs.iter().filter(|run| run.decision.outcome.is_final()) {
-        if let Some(Role::Dependent(at)) = run.running.member().map(|member| member.role) {
+        let member = run
+            .running
+            .member()
+            .filter(|member| member.head.kind == Kind::Batch);
+        if let Some(Role::Dependent(at)) = member.map(|member| member.role) {
             sizes.insert(ledger.job_key(at), run.running.body().len());
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct Retries {
     /// The leaves that had failed or were dropped in an earlier run, and get another try in this
     /// one.
     pub(super) tried_again: BTreeSet<Id>,
+    /// The steps and calls that have begun after a failure, while no other one ran.
+    begun_alone: BTreeSet<Id>,
     /// When the retry of the whole job is due, by the clock of the store.
     pub(super) not_before: Option<u64>,
     /// The retry of the steps that have failed beside a wait, as it is stored.
@@ -66,6 +68,8 @@ pub(super) struct Failure {
     is_new: bool,
     /// Why the handler may keep the error through a wait without having looked at it.
     kept: Option<Kept>,
+    /// The first step or call that has begun after the failure, and has succeeded.
+    followed_by: Option<String>,
 }
 
 /// Why a job shows the error of a step while it waits.
@@ -90,6 +94,12 @@ pub(in crate::features::durable::journal) struct Hold {
 }
 
 impl Failure {
+    /// Returns whether only a retry from a step tries the leaf again. After a `join!`, it is unknown
+    /// whether the later step is due to the failure, so the operator decides (`wait/followed.rs`).
+    fn is_final(&self) -> bool {
+        self.followed_by.is_some() && self.kept != Some(Kept::InJoin)
+    }
+
     pub(super) fn new(error: &JobError, place: Place, unwritten: Option<String>) -> Self {
         Self {
             error: error.clone(),
@@ -98,6 +108,7 @@ impl Failure {
             unwritten,
             is_spent: false,
             kept: None,
+            followed_by: None,
         }
     }
 }
@@ -154,6 +165,41 @@ impl Log {
         let entry = self.add(Event::Failure, name, &leaf.within);
         entry.standing = standing;
         entry.failure = Some(Failure::new(error, place, unwritten));
+    }
+
+    /// Makes the failures final that a step or call has followed, which has just succeeded. It may
+    /// have undone earlier steps, or have done the work of the one that has failed.
+    ///
+    /// Test: `a_failure_that_a_step_has_followed_is_final`.
+    pub(super) fn note_followed(&mut self, name: &str, leaf: &Leaf) {
+        let is_alone = self.retries.begun_alone.contains(&leaf.id);
+        for entry in &mut self.entries {
+            let Some(failure) = &mut entry.failure else {
+                continue;
+            };
+
+            // After a failure in a `join!` or a stream, the steps beside other steps are most likely
+            // its further branches. Test: `the_other_items_of_a_stream_do_not_make_a_failure_final`.
+            let is_in_join = failure.kept == Some(Kept::InJoin);
+            let is_later = entry.revision <= leaf.revision && entry.id != leaf.id;
+            if is_later && entry.standing != Standing::Held && (is_alone || !is_in_join) {
+                failure
+                    .followed_by
+                    .get_or_insert_with(|| shown(name).into());
+                if entry.standing != Standing::Firm && !is_in_join {
+                    entry.standing = Standing::Firm;
+                    self.is_needed = true;
+                    self.revision += 1;
+                }
+            }
+        }
+    }
+
+    /// Notes a step or call that begins while no other one runs, except those around it.
+    pub(in crate::features::durable::journal) fn note_alone(&mut self, name: &str) {
+        if self.entries.iter().any(|entry| entry.failure.is_some()) {
+            self.retries.begun_alone.insert(Id::of(name));
+        }
     }
 
     /// Makes some of the drops and failures final.
@@ -321,16 +367,34 @@ impl Log {
         self.retries.of_steps = Some(StepRetry { due, error });
     }
 
-    /// Makes the next run retry the leaf whose error the handler has returned, perhaps wrapped in
-    /// another error. If the job `dies`, dead children are retried too: the child with the returned
-    /// error, and children after whose errors no leaf has begun. `last` is the highest number of a
-    /// leaf.
-    pub(in crate::features::durable::journal) fn note_returned(
-        &mut self,
+    /// Returns the permanent error that replaces the `answer` of the handler, if that is the error of
+    /// a leaf that a step has followed. A retry would go on with work that may be undone.
+    pub(in crate::features::durable::journal) fn final_error(
+        &self,
         answer: &JobError,
-        dies: bool,
-        last: u32,
-    ) {
+    ) -> Option<JobError> {
+        let returned = self.returned(answer, false)?;
+        let is_returned =
+            |entry: &&Entry| entry.error().is_some_and(|own| returned.is_clone_of(own));
+        let (step, later) = self.entries.iter().filter(is_returned).find_map(|entry| {
+            Some((
+                shown(&entry.name),
+                entry.failure.as_ref()?.followed_by.as_ref()?,
+            ))
+        })?;
+
+        let is_step = |entry: &&Entry| entry.event == Event::Result || entry.failure.is_some();
+        let first = self.entries.iter().find(is_step);
+        let first = first.map_or(step, |entry| shown(&entry.name));
+        Some(JobError::permanent(format!(
+            "{}; step `{later}` has followed the failure of `{step}`, so retry this job from a step, \
+             such as `{first}`",
+            answer.message()
+        )))
+    }
+
+    /// Returns the error of a leaf that the handler has returned, perhaps wrapped in another error.
+    fn returned(&self, answer: &JobError, dies: bool) -> Option<JobError> {
         let errors = || self.entries.iter().rev().filter_map(Entry::error);
         let is_same = |error: &&JobError| {
             error
@@ -339,7 +403,7 @@ impl Log {
         };
 
         // After `map_err(|error| format!("unpaid after {error}"))`, only the text links the answer
-        // to its step. Test: `a_handled_failure_stays_until_the_handler_returns_it`.
+        // to its step. Test: `a_handled_failure_stays_even_if_the_handler_returns_it`.
         //
         // The same text may have another cause, which must not give a step more attempts than it
         // has. Test: `the_last_failure_of_a_step_with_attempts_is_stored`.
@@ -355,10 +419,27 @@ impl Log {
         };
 
         let wrapped = || failures().find(is_wrapped).map(|failure| &failure.error);
-        let returned = errors().find(is_same).or_else(wrapped).cloned();
+        errors().find(is_same).or_else(wrapped).cloned()
+    }
+
+    /// Makes the next run retry the leaf whose error the handler has returned, unless a step has
+    /// followed it. If the job `dies`, dead children are retried too: the child with the returned
+    /// error, and children after whose errors no leaf has begun. `last` is the highest number of a
+    /// leaf.
+    pub(in crate::features::durable::journal) fn note_returned(
+        &mut self,
+        answer: &JobError,
+        dies: bool,
+        last: u32,
+    ) {
+        let returned = self.returned(answer, dies);
 
         let mut dead = Vec::new();
         for entry in &mut self.entries {
+            if entry.failure.as_ref().is_some_and(Failure::is_final) {
+                continue;
+            }
+
             let is_returned = entry
                 .error()
                 .zip(returned.as_ref())
@@ -380,17 +461,15 @@ impl Log {
             }
 
             let is_firm = entry.standing == Standing::Firm;
-            // The returned error belongs to another leaf, so the step that was given up stays given
-            // up.
+            // A later step has replaced the one that was given up, or has undone earlier ones.
             //
             //     if timeout(6s, step(bank_a)).is_err() { step(bank_b) }; step(mail)?
             //
             // Test: `a_step_that_has_timed_out_does_not_run_after_a_wait_or_a_retry`.
-            let is_beside = entry.is_replaced && returned.is_some();
             let stays = match entry.event {
                 Event::Failure => is_firm && !is_returned,
-                Event::Dropped => is_firm || is_beside,
-                Event::Outrun => is_beside,
+                Event::Dropped => is_firm || entry.is_replaced,
+                Event::Outrun => entry.is_replaced && returned.is_some(),
                 _ => is_firm,
             };
             entry.standing = if stays {
@@ -413,14 +492,7 @@ impl Log {
     /// Notes that the error from [`note_returned`](Self::note_returned) makes the job a dead
     /// letter.
     pub(in crate::features::durable::journal) fn note_death(&mut self, death: Death) {
-        let is_given_up = |entry: &&Entry| {
-            entry.event == Event::Dropped
-                && entry.is_replaced
-                && entry.standing == Standing::Tentative
-        };
-        let given_up = self.entries.iter().find(is_given_up);
-        let given_up = given_up.map(|entry| shown(&entry.name).into());
-        self.retries.death = Some(Death { given_up, ..death });
+        self.retries.death = Some(death);
     }
 
     pub(in crate::features::durable::journal) fn retry(

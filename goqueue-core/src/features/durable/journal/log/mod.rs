@@ -16,6 +16,7 @@
 //! | --- | --- | --- |
 //! | `step(a)` fails | `a` runs again | `a` runs again |
 //! | then `step(b)` begins | the error is repeated | `a` runs again |
+//! | then `step(b)` succeeds | the error is repeated | the error is repeated |
 //! | then a wait begins | the error is repeated | `a` only runs again if its error was returned |
 
 mod denials;
@@ -66,7 +67,7 @@ enum Standing {
     Caught,
     /// The handler keeps the error beside a wait. The step is tried again after a delay.
     Held,
-    /// A wait has followed, or the step has no attempt left. Later runs get the same outcome.
+    /// A wait or a completed step has followed, or the step has no attempt left. Later runs get the same outcome.
     Firm,
 }
 
@@ -308,13 +309,14 @@ impl Log {
         self.repeat(leaf.id, Event::is_result);
 
         // In `if timeout(6s, step(a)).is_err() { step(b) }`, `b` has now done the work of `a`.
-        // `note_returned` and `note_death` need to know that.
+        // `note_returned` needs to know that.
         // Test: `the_steps_after_a_failure_are_named_and_a_retry_can_start_before_it`.
         if leaf.goal.needs_turn_to_begin() && error.is_none() {
             let earlier = |entry: &&mut Entry| entry.is_effect && entry.revision <= leaf.revision;
             for entry in self.entries.iter_mut().filter(earlier) {
                 entry.is_replaced = true;
             }
+            self.note_followed(name, leaf);
         }
 
         if leaf.is_inside() || error.is_some() {

@@ -76,7 +76,7 @@ fn a_drop_is_stored_once_a_step_follows() {
 }
 
 #[test]
-fn only_the_handlers_own_error_asks_for_another_try_of_a_dropped_step() {
+fn no_error_asks_for_another_try_of_a_dropped_step_that_another_has_followed() {
     for is_own in [false, true] {
         let mut run = Run::default();
         run.times_out("a");
@@ -89,7 +89,7 @@ fn only_the_handlers_own_error_asks_for_another_try_of_a_dropped_step() {
         };
         run.log.note_returned(&error, false, 3);
 
-        assert_eq!(run.next_run().has_given_up("a"), !is_own);
+        assert!(run.next_run().has_given_up("a"));
     }
 }
 
