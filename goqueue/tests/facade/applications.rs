@@ -324,7 +324,7 @@ async fn options_that_do_not_fit_unique_until_started_are_named() {
     assert!(
         error
             .to_string()
-            .contains("unique_until_started in a batch"),
+            .contains("outside of batches and workflows"),
         "{error}"
     );
 }

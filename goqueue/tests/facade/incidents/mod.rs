@@ -5,6 +5,7 @@
 mod blocked_threads;
 #[cfg(unix)]
 mod processes;
+mod reruns;
 
 use std::time::Duration;
 

@@ -55,11 +55,9 @@ impl Handler for Work {
     }
 }
 
-/// Serves as the worker if this is the process of one. Returns whether it was.
-async fn was_worker() -> bool {
-    let Ok(arguments) = env::var(WORKER) else {
-        return false;
-    };
+/// Returns the backend and the name of the queue, if this is the process of a worker.
+pub(super) async fn as_worker() -> Option<(Queue, String)> {
+    let arguments = env::var(WORKER).ok()?;
     let (server, name) = arguments.split_once(' ').unwrap();
 
     // The input ends if the test is killed.
@@ -67,22 +65,30 @@ async fn was_worker() -> bool {
         let _ = std::io::stdin().read(&mut [0]);
         std::process::exit(2)
     });
+    Some((connect(server).await, name.into()))
+}
 
-    let worker = Worker::builder(&connect(server).await)
+/// Serves as the worker if this is the process of one. Returns whether it was.
+async fn was_worker() -> bool {
+    let Some((queue, name)) = as_worker().await else {
+        return false;
+    };
+
+    let worker = Worker::builder(&queue)
         .only_registered()
         .register::<Work>()
-        .queue(name, 1)
+        .queue(&name, 1)
         .queue(format!("{name}-mail"), 1);
     let run = worker.build().unwrap().run_until(shutdown_signal());
     run.await.unwrap();
     true
 }
 
-/// This test again, as a worker.
-struct Process(Child);
+/// This test again, as a worker. Dropping it kills it.
+pub(super) struct Process(Child);
 
 impl Process {
-    fn start(server: &str, name: &QueueName) -> Self {
+    pub(super) fn start(server: &str, name: &QueueName) -> Self {
         let test = std::thread::current().name().unwrap().to_owned();
         let mut command = Command::new(env::current_exe().unwrap());
         command

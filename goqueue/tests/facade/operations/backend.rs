@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use goqueue::{
-    BoxError, EnqueueHook, Enqueued, JobRef, Queue, Result, async_trait,
+    BoxError, EnqueueHook, Enqueued, JobContext, JobRef, Queue, Result, async_trait,
     batch::BatchEnd,
     driver::InspectCapability,
     queue::Enqueue,
@@ -171,6 +171,10 @@ impl Database {
 
     pub(super) async fn enqueue(&self, job: Enqueue) -> Result<Enqueued> {
         committed!(self, |tx| job.store_in(tx))
+    }
+
+    pub(super) async fn once(&self, cx: &JobContext) -> Result<bool> {
+        committed!(self, |tx| cx.once_in(tx, "charge"))
     }
 
     pub(super) async fn cancel(&self, job: &JobRef) -> Result<bool> {

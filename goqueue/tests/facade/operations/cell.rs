@@ -101,6 +101,7 @@ impl Cell {
             .history(false)
             .retry(RetryPolicy::constant(Duration::from_millis(100)))
             .state(log.clone())
+            .state(self.backend.database.clone())
             .on_job_complete(move |metrics| log.add_metrics(metrics))
     }
 
@@ -173,12 +174,13 @@ impl Cell {
     /// Returns whether a count of stored or settled jobs is right.
     ///
     /// On a slow machine, a batch may last until its repair. That stores a second copy of a job
-    /// whose push is under way. No handler runs for the copy, but it is counted.
+    /// whose push is under way. No handler runs for the copy, but it is counted. More than one
+    /// copy of each job is wrong.
     pub(super) fn is_right_count(&self, count: u64, expected: u64) -> bool {
         let age = self.created_at.elapsed();
         let is_slow = age >= REPAIRED_AFTER && !self.backend.has_paused_clock();
 
-        if count > expected && is_slow && self.row.kind.is_batch() {
+        if (expected + 1..=2 * expected).contains(&count) && is_slow && self.row.kind.is_batch() {
             println!("{}: a second copy is counted after {age:.0?}", self.row);
             return true;
         }

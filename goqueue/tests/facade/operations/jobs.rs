@@ -5,7 +5,7 @@ use std::time::Duration;
 use goqueue::{WorkerBuilder, prelude::*, queue::Enqueue};
 use serde::{Deserialize, Serialize};
 
-use super::{log::Log, rows::Kind};
+use super::{backend::Database, log::Log, rows::Kind};
 
 /// A time that never passes in a cell.
 pub(super) const HOUR: Duration = Duration::from_secs(3_600);
@@ -40,6 +40,9 @@ pub(super) enum Conduct {
     Hangs,
     /// Fails for good in its first run, and hangs after a retry.
     Dies,
+    /// Like `Dies`, after two effects that the log counts: one in a step, and one behind a receipt if
+    /// the backend has transactions.
+    ChargesAndDies,
     /// Fails its first attempt, as all other tasks then do.
     FailsOnce,
     /// Spends units of the cell's limit, as all other tasks then do.
@@ -152,11 +155,27 @@ impl Task {
     }
 
     async fn follow_conduct(&self, cx: &JobContext, is_first_run: bool) -> JobResult {
+        if self.conduct == Conduct::ChargesAndDies {
+            let log = cx.state::<Log>()?;
+            let effect = async |name| {
+                log.start(name, Stage::Middle, cx).await.succeed();
+                Ok::<_, JobError>(())
+            };
+            cx.step("charge", || effect("step")).await?;
+            if let Some(database) = cx.state::<Option<Database>>()?
+                && database.once(cx).await?
+            {
+                effect("receipt").await?;
+            }
+        }
+
         match self.conduct {
             Conduct::Succeeds | Conduct::Spends | Conduct::FailsOnce | Conduct::IsUnreadable => {}
             Conduct::Waits => drop(cx.wait_for::<()>(&self.cell, HOUR).await?),
-            Conduct::Dies if is_first_run => return Err(JobError::permanent(ERROR)),
-            Conduct::Hangs | Conduct::Dies => {
+            Conduct::Dies | Conduct::ChargesAndDies if is_first_run => {
+                return Err(JobError::permanent(ERROR));
+            }
+            Conduct::Hangs | Conduct::Dies | Conduct::ChargesAndDies => {
                 cx.progress(1, 2, "half done");
                 cx.state::<Log>()?.released().await;
             }

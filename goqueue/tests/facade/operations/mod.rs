@@ -85,6 +85,7 @@ tests!(
     options,
     pipelines,
     records,
+    reruns,
     retries,
     starting,
     status

@@ -25,11 +25,6 @@ const REFUSALS: &[Refusal] = &[
         is_in_transaction,
         "replace",
     ),
-    (
-        &["set_schedule", "schedule_with_bounds"],
-        |_, row| row.is_packed(),
-        "batch",
-    ),
     // What the README of the SQS driver lists as refused.
     (&["priority", "move_to_priority"], is_on_sqs, "priority"),
     (&["group"], is_on_sqs, "group_concurrency"),
@@ -40,6 +35,9 @@ const REFUSALS: &[Refusal] = &[
             "unique_by",
             "unique_for",
             "hook_sees_a_duplicate",
+            "unique_key_in_a_busy_queue",
+            "unique_key_with_a_rate",
+            "rerun_with_unique_key",
         ],
         is_on_sqs,
         "unique",

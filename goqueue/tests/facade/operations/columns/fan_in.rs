@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::TryStreamExt;
-use goqueue::{WorkerBuilder, driver::UniqueCapability, select::State as Selected};
+use goqueue::{WorkerBuilder, driver::UniqueCapability};
 use serde::{Deserialize, Serialize};
 
 use super::prelude::*;
@@ -162,14 +162,13 @@ async fn total_with_renamed_parts(cell: &mut Cell) -> Check {
     document.has_total(cell).await.map(drop)
 }
 
-/// An unrelated job has the unique key of a part. The total includes that part, if need be after
-/// the retry of a dead letter.
+/// An unrelated job has the unique key of a part. The total includes that part.
 async fn total_with_a_shared_part(cell: &mut Cell) -> Check {
     let has_keys = cell.queue.capabilities().unique == UniqueCapability::Exact;
     only_if(cell.row.kind == Kind::FanOut && has_keys)?;
 
     let unrelated = cell.queue.enqueue(Count(2)).unique_by(2);
-    let unrelated = unrelated.queue(&cell.name).await?.id();
+    unrelated.queue(&cell.name).await?;
     let document = Document::enqueue(cell, true).await?;
 
     let split = async |_: Split, cx: JobContext| -> JobResult {
@@ -183,15 +182,8 @@ async fn total_with_a_shared_part(cell: &mut Cell) -> Check {
     until_a_run_of(cell, Split::NAME).await?;
 
     cell.release().await?;
-    if document.has_total(cell).await? {
-        return Ok(());
-    }
-
-    let is_free = async || Ok(!cell.log.outcomes(unrelated).is_empty());
-    cell.until("the unrelated job has ended", is_free).await?;
-    cell.jobs().state(Selected::Dead).retry().await?;
-    cell.reaches(&document.work, State::Succeeded).await?;
-    document.has_total(cell).await.map(drop)
+    ensure!(document.has_total(cell).await?, "the workflow fails");
+    Ok(())
 }
 
 /// A job that does not wait for the fan-out gets no total of only some parts.

@@ -1,12 +1,14 @@
 //! Unique keys, ordering keys and the keys of batches. Each of them is for the whole work.
 
-use goqueue::queue::Enqueue;
+use goqueue::{limit::Limit, queue::Enqueue};
 
 use super::{endings::is_cancelled, prelude::*};
 
 columns![
     unique_key(NotStarted),
     unique_key(HalfDone),
+    unique_key_in_a_busy_queue,
+    unique_key_with_a_rate,
     unique_by,
     unique_for,
     unique_until_started,
@@ -19,6 +21,10 @@ columns![
     key(NotStarted),
     key(HalfDone),
 ];
+
+#[derive(serde::Serialize, serde::Deserialize, Job)]
+#[job(name = "operations.endless", register = false)]
+struct Endless;
 
 type Set = fn(Enqueue) -> Enqueue;
 
@@ -51,7 +57,53 @@ async fn unique_key(cell: &mut Cell, moment: Moment) -> Check {
     is_unique(cell, moment, |job| job.unique_key("key")).await
 }
 
-/// The same holds for a key that is made from a value.
+/// Expects that the key of some work is free again, although no further job of its queue can start.
+async fn frees_its_key(cell: &Cell, work: &Work) -> Check {
+    cell.reaches(work, State::Succeeded).await?;
+
+    let next = cell.plain("b").options(|job| job.unique_key("key"));
+    let is_free = async || Ok(!cell.enqueue(&next).await?.is_duplicate);
+    cell.until("the key is free", is_free).await
+}
+
+/// Enqueues unique work, whose middle job hangs.
+async fn unique_work(cell: &mut Cell) -> Check<Work> {
+    only_if(cell.row.has_call())?;
+    let plan = cell.plan("a").conduct(Conduct::Hangs).tracked();
+    cell.enqueue(&plan.options(|job| job.unique_key("key")))
+        .await
+}
+
+/// Work frees its key at its end, while endless jobs take each slot that comes free.
+async fn unique_key_in_a_busy_queue(cell: &mut Cell) -> Check {
+    // Any other work needs a slot after its middle job.
+    only_if(matches!(cell.row.kind, Kind::Job | Kind::Batch))?;
+    let work = unique_work(cell).await?;
+    let endless = async |_: Endless, _| -> JobResult { std::future::pending().await };
+    cell.start_with(cell.worker().handle(endless))?;
+    cell.run_to_middle(&work).await?;
+
+    let backlog = cell.queue.enqueue_all((0..8).map(|_| Endless));
+    backlog.queue(&cell.name).await?;
+    cell.release().await?;
+    frees_its_key(cell, &work).await
+}
+
+/// Work frees its key at its end, while its queue has used up its rate.
+async fn unique_key_with_a_rate(cell: &mut Cell) -> Check {
+    only_if(matches!(cell.row.kind, Kind::Job | Kind::Batch))?;
+    let starts = cell.row.kind.tasks().len() + usize::from(cell.row.is_packed());
+    let rate = format!("{starts}/24h").parse()?;
+    let limit = Limit::new([&cell.name]).rate(rate);
+    cell.queue.set_limit(&cell.name, limit).await?;
+
+    let work = unique_work(cell).await?;
+    cell.run_to_middle(&work).await?;
+    cell.release().await?;
+    frees_its_key(cell, &work).await
+}
+
+/// A key that is made from a value is taken as long.
 async fn unique_by(cell: &mut Cell) -> Check {
     is_unique(cell, HalfDone, |job| job.unique_by(7)).await
 }

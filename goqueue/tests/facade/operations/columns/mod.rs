@@ -10,6 +10,7 @@ pub(super) mod keys;
 pub(super) mod options;
 pub(super) mod pipelines;
 pub(super) mod records;
+pub(super) mod reruns;
 pub(super) mod retries;
 pub(super) mod starting;
 pub(super) mod status;
