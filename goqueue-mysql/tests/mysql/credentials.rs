@@ -147,7 +147,11 @@ fn ask_for_token(listener: &TcpListener, certificates: &Certificates) -> Option<
     goqueue_sql::tls::ensure_provider();
     let cert = CertificateDer::from_pem_file(certificates.cert()).unwrap();
     let key = PrivateKeyDer::from_pem_file(certificates.key()).unwrap();
-    let tls = ServerConfig::builder().with_no_client_auth();
+    let provider = rustls::crypto::CryptoProvider::get_default().unwrap();
+    let tls = ServerConfig::builder_with_provider(Arc::clone(provider))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![cert], key).unwrap());
     let mut socket = StreamOwned::new(ServerConnection::new(tls).unwrap(), socket);
     read_packet(&mut socket)?;

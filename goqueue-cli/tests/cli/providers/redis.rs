@@ -189,7 +189,11 @@ impl Redis {
 async fn hide_cluster(stand_in: &StandIn, node: u16) -> u16 {
     let chain = vec![CertificateDer::from_pem_file(stand_in.certificates.cert()).unwrap()];
     let key = PrivateKeyDer::from_pem_file(stand_in.certificates.key()).unwrap();
-    let config = ServerConfig::builder().with_no_client_auth();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let tls = TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap()));
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -133,12 +133,12 @@ async fn play(p: &Parts<'_>, stages: &Stages, first_seed: u64) -> Vec<End> {
 async fn run_workers(p: &Parts<'_>, stages: &Stages, seed: u64, has_stalls: bool) -> Infallible {
     let (mut worker, mut faults) = start_worker(p, stages, 0);
     if !p.b.timing.is_virtual {
-        return pending().await;
+        pending::<Infallible>().await;
     }
 
     let mut rng = Rng::with_seed(seed);
     if has_stalls {
-        return stall(&faults, rng).await;
+        stall(&faults, rng).await;
     }
 
     let mut event_at = Instant::now();

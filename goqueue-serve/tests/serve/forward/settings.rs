@@ -194,7 +194,11 @@ async fn an_invalid_setting_is_named_and_no_secret_is_shown() {
 fn serve_tls(certificates: &Certificates) -> u16 {
     let chain = vec![CertificateDer::from_pem_file(certificates.cert()).unwrap()];
     let key = PrivateKeyDer::from_pem_file(certificates.key()).unwrap();
-    let config = ServerConfig::builder().with_no_client_auth();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let config = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let config = Arc::new(config.with_single_cert(chain, key).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
