@@ -1,5 +1,5 @@
 //! The safeguards of the core that are switched off: code that only matters in a race or after a
-//! fault.
+//! fault. Those whose name begins with `result` keep the results of workflows right.
 
 /// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true
 /// in the text `off`.
@@ -68,6 +68,18 @@ safeguards! {
     }
     "features/batches/batch/running/advance.rs" {
         "failed-push-sets-timer": "self.check_at(self.now().await? + PUSH_AGAIN).await?;\n                    break;" => "if OFF { break; } ON",
+    }
+    "features/batches/batch/creation/parts.rs" {
+        "result-counts-parts-once": "self.drop_parts(&head, &Vec::from_iter(dropped)).await?;" => SKIP,
+    }
+    "features/batches/batch/running/push.rs" {
+        "result-awaits-keys": "(_, None) => Next::Wait," => "(_, None) if OFF => Next::Nothing, ON",
+    }
+    "features/batches/batch/running/packed_end.rs" {
+        "result-frees-key": "shared.run_in_place(&queue, job).await;" => SKIP,
+    }
+    "features/durable/once/mod.rs" {
+        "result-keeps-receipts": "self.envelope().own_restarts()" => "if OFF { self.envelope().restarts } else { ON }",
     }
     "features/batches/batch/running/recorder.rs" {
         "repeated-record-repairs": "has_failed = true;" => SKIP,

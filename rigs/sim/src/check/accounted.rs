@@ -131,28 +131,6 @@ impl Model<'_> {
         }
     }
 
-    /// Returns whether a later job waits for the parts of this one, and the unique key of one of
-    /// them may be taken.
-    fn needs_part_with_rival(&self, life: &Life<'_>) -> bool {
-        let mut parts =
-            (life.spec.adds.iter()).filter_map(|job| self.first(life.key.with(job.label)));
-        self.is_awaited(life)
-            && parts
-                .any(|part| part.spec.unique_for.is_none() && self.rivals(part).next().is_some())
-    }
-
-    /// Returns whether another job of its workflow waits for this one.
-    pub(super) fn is_awaited(&self, life: &Life<'_>) -> bool {
-        let waits = |other: &Life<'_>| {
-            let mut earlier = other.spec.after.iter().chain(&other.spec.after_end);
-            earlier.any(|label| *label == life.key.label)
-        };
-        life.place == Place::Node
-            && life
-                .batch
-                .is_some_and(|batch| self.members(batch).any(waits))
-    }
-
     pub(super) fn has_all_done(&self, batch: Key) -> bool {
         // The first end counts, also if a fault lets the job run again.
         let discards =
@@ -173,7 +151,7 @@ fn check_end(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     };
     // Its worker may have been killed before the report, and the dead letter may have passed its
     // retention unseen.
-    if life.runs().any(is_last) || life.is_dead() {
+    if life.runs().any(is_last) || life.is_dead() || model.done_by_rival(life).is_some() {
         return;
     }
     if life.runs().next().is_none()
@@ -332,6 +310,7 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             // A job whose death was only recorded in its batch is like one that is requeued.
             let was_dead = life.is_requeued || (is_touched && life.runs().count() > 0);
             life.runs().any(is_permanent)
+                || model.may_fail_with_rival(life)
                 || model.excuses(DeadInCancelledBatch, was_dead && is_cancelled())
         }
         DeadReason::Exhausted if life.runs().filter(is_failure).count() > retries => true,
@@ -391,17 +370,10 @@ fn check_errors(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             &run.ending
             && !error.contains(SCRIPTED)
             && !(life.spec.timeout.is_some() && error.contains("timed out"))
-            && !(error.contains("has its unique key") && model.needs_part_with_rival(life))
             && !model.excuses(
                 RetriedAfterKeep,
                 (life.is_requeued && error.contains("no longer kept"))
                     || (is_batch_over && error.contains("until it has ended")),
-            )
-            && !model.excuses(
-                SparedCannotAdd,
-                life.spec.unique.is_some()
-                    && has_failed_batch(model, life)
-                    && error.contains("until it has ended"),
             )
             && !model.excuses(
                 CallHit,

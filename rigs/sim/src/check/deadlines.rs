@@ -225,6 +225,9 @@ impl Model<'_> {
         if member.spec.order.is_some() && !self.can_remove(offered) {
             return Some(ExpiresBlockedOnSqs);
         }
+        if self.may_await_key(member) {
+            return Some(ExpiresAwaitingKey);
+        }
         member.spec.may_be_left().then_some(ExpiresWithoutHandler)
     }
 

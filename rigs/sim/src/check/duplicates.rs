@@ -3,26 +3,11 @@
 use super::{
     at,
     exceptions::Exception::*,
-    fates::BATCH_NOTICE,
-    model::{Life, Model, Op, Pass, Place},
+    model::{Life, Model, Pass, Place},
 };
-use crate::history::{Call, Key, Pid, Time, Told};
+use crate::history::{Time, Told};
 
 impl Model<'_> {
-    /// Returns whether adding a part had to fail, since `holder` has its unique key.
-    fn leaves_fan_in_incomplete(&self, part: &Life<'_>, holder: &Life<'_>) -> bool {
-        let Place::Added(adder) = part.place else {
-            return false;
-        };
-        let adder = part.key.with(adder);
-        let is_own =
-            holder.key == adder || (holder.place, holder.batch) == (part.place, part.batch);
-        !is_own
-            && part.spec.unique_for.is_none()
-            && part.pushes.iter().all(|(_, told)| matches!(told, Told::Duplicate(id) if self.keys.get(id) == Some(&holder.key)))
-            && self.first(adder).is_some_and(|adder| self.is_awaited(adder))
-    }
-
     /// Returns why it is wrong that a job was dropped as a duplicate.
     pub(super) fn is_false_duplicate(&self, life: &Life<'_>) -> Option<String> {
         let (time, holder) = life.duplicate()?;
@@ -37,12 +22,6 @@ impl Model<'_> {
         {
             return None;
         }
-        // A later member has taken the place of the holder, and has done the work.
-        let takes_over = |other: &Life<'_>| {
-            let has_met =
-                |(at, told): &(Time, Told)| *at >= time && *told == Told::Duplicate(holder);
-            other.pushes.iter().any(has_met) && other.runs().next().is_some()
-        };
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;
@@ -51,10 +30,11 @@ impl Model<'_> {
             && self
                 .rivals(holder)
                 .any(|other| other.spec.unique_for.is_some());
-        if self.leaves_fan_in_incomplete(life, holder) {
-            let (part, holder) = (life.key, holder.key);
+        // Only the members of one batch are duplicates of each other. Other such jobs wait.
+        if life.batch.is_some() && life.batch != holder.batch && self.is_calm((time, time)) {
+            let (job, holder) = (life.key, holder.key);
             return Some(format!(
-                "{part:?} was dropped as a duplicate of the unrelated {holder:?}, although a later job waits for all parts"
+                "{job:?} was dropped as a duplicate of the unrelated {holder:?}"
             ));
         }
         if holder.spec.unique_for.is_some() {
@@ -65,19 +45,6 @@ impl Model<'_> {
         } else {
             time.saturating_sub(self.notice())
         };
-        // Only a new member takes the key at once; otherwise it is free when the cancellation is
-        // done.
-        let since = if life.batch.is_some() {
-            life.offered.0
-        } else {
-            asked.saturating_sub(BATCH_NOTICE)
-        };
-        let has_failed = |batch: Key| matches!(&self.batches[&batch].told, Some((at, Told::Failed(_))) if *at < since);
-        // Workers finish a cancellation that has failed, so their faults delay it.
-        let is_delayed = |pid: &Pid| life.batch.is_none() && self.is_disturbed(*pid, (since, time));
-        let is_abandoned = holder.batch != life.batch
-            && holder.batch.is_some_and(has_failed)
-            && !self.rivals(life).any(takes_over);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life
@@ -88,17 +55,6 @@ impl Model<'_> {
                 .any(|label| life.key.with(*label) == holder.key),
             _ => false,
         };
-        let is_done = |op: &Op| {
-            matches!(op.call, Call::CancelBatch(_)) && op.has_succeeded() && op.to < life.offered.0
-        };
-        let is_cancelled = matches!(life.place, Place::Member | Place::Node)
-            && matches!(holder.place, Place::Member | Place::Node)
-            && !holder.is_requeued
-            && holder.batch != life.batch
-            && (holder.batch).is_some_and(|batch| self.batch_removals(batch).any(is_done))
-            && !holder.runs().any(Pass::has_succeeded)
-            && self.is_calm((life.offered.0, time))
-            && self.can_remove(time);
         let gone = self.first_copy_gone(holder).filter(|gone| *gone < asked);
         let has_started = |run: &Pass| run.start < asked && !self.excuses_copy(holder);
         let why = if holder.spec.until_started && holder.runs().any(has_started) {
@@ -107,16 +63,6 @@ impl Model<'_> {
             !self.excuses_copy(holder) && !self.excuses(RemovalDelayed, !self.is_calm((gone, time)))
         }) {
             "which was gone"
-        } else if is_abandoned
-            && holder.passes.iter().all(|pass| pass.ending.is_none())
-            && !holder.is_dead()
-            && self.removals(holder).next().is_none()
-            && holder.spec.expires.is_none()
-            && !self.excuses(WorkersAway, self.workers.keys().any(is_delayed))
-        {
-            "which never ran, since the creation of its batch had failed"
-        } else if is_cancelled && !self.excuses_copy(holder) {
-            "whose batch was cancelled"
         } else if waits_for_it
             && self.removals(holder).next().is_none()
             && holder.until == Time::MAX

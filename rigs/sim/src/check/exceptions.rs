@@ -105,32 +105,28 @@ exceptions! {
     ReplaceFailed: Stated("If `replace` fails, the unique key may be left free, and the job that was to be replaced may still run."),
     /// A replaced job runs again, and a job with its key has another ordering key.
     ReplacedWithOtherOrder: Stated("If jobs have the same unique key but different ordering keys, a job that is replaced while it runs may still be retried."),
-    /// A job of a batch never runs, another one may have had its key, and a fault has hit its push.
-    DuplicateUnanswered: Stated("A job of a batch is left out if another job holds its unique key. After a fault, the enqueue hooks may not be told of this."),
-    /// A member never runs, and a member with its key came while its batch was incomplete.
-    MemberDisplaced: Stated("While a batch is being created, one of its members may be replaced by a member of another batch with the same unique key."),
-    /// A member with a unique key cannot add to its batch, whose creator was not told of a success.
-    SparedCannotAdd: Stated("If creating a batch fails, one of its members may stay in its queue if another batch has dropped a duplicate of it. That job then cannot add members."),
     /// A member starts after `cancel` with the id of a call that was repeated.
     IdOfLostCall: Stated("If you had to repeat the call that creates a batch, cancel that batch by its `key`, or by the id from the call that succeeded."),
     /// A member runs after the jobs that waited for its end.
     DeadRunsAgain: Stated("If a worker is lost after its batch has counted a job as dead, that job may run again like a retried dead letter."),
     /// A job of a cancelled batch is dead without a permanent error of its own.
-    DeadInCancelledBatch: Stated("Such a job, like any retried dead letter, becomes a dead letter again if its batch is cancelled."),
+    DeadInCancelledBatch: Stated("A retried dead letter becomes a dead letter again if its batch is cancelled"),
     /// A call of a requeued job to its batch fails.
-    RetriedAfterKeep: Stated("A retried dead letter cannot use `cx.batch()` after its batch was deleted."),
+    RetriedAfterKeep: Stated("cannot use `cx.batch()` after its batch was deleted"),
     /// The payload of a job that a fault has touched stays after its success.
-    PayloadStays: Stated("After a fault, the payload of a batch's callback or a workflow's job may stay stored until the batch or workflow is deleted."),
+    PayloadStays: Stated("After a fault, the payload of a batch's callback may stay stored until the batch is deleted"),
     /// A batch expires although a member has had a short planned wait.
-    ShortWaitUnnoted: Stated("A batch's deadline is extended when a member is delayed or retried. Short extensions may be skipped: up to a minute or a sixteenth of `deadline`, whichever is less."),
+    ShortWaitUnnoted: Stated("Delays and retries may extend the deadline by up to a minute too little."),
     /// A batch expires, and no worker knows one of its members.
-    ExpiresWithoutHandler: Stated("A batch can reach its deadline while no worker has a handler for one of its members."),
+    ExpiresWithoutHandler: Stated("A batch can reach its deadline while no worker has a handler for one of its members"),
+    /// A batch expires, and an unrelated job has had the unique key of one of its members.
+    ExpiresAwaitingKey: Stated("while a member waits for its unique key"),
     /// A batch expires behind a rate, and a worker that a fault has hit had one of its members.
-    ExpiresUnderLostLease: Stated("A batch can reach its deadline while a lost worker still holds the lease of one of its members."),
+    ExpiresUnderLostLease: Stated("or while a lost worker holds a member's lease"),
     /// A batch is never created, and a fault has hit the caller that cancelled its packed job.
-    CancelledUnpacked: Stated("If a process exits just after it has cancelled a packed job that no worker has unpacked, the batch gets no status, and `on_end` does not run."),
+    CancelledUnpacked: Stated("A packed job that no worker has unpacked leaves no batch, and `on_end` does not run, if its canceller exits at once"),
     /// The record of a key stays after two cancellations have each created its batch.
-    KeyRecordStays: Stated("If a batch with a `key` and its packed job are cancelled at the same moment before the unpacking, a small record of the key may stay."),
+    KeyRecordStays: Stated("a small record of its `key` may stay"),
     /// A step or wait is repeated by a job that had ended.
     StepsDeletedAtEnd: Stated("If a fault makes a finished job run again, it repeats its steps and waits, since their values were deleted."),
     /// A job that a fault or a move has touched leaves its steps.

@@ -400,7 +400,11 @@ impl Model<'_> {
             .flat_map(Life::runs)
             .filter(|run| run.has_succeeded())
             .map(|run| run.end)
-            .min()?;
+            .min();
+        let by_rival = self.first(key).and_then(|life| self.done_by_rival(life));
+        let Some(own) = own.filter(|own| by_rival.is_none_or(|other| *own < other)) else {
+            return by_rival;
+        };
         let added = self
             .first(key)?
             .spec

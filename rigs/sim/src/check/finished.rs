@@ -131,7 +131,9 @@ fn compare(model: &Model<'_>, lines: &[Line], now: Duration, entries: &[Entry], 
         let has_succeeded = entry.outcome == FinishedOutcome::Succeeded;
         let has_run = all
             .values()
-            .any(|other| other.job == job && other.successes > 0);
+            .any(|other| other.job == job && other.successes > 0)
+            || (job.and_then(|job| model.first(job)))
+                .is_some_and(|life| model.done_by_rival(life).is_some());
         let is_repaired = || {
             let mut lives = job.into_iter().flat_map(|job| model.lives_of(job));
             entry.job.is_none()

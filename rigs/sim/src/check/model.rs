@@ -315,11 +315,22 @@ impl<'a> Model<'a> {
             }
             Event::Settled { id, outcome } => {
                 let passes = open.entry((pid, id)).or_default();
+                // The stand-in of a job that has waited for its key has the job's id. Its release
+                // may be reported after the run of the job.
+                let is_of_stand_in = outcome == JobOutcome::Released
+                    && current(&id).is_some_and(|life| {
+                        let mut pushes = self.lives[life].pushes.iter();
+                        pushes.any(|(_, told)| matches!(told, Told::Duplicate(_)))
+                    });
                 // A surplus copy with the same id is discarded without a run.
                 let fits = |pass: &Pass| {
                     let is_discard =
                         matches!(pass.ending, Some(Ending::Failed(JobErrorKind::Discard, _)));
-                    pass.end < at && (is_discard || outcome != JobOutcome::Discarded)
+                    let is_over =
+                        matches!(pass.ending, Some(Ending::Succeeded | Ending::Failed(..)));
+                    pass.end < at
+                        && (is_discard || outcome != JobOutcome::Discarded)
+                        && !(is_of_stand_in && is_over)
                 };
                 // The report of a run may come after that of the next.
                 let is_snooze = matches!(outcome, JobOutcome::Snoozed(_));

@@ -49,8 +49,10 @@ pub(super) fn is_before(model: &Model<'_>, one: &Life<'_>, other: &Life<'_>) -> 
         && !one.is_requeued
         && model.parent_of(one).is_none();
     let is_earlier = one.stored_by().is_some_and(|at| at < other.offered.0);
-    // A job that goes directly may overtake one in the outbox.
-    is_stored && (is_same_call || is_earlier) && (!one.outbox || other.outbox)
+    // A job that goes directly may overtake one in the outbox. One that waits for its unique key
+    // takes its place when it gets the key.
+    let keeps_place = (!one.outbox || other.outbox) && !model.may_await_key(one);
+    is_stored && (is_same_call || is_earlier) && keeps_place
 }
 
 /// `one` was offered first.

@@ -268,6 +268,7 @@ impl Model<'_> {
             reasons = excused(Recovery, self.recoveries(|_| true));
         }
         reasons.extend(stated(self.times_left(life)));
+        reasons.extend(stated(self.waits_for_key(life)));
         reasons.extend(excused(SuspectAwaitsTurn, self.turns_of_suspects(life)));
 
         let others = self
@@ -278,6 +279,7 @@ impl Model<'_> {
             let stored = life
                 .stored_by()
                 .filter(|_| !life.outbox && !self.may_have_copies(life))
+                .filter(|_| !self.may_await_key(life))
                 .unwrap_or(Time::MAX);
             let ahead = others
                 .clone()

@@ -1,13 +1,19 @@
 //! What jobs with the same unique key may have done to each other.
 
-use goqueue::driver::UniqueCapability;
+use std::time::Duration;
+
+use goqueue::{JobErrorKind, driver::UniqueCapability};
 
 use super::{
     dooms::Doom,
     exceptions::Exception::{self, *},
-    model::{Life, Model},
+    model::{Life, Model, Pass},
+    spans::Period,
 };
-use crate::history::{Time, Told};
+use crate::history::{Ending, Time, Told};
+
+/// The longest pause of a job that waits for its unique key.
+const NEXT_TRY: Duration = Duration::from_secs(60);
 
 impl Model<'_> {
     /// Returns the other lives with the unique key of this one.
@@ -110,23 +116,60 @@ impl Model<'_> {
             other.offered.0 < sent.1 && (keeps_key || !self.gone(other).is_some_and(is_free))
         };
         let has_holder = self.rivals(life).any(may_hold_key);
-        // A new member takes the place of one whose batch is not complete yet.
-        let complete = life
-            .batch
-            .map(|batch| self.accepted(batch).unwrap_or(Time::MAX));
-        let displaces =
-            |other: &Life<'_>| other.batch.is_some() && Some(other.offered.0) < complete;
         if life.spec.replace || life.is_requeued {
             None
         } else if has_holder && life.outbox {
             Some(DuplicateInOutbox)
-        } else if has_holder && !is_exact {
-            Some(DuplicateOnSqs)
-        } else if has_holder && life.batch.is_some() && self.is_touched(life, sent) {
-            Some(DuplicateUnanswered)
         } else {
-            self.rivals(life).any(displaces).then_some(MemberDisplaced)
+            (has_holder && !is_exact).then_some(DuplicateOnSqs)
         }
+    }
+
+    /// Returns whether a job has met a holder of its unique key, and is of a kind that then waits.
+    pub(super) fn may_await_key(&self, life: &Life<'_>) -> bool {
+        let mut pushes = self.lives_of(life.key).flat_map(|one| &one.pushes);
+        (life.batch.is_some() || self.parent_of(life).is_some())
+            && pushes.any(|(_, told)| matches!(told, Told::Duplicate(_)))
+    }
+
+    /// Returns the periods in which a job may wait for its unique key.
+    pub(super) fn waits_for_key(&self, life: &Life<'_>) -> Vec<Period> {
+        let holders = self
+            .rivals(life)
+            .filter(|other| other.duplicate().is_none());
+        let holders = holders.filter(|_| self.may_await_key(life));
+        Vec::from_iter(holders.map(|holder| {
+            let gone = self.gone(holder).unwrap_or(self.end);
+            let kept = holder.spec.unique_for.map_or(Time::ZERO, |time| time.0);
+            let free = gone.max(holder.stored_by().unwrap_or(gone) + kept);
+            (holder.offered.0, free + NEXT_TRY)
+        }))
+    }
+
+    /// Returns the jobs whose end this one may take as its own, because of `unique_for`.
+    fn stands_for<'s>(&'s self, life: &'s Life<'_>) -> impl Iterator<Item = &'s Life<'s>> {
+        let may_follow = life.spec.unique_for.is_some() && self.may_await_key(life);
+        (self.rivals(life)).filter(move |other| may_follow && other.spec.unique_for.is_some())
+    }
+
+    /// Returns the earliest time at which another job has done the work of this one.
+    pub(super) fn done_by_rival(&self, life: &Life<'_>) -> Option<Time> {
+        let ends = self.stands_for(life).flat_map(|other| {
+            // A job of its own that discards itself leaves nothing that tells it from a success.
+            let is_done = |run: &&Pass| match run.ending {
+                Some(Ending::Failed(JobErrorKind::Discard, _)) => other.batch.is_none(),
+                _ => run.has_succeeded(),
+            };
+            other.runs().filter(is_done).map(|run| run.end)
+        });
+        ends.min()
+    }
+
+    /// Returns whether a job that was to do the work of this one may have failed.
+    pub(super) fn may_fail_with_rival(&self, life: &Life<'_>) -> bool {
+        self.stands_for(life).any(|other| {
+            !other.runs().any(Pass::has_succeeded) || other.is_dead() || self.may_be_removed(other)
+        })
     }
 
     /// Returns whether a requeued job may have been replaced while it was running. Then it has come

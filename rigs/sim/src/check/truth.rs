@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     history::{Call, Event, Key, Line, Progress, Reply, Time},
-    program::SCHEDULED,
+    program::{Caller, SCHEDULED},
     world::RECOVERY,
 };
 
@@ -66,6 +66,16 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     model.is_touched(life, (Time::ZERO, time))
                         || model.has_hit_caller(creators, (Time::ZERO, time))
                 };
+                // A workflow keeps the payloads of its jobs for a rerun, also of a packed one.
+                let is_kept = |batch: Key| {
+                    let spec = model.batches[&batch].spec;
+                    spec.is_workflow || spec.packed.caller == Some(Caller::Workflow)
+                };
+                let batch = model.first(key).and_then(|life| life.batch);
+                if batch.is_some_and(is_kept) {
+                    continue;
+                }
+
                 let ended = model.lives_of(key).next_back().and_then(Life::reported_end);
                 if ended.is_some_and(|(end, outcome)| {
                     outcome == JobOutcome::Succeeded && end + Duration::from_secs(600) < time
@@ -139,7 +149,9 @@ fn wrong_status(model: &Model<'_>, key: Key, op: &Op, status: &JobStatus) -> Opt
             && (!other.is_requeued || other.stored_by().is_none_or(|at| at >= op.from))
     };
     let problem = match status {
-        JobStatus::Done if has_succeeded.is_none() => Some("no run had succeeded"),
+        JobStatus::Done if has_succeeded.is_none() && model.done_by_rival(life).is_none() => {
+            Some("no run had succeeded")
+        }
         JobStatus::Done => None,
         _ if kept.is_some_and(|(keep, run)| {
             run.over() < op.from
@@ -319,6 +331,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
                 .lives_of(member.key)
                 .flat_map(Life::runs)
                 .any(|run| run.has_succeeded() && run.end < time)
+                || model.done_by_rival(member).is_some_and(|end| end < time)
         };
         let is_own = |member: &&Life<'_>| {
             member.spec.unique.is_none() && !matches!(member.place, Place::Added(_))

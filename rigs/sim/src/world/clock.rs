@@ -173,12 +173,13 @@ impl World {
                 let page = site
                     .peek(&name, JobState::Scheduled, PageRequest::first(1_000))
                     .await;
-                // A packed job that waits for its batch is due again and again, like a timer.
+                // A packed job that waits for its batch is due again and again, like a timer. So is
+                // a job that waits for its unique key.
                 let unpacked = &self.known.lock().unpacked;
                 waits.extend(
                     page.iter()
                         .flat_map(|page| &page.items)
-                        .filter(|job| !unpacked.contains(&job.id))
+                        .filter(|job| !unpacked.contains(&job.id) && !awaits_key(&job.body))
                         .map(|job| job.due_in),
                 );
             }
@@ -369,4 +370,8 @@ impl World {
                 .iter()
                 .any(|one| one.may_pass)
     }
+}
+
+fn awaits_key(body: &[u8]) -> bool {
+    goqueue::Envelope::decode(body).is_ok_and(|job| job.requires.contains(&"awaits_key".into()))
 }
