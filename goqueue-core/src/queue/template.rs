@@ -67,7 +67,7 @@ impl Enqueue {
         options.unique_until_started = until_started;
         options.tracked_for = template.tracked_for;
         options.tags = template.tags;
-        options.priority = Some(template.priority).filter(|_| !template.from_type.priority);
+        options.priority = (!template.from_type.priority).then_some(template.priority);
         if let Some(group) = template.group {
             options.group = Some(group.key);
             options.group_concurrency = group.concurrency;

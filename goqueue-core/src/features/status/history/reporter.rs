@@ -229,7 +229,7 @@ impl Reporter {
         let mut ticks = interval_at(Instant::now() + FIRST_AFTER, REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
 
-        for reports in 1_u64.. {
+        for reports in 1..=u64::MAX {
             ticks.tick().await;
             if let Err(error) = self.report().await {
                 tracing::debug!(%error, "failed to store the history; trying again later");
