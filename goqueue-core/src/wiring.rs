@@ -94,6 +94,7 @@ impl RecordKind {
         crate::remote::kinds::NOTE,
         crate::remote::kinds::PLACE,
         crate::remote::kinds::REFUSAL,
+        crate::queue::hurry::FAILED,
         crate::schedule::DECLARED,
         crate::schedule::DISPUTE,
         crate::schedule::run_time::SCHEDULE,

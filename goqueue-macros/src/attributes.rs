@@ -127,12 +127,6 @@ impl Attributes {
     }
 
     fn set(&mut self, Entry { key, value }: Entry) -> Result<()> {
-        if let "timeout" | "initial_delay" | "max_delay" | "unique_for" | "tracked" | "bulk_wait" =
-            value.attribute
-        {
-            self.warnings.extend(value.months_warning());
-        }
-
         match key.to_string().as_str() {
             "name" => put(&mut self.name, key, Name::read(&value)),
             "aliases" => put(&mut self.aliases, key, value.job_names()),

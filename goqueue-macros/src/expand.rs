@@ -62,11 +62,6 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             const DERIVES_OUTPUT: bool = true;
         )
     });
-    let has_group = attributes.routing.group.is_some().then(|| {
-        quote!(
-            const DERIVES_GROUP: bool = true;
-        )
-    });
 
     let ident = &input.ident;
     let generics = generics(input, &krate);
@@ -105,7 +100,6 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             #aliases
             #queue
             #shares_keys
-            #has_group
             #has_output
             #schedule
             #options

@@ -129,13 +129,17 @@ impl Value {
         let text = self.text()?.value();
 
         // The same rules as in the configuration.
-        let duration = match (humantime::parse_duration(&text), self.months_warning()) {
-            (Err(_), Some(warning)) => return Err(self.error(warning.value())),
-            (Err(_), None) => {
-                humantime::parse_duration(&text.to_ascii_lowercase().replace("milliseconds", "ms"))
-            }
-            (parsed, _) => parsed,
-        };
+        let lower = text.to_ascii_lowercase();
+        if text
+            .split(|c: char| !c.is_alphabetic())
+            .any(|unit| unit == "M")
+        {
+            return Err(self.error(format!(
+                "`M` in `{text}` is ambiguous; write `{lower}` for minutes, or spell out `months`"
+            )));
+        }
+
+        let duration = humantime::parse_duration(&lower.replace("milliseconds", "ms"));
         let duration = duration.map_err(|_| {
             self.error(format!(
                 "invalid duration `{text}`: expected a duration with its unit, such as \"500ms\", \
@@ -149,20 +153,6 @@ impl Value {
         Err(self.error(format!(
             "invalid duration `{text}`: expected whole milliseconds"
         )))
-    }
-
-    /// Returns a warning if a duration has the unit `M`, which is easily taken for minutes.
-    pub(crate) fn months_warning(&self) -> Option<LitStr> {
-        let literal = self.text().ok()?;
-        let text = literal.value();
-        text.split(|c: char| !c.is_alphabetic())
-            .find(|unit| *unit == "M")?;
-
-        let minutes = text.to_ascii_lowercase();
-        let warning = format!(
-            "`M` in `{text}` means months; write `{minutes}` for minutes, or spell out `months`"
-        );
-        Some(LitStr::new(&warning, literal.span()))
     }
 
     pub(crate) fn positive_duration(&self) -> Result<Duration> {

@@ -331,7 +331,7 @@ pub struct ScheduleLine {
     pub last: Option<u64>,
     /// The id of its last job.
     pub last_job: Option<String>,
-    /// How many runs were skipped because no worker was running, the previous job had not ended, or
+    /// How many runs were skipped because no worker was running, it was paused, the previous job had not ended, or
     /// the job's unique key was taken.
     pub skipped: u64,
     /// The name of its jobs if it was set at run time. Null for a schedule declared in code.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use goqueue_core::{
     QueueName, Result,
-    config::{duration_warning, parse_duration},
+    config::parse_duration,
     select::{JobSelection, PayloadValue, Redaction, SelectedJob, has_words},
 };
 use maud::{Markup, html};
@@ -48,12 +48,6 @@ pub(crate) fn age(params: &Params, name: &'static str) -> Result<Option<Duration
     let expected = "a time with its unit, such as `30m` or `2h`";
     let parse = |text| parse_duration(text).ok_or_else(|| invalid(name, Some(text), expected));
     params.typed(name).map(parse).transpose()
-}
-
-/// Returns a warning for each age in the parameters that is easily misread, such as `30M`.
-pub(crate) fn warnings(params: &Params) -> impl Iterator<Item = String> {
-    let ages = ["older_than", "newer_than", "running_for"].into_iter();
-    ages.filter_map(|name| duration_warning(params.typed(name)?))
 }
 
 impl<'a> Filter<'a> {

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use goqueue::{QueueName, schedule::CatchUp};
 
 use super::{
-    Output,
+    Confirm, Output,
     values::{duration, exact_time, header, queue_name},
 };
 
@@ -49,6 +49,14 @@ pub(crate) enum Schedule {
         /// Name of the schedule
         name: String,
     },
+    /// Run the times of a past period that have had no job
+    ///
+    /// Says how many runs there are, and asks before it starts them. They run one after the other, the earliest first. Repeating the
+    /// command adds no further runs.
+    #[command(after_help = "Examples:
+  goqueue schedule backfill report.nightly --from 2027-01-01T00:00:00Z --dry-run
+  goqueue schedule backfill sync --from 2027-01-01T00:00:00Z --until 2027-01-05T00:00:00Z --yes")]
+    Backfill(Backfill),
     /// Pause a schedule; its runs are skipped until it is resumed
     #[command(after_help = "Examples:
   goqueue schedule pause report.nightly")]
@@ -90,6 +98,23 @@ pub(crate) struct List {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct Backfill {
+    /// Name of the schedule
+    pub(crate) name: String,
+    /// Start of the period, such as 2027-01-01T00:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = exact_time)]
+    pub(crate) from: SystemTime,
+    /// End of the period, inclusive; now if omitted
+    #[arg(long, value_name = "TIME", value_parser = exact_time)]
+    pub(crate) until: Option<SystemTime>,
+    /// List the times, without changing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) confirm: Confirm,
+}
+
+#[derive(Debug, Args)]
 #[command(group = ArgGroup::new("rule").required(true))]
 pub(crate) struct Set {
     /// Name of the schedule
@@ -105,8 +130,8 @@ pub(crate) struct Set {
     /// Interval, such as 15m
     #[arg(long, value_name = "DURATION", value_parser = duration, group = "rule")]
     pub(crate) every: Option<Duration>,
-    /// Time zone of the cron expression, such as Europe/Berlin; UTC if omitted
-    #[arg(long, value_name = "ZONE", conflicts_with = "every")]
+    /// Time zone of the cron expression or of an interval of whole days, such as Europe/Berlin; UTC if omitted
+    #[arg(long, value_name = "ZONE")]
     pub(crate) timezone: Option<String>,
     /// Do not run before this time, such as 2027-03-01T09:00:00Z; an interval counts from it
     #[arg(long, value_name = "TIME", value_parser = exact_time)]

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use goqueue::{
     Error, JobId, QueueName,
-    config::{duration_warning, parse_duration},
+    config::{duration_advice, parse_duration},
     dead_letter::DeadReason,
     driver::DriverUrl,
     log::{GroupName, MAX_STORED_ID, MessageId, PartitionKey, TopicName},
@@ -75,16 +75,8 @@ pub(super) fn url(text: &str) -> Result<DriverUrl, String> {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let warning = duration_warning(text);
-    let Some(duration) = parse_duration(text) else {
-        let expected = "expected a duration with a unit, such as 500ms, 30s, 5m or 2h";
-        return Err(warning.unwrap_or_else(|| expected.into()));
-    };
-
-    if let Some(warning) = warning {
-        say!("warning: {warning}");
-    }
-    Ok(duration)
+    let expected = "expected a duration with a unit, such as 500ms, 30s, 5m or 2h";
+    parse_duration(text).ok_or_else(|| duration_advice(text).unwrap_or_else(|| expected.into()))
 }
 
 pub(super) fn interval(text: &str) -> Result<Duration, String> {

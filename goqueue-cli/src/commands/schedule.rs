@@ -8,12 +8,13 @@ use goqueue::{
 
 use super::{enqueue::input, peek::more};
 use crate::{
-    args::schedule::{List, Overlap, Schedule, Set},
+    args::schedule::{Backfill, List, Overlap, Schedule, Set},
     backend::Backend,
+    confirm::confirm,
     failure::{Failure, Result},
     output::{
         self,
-        human::{count, time},
+        human::{count, counted, time},
         json,
         table::Table,
     },
@@ -29,6 +30,7 @@ pub(super) async fn run(backend: &Backend, command: Schedule) -> Result {
             queue.run_schedule(&name).await?;
             output::text(&format!("`{name}` will run within ten seconds\n"))
         }
+        Schedule::Backfill(args) => backfill(backend, args).await,
         Schedule::Pause { name } => {
             queue.pause_schedule(&name).await?;
             output::text(&format!("paused schedule `{name}`\n"))
@@ -99,6 +101,40 @@ async fn set(backend: &Backend, args: Set) -> Result {
         ),
     };
     output::text(&format!("set schedule `{name}`; {next}\n"))
+}
+
+async fn backfill(backend: &Backend, args: Backfill) -> Result {
+    let (queue, name) = (backend.queue(), &args.name);
+    let until = args.until.unwrap_or_else(std::time::SystemTime::now);
+    let backfill = queue.backfill_schedule(name, args.from, until);
+
+    let planned = backfill.preview().await?;
+    if planned.done > 0 {
+        let times = counted(planned.done as u64, "time");
+        say!("note: leaving out {times} for which `{name}` has had a job, or will have one");
+    }
+    let (Some(first), Some(last)) = (planned.runs.first(), planned.runs.last()) else {
+        return output::text(&format!("`{name}` has no runs to make up in this period\n"));
+    };
+
+    let runs = counted(planned.runs.len() as u64, "run");
+    let what = format!("{runs} of `{name}`, from {first} to {last}");
+    if args.dry_run {
+        say!("note: this would start {what}");
+        let lines = planned.runs.iter().map(|slot| format!("{slot}\n"));
+        return output::text(&String::from_iter(lines));
+    }
+    confirm(&format!("this starts {what}"), args.confirm.yes)?;
+
+    let runs = counted(backfill.await?.runs.len() as u64, "run");
+    if queue
+        .schedule(name)
+        .await?
+        .is_some_and(|stored| stored.is_paused)
+    {
+        say!("note: schedule `{name}` is paused, so they wait until it is resumed");
+    }
+    output::text(&format!("started {runs} of `{name}`\n"))
 }
 
 async fn list(backend: &Backend, args: List) -> Result {

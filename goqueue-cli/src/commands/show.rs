@@ -104,6 +104,9 @@ pub(super) async fn run(backend: &Backend, args: &Show) -> Result {
         if let Some(batch) = content.batch {
             text += &format!("part of       {batch}\n");
         }
+        if let Some(slot) = content.headers.get(goqueue::schedule::SCHEDULED_FOR) {
+            text += &format!("scheduled for {}\n", plain(slot));
+        }
         text += &format!("attempts      {}\n", info.attempts);
         if let Some(at) = content.enqueued_at {
             text += &format!("enqueued      {}\n", time(at));

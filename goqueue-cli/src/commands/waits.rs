@@ -60,7 +60,8 @@ pub(super) async fn signal(backend: &Backend, args: &Signal) -> Result {
     let is_changed = match (args.dry_run, args.delete) {
         (true, _) => false,
         (_, true) => queue.delete_signal(key).await?,
-        _ => queue.signal(key, value).keep(keep).await?,
+        _ if args.keep.is_some() => queue.signal(key, value).keep(keep).await?,
+        _ => queue.signal(key, value).await?,
     };
 
     let all = waiters.len();

@@ -234,16 +234,13 @@ async fn a_line_is_enqueued_before_the_input_ends() {
 }
 
 #[tokio::test]
-async fn months_get_one_warning() {
-    let place = Place::with(Kind::Sqlite, "worker.timeout = '5M'").await;
+async fn a_capital_m_is_refused() {
+    let place = Place::new(Kind::Sqlite).await;
     let answer = place.run(&["pause", "mail", "--for", "30M"]);
-    for warning in [
-        "months; write `30m`",
-        "`worker.timeout`: `M` in `5M` means months; write `5m`",
-    ] {
-        assert_eq!(answer.stderr.matches(warning).count(), 1, "{answer:?}");
-    }
-    answer.out();
+    assert!(
+        answer.stderr.contains("error") && answer.stderr.contains("ambiguous; write `30m`"),
+        "{answer:?}"
+    );
     place.leave().await;
 }
 

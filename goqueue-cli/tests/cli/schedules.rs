@@ -90,8 +90,57 @@ async fn doctor_names_a_schedule_whose_job_waits_for_a_retry() {
     ended.await.unwrap().unwrap();
     let job = queue.late_schedules().await.unwrap().held_up[0].job.id;
     let text = place.run(&["doctor"]).out();
-    let warning = format!("schedule `often` skips its times: its job {job} has failed");
+    let warning = format!("schedule `often` is held up: its job {job} has failed");
     let text = Vec::from_iter(text.split_whitespace()).join(" ");
     assert!(text.contains(&warning), "{text}");
+    place.leave().await;
+}
+
+#[tokio::test]
+async fn a_backfill_says_first_how_many_runs_it_has_and_is_safe_to_repeat() {
+    let place = Place::new(Kind::Sqlite).await;
+    let set = [
+        "schedule",
+        "set",
+        "a",
+        Receipt::NAME,
+        r#"{"order": ""}"#,
+        "--queue",
+        "mail",
+    ];
+    let rule = ["--every", "1d", "--timezone", "Asia/Tokyo"];
+    place.run(&[&set[..], &rule].concat()).out();
+    let backfill = |from: &str, more: &[&str]| {
+        let start = [
+            "schedule",
+            "backfill",
+            "a",
+            "--from",
+            from,
+            "--until",
+            "2020-01-03T00:00:00Z",
+        ];
+        place.run(&[&start[..], more].concat())
+    };
+
+    let from = "2020-01-01T00:00:00Z";
+    let listed = backfill(from, &["--dry-run"]).out();
+    assert_eq!(
+        listed,
+        "2020-01-02T00:00:00+09:00\n2020-01-03T00:00:00+09:00\n"
+    );
+    assert!(backfill(from, &[]).stderr.contains("this starts 2 runs"));
+    assert!(
+        backfill("2010-01-01T00:00:00Z", &["--yes"])
+            .stderr
+            .contains("at most 1000")
+    );
+
+    assert_eq!(backfill(from, &["--yes"]).out(), "started 2 runs of `a`\n");
+    assert!(backfill(from, &["--yes"]).out().contains("no runs"));
+
+    work(&place.queue().await, false).await;
+    let dead = place.run(&["dead", "list", "mail", "--json"]).out();
+    assert!(dead.contains("2020-01-02T00:00:00+09:00"), "{dead}");
     place.leave().await;
 }

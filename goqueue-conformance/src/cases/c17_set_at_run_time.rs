@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use goqueue_core::{Error, JobId, Queue, Schedule, driver::PageRequest, schedule::Overlap};
+use goqueue_core::{
+    Error, JobId, Queue, Schedule,
+    driver::PageRequest,
+    schedule::{CatchUp, Overlap},
+};
 
 use crate::{
     check::promise,
     harness::Harness,
-    tools::{Bench, Probe},
+    tools::{Bench, Probe, Run},
 };
 
 fn every(seconds: u64) -> Schedule {
@@ -167,4 +171,39 @@ pub(crate) async fn set_schedules_are_listed_in_pages_and_leave_no_record(h: &dy
             "no record is left"; "{left:?}"
         );
     }
+}
+
+/// The schedule is set late and then ended, both before any worker runs.
+pub(crate) async fn late_times_and_a_backfill_run_once_and_in_order(h: &dyn Harness) {
+    let b = &Bench::new(h).await;
+    if !has_store(b).await {
+        return;
+    }
+
+    let (queue, hour) = (b.queue(), Duration::from_secs(3600));
+    let start = queue.now() - hour * 5 + hour / 2;
+    let hourly = Schedule::every(hour)
+        .starting(start)
+        .catch_up(CatchUp::All(3));
+    set(&queue, "tick", hourly.clone(), "tick").await;
+    set(&queue, "tick", hourly.until(queue.now()), "tick").await;
+
+    let worker = b.worker(|w| w);
+    let within = Duration::from_secs(10) + b.patience();
+    b.records.ended(3, within).await;
+
+    for expected in [2, 0] {
+        let backfill = queue.backfill_schedule("tick", start, queue.now()).await;
+        promise!(
+            backfill.as_ref().is_ok_and(|found| found.runs.len() == expected),
+            "a backfill has the times that have had no job"; "{backfill:?}"
+        );
+    }
+    b.records.ended(5, within).await;
+    worker.stop(b.patience()).await;
+
+    let first = times(b, "tick")[0];
+    let hours = |run: Run| Some((run.id.as_uuid().get_timestamp()?.to_unix().0 - first) / 3600);
+    let hours = Vec::from_iter(b.records.runs().into_iter().filter_map(hours));
+    promise!(hours == [2, 3, 4, 0, 1], "each time runs once, and in order"; "{hours:?}");
 }

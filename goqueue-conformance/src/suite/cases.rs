@@ -302,6 +302,7 @@ macro_rules! for_each_case {
             C17 c17_set_at_run_time {
                 setting_a_schedule_in_a_loop_misses_and_doubles_no_time,
                 a_new_rule_or_job_applies_from_the_next_time,
+                late_times_and_a_backfill_run_once_and_in_order,
                 set_schedules_are_listed_in_pages_and_leave_no_record,
             }
             C18 c18_pause_and_cancel {

@@ -20,12 +20,7 @@ use serde_path_to_error::Segment;
 
 use super::{
     Config, ConfigError, DEFAULT_FILE, DriverTables, FILE_VARIABLE, bare, decode_text,
-    duration_warning,
-    limits::RawLimit,
-    parse_flag,
-    raw::RawConfig,
-    secrets::is_secret,
-    settings::{Sources, leaves},
+    limits::RawLimit, parse_flag, raw::RawConfig, secrets::is_secret, settings::Sources,
     unexpanded,
 };
 use crate::{driver::tables as driver_tables, error::Result};
@@ -250,13 +245,6 @@ fn finish(mut value: Value, origin: Origin<'_>) -> Result<Config> {
             check_table(table, given, origin)?;
         }
     }
-
-    leaves("", &value, &mut |key, value| {
-        let text = value.as_str().filter(|_| !is_secret(key));
-        if let Some(warning) = text.map(bare).and_then(duration_warning) {
-            tracing::warn!("config key `{key}`: {warning}");
-        }
-    });
 
     let mut sources = Sources::default();
     sources.add_all(&value, origin);

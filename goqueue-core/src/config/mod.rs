@@ -46,8 +46,8 @@ use crate::{
 
 pub use crate::error::config::ConfigError;
 pub use duration::{
-    deserialize as deserialize_duration, option as deserialize_duration_opt,
-    parse as parse_duration, warning as duration_warning,
+    advice as duration_advice, deserialize as deserialize_duration,
+    option as deserialize_duration_opt, parse as parse_duration,
 };
 pub use finished::FinishedConfig;
 use limit::Limit;

@@ -44,10 +44,11 @@ impl JobContext {
     ) -> T {
         let threads = self.running().attachments.get_or_default::<Threads>();
         let span = tracing::Span::current();
+        let mut scope = JobScope::of(&self.running().lease().queue, self.envelope());
 
         match threads
             .tracker
-            .spawn_blocking(move || span.in_scope(|| JobScope::default().enter(work)))
+            .spawn_blocking(move || span.in_scope(|| scope.enter(work)))
             .await
         {
             Ok(result) => result,

@@ -254,6 +254,14 @@ impl JobContext {
         SystemTime::UNIX_EPOCH + Duration::from_millis(self.0.envelope.enqueued_at)
     }
 
+    /// Returns the time of its schedule that the job is for, however late it runs. The jobs inside a
+    /// packed job have the time of that job, and a run by hand has the time of its request. Returns
+    /// `None` if no schedule has enqueued the job.
+    #[must_use]
+    pub fn scheduled_for(&self) -> Option<crate::job::Slot> {
+        crate::job::Slot::of(self.headers())
+    }
+
     /// Returns the current time. Use it instead of `SystemTime::now`, so that a `TestQueue` can
     /// move it.
     #[must_use]

@@ -7,26 +7,23 @@ use serde::{
     de::{Error, Visitor},
 };
 
-/// Parses a duration with its units, such as `30s` or `1h 30m`. Units may be in capitals, except
-/// that `M` means months. Returns `None` for anything else, also for the ambiguous `1H30M`.
+/// Parses a duration with its units, such as `30s` or `1h 30m`. Units may be in capitals, except for
+/// `M`, which may mean minutes or months. Returns `None` for anything else.
 #[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
-    match humantime::parse_duration(text) {
-        Err(_) if !has_capital_m(text) => {
-            let text = text.to_ascii_lowercase().replace("milliseconds", "ms");
-            humantime::parse_duration(&text).ok()
-        }
-        parsed => parsed.ok(),
-    }
+    let lower = text.to_ascii_lowercase().replace("milliseconds", "ms");
+    humantime::parse_duration(&lower)
+        .ok()
+        .filter(|_| !has_capital_m(text))
 }
 
-/// Returns a warning if `text` is a duration with the unit `M`, which is easily taken for minutes.
+/// Returns what to write instead of `text`, if it is a duration but for the unit `M`.
 #[must_use]
-pub fn warning(text: &str) -> Option<String> {
+pub fn advice(text: &str) -> Option<String> {
     let minutes = text.to_ascii_lowercase();
     (has_capital_m(text) && parse(&minutes).is_some()).then(|| {
         format!(
-            "`M` in `{text}` means months; write `{minutes}` for minutes, or spell out `months`"
+            "`M` in `{text}` is ambiguous; write `{minutes}` for minutes, or spell out `months`"
         )
     })
 }
@@ -46,8 +43,8 @@ impl Visitor<'_> for Text {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
-        parse(text).ok_or_else(|| match warning(text) {
-            Some(warning) => E::custom(warning),
+        parse(text).ok_or_else(|| match advice(text) {
+            Some(advice) => E::custom(advice),
             None => E::invalid_value(serde::de::Unexpected::Str(text), &self),
         })
     }

@@ -131,6 +131,9 @@ pub(crate) struct AwaitedKeys {
     #[serde(default, with = "crate::retry::millis_opt")]
     pub(crate) unique_for: Option<Duration>,
     pub(crate) ordering_key: Option<String>,
+    /// For a job that the holder of the key has enqueued: that holder, and when the job is due.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) follows: Option<(JobId, u64)>,
 }
 
 pub(crate) fn is_zero(number: &u32) -> bool {
@@ -229,6 +232,18 @@ impl Envelope {
 
     pub(crate) fn is_unique_until_started(&self) -> bool {
         self.requires.iter().any(|word| word == UNTIL_STARTED)
+    }
+
+    /// Turns the job into a stand-in, which waits until the unique key is free. That has no ordering
+    /// key, since the next holder of the unique key may have the same one, and would wait for it.
+    pub(crate) fn await_key(&mut self, follows: Option<(JobId, u64)>) {
+        self.requires.push(AWAITS_KEY.into());
+        self.awaits_key = Some(Box::new(AwaitedKeys {
+            unique_key: self.unique_key.take(),
+            unique_for: self.unique_for.take(),
+            ordering_key: self.ordering_key.take(),
+            follows,
+        }));
     }
 
     /// Creates an envelope with only the required fields, enqueued now.

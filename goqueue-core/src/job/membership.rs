@@ -101,6 +101,18 @@ impl Envelope {
         self.batch.as_ref().map_or(0, |of| of.run)
     }
 
+    /// Returns whether a rerun may run this job again: it is a job, a callback or a part of a workflow,
+    /// or a descendant of one. The callbacks of a batch count too, since they look the same.
+    pub(crate) fn is_in_workflow(&self) -> bool {
+        let is_own =
+            |of: &Membership| of.workflow.is_some() || matches!(of.role, Role::Dependent(_));
+        self.batch.as_deref().is_some_and(is_own)
+            || self
+                .parent
+                .as_ref()
+                .is_some_and(|parent| parent.is_in_workflow)
+    }
+
     /// Makes this a job of the rerun with this number.
     pub(crate) fn join_rerun(&mut self, run: u32) {
         if let Some(of) = self.batch.as_mut().filter(|_| run > 0) {

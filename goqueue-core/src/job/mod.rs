@@ -50,6 +50,7 @@ pub(crate) mod rate;
 pub mod reserved;
 mod route;
 mod sets;
+mod slot;
 pub(crate) mod status;
 mod tags;
 mod unique;
@@ -82,6 +83,7 @@ pub use output::{HasOutput, OutputHandler, OutputOf};
 pub use payload::from_payload;
 pub use priority::Priority;
 pub use route::{GroupId, GroupRoute, Route};
+pub use slot::{SCHEDULED_FOR, Slot};
 pub use tags::{MAX_TAG, MAX_TAGS};
 pub(crate) use tags::{MAX_WITH_INHERITED, check_tag, checked_tags, is_tag};
 pub use unique::{key_of_payload, key_of_tuple, key_of_type};
@@ -129,10 +131,6 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// Whether the type is derived with the attribute `unique_key`.
     #[doc(hidden)]
     const DERIVES_UNIQUE_KEY: bool = false;
-
-    /// Whether the type is derived with the attribute `group`.
-    #[doc(hidden)]
-    const DERIVES_GROUP: bool = false;
 
     /// Whether the type is derived, and has parameters.
     #[doc(hidden)]

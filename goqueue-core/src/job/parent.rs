@@ -17,4 +17,7 @@ pub(crate) struct Parent {
     /// A random number for this push, on a backend where the parent cannot look for an earlier one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copy: Option<u64>,
+    /// Whether the parent is a job of a workflow, or a descendant of one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_in_workflow: bool,
 }

@@ -63,7 +63,7 @@ impl FromStr for Rate {
             unit if unit.starts_with(char::is_alphabetic) => format!("1{unit}"),
             window => window.into(),
         };
-        if duration::warning(&window).is_some() {
+        if duration::advice(&window).is_some() {
             return Err(invalid(text, "`m` for minutes or `month`, not `M`"));
         }
 

@@ -11,6 +11,8 @@ pub(crate) const MOVED: &str = "goqueue.moved:";
 /// Begins the ordering key that a job with `replace` or `unique_until_started` gets if it has none
 /// of its own.
 pub(crate) const REPLACE: &str = "goqueue.replace:";
+/// Begins the unique key of a job that waits for the key of the job that has enqueued it.
+pub(crate) const NEXT: &str = "goqueue.next:";
 /// Begins the unique key of a job whose request had an `Idempotency-Key`.
 pub const IDEMPOTENT: &str = "goqueue.idempotent:";
 /// Begins the key of the signal with the result of a forwarded job. The id of the request follows.
@@ -38,7 +40,7 @@ pub fn check_job(name: &str, unique_key: Option<&str>, ordering_key: Option<&str
         return refuse("job name", name);
     }
 
-    let prefixes = [IDEMPOTENT, MOVED, REPLACE];
+    let prefixes = [IDEMPOTENT, MOVED, NEXT, REPLACE];
     for (what, given) in [
         // With `unique_by`, the unique key begins with the name.
         ("job name", name),

@@ -31,6 +31,7 @@ mod former_keys;
 mod full;
 mod health;
 mod hook;
+pub(crate) mod hurry;
 mod members;
 mod moves;
 mod payload;

@@ -64,6 +64,8 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
+    /// The ordering key for a job that gets none otherwise, and has no group.
+    pub(crate) spare_ordering_key: Option<String>,
     pub(super) origin: Origin,
     /// Whether the job is stored, and a worker pushes it later.
     pub(crate) is_deferred: bool,
@@ -208,6 +210,11 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
             allowed: "a job outside of batches and workflows, since those wait for each of their jobs",
         });
     }
+    if job.options.ordering_key.is_none() && job.options.group.is_none() {
+        job.options
+            .ordering_key
+            .clone_from(&over.spare_ordering_key);
+    }
     check_options(queue, &job.options, job.delay)?;
 
     job.options.batch = batch;
@@ -274,6 +281,10 @@ fn encode(
         queue.codecs().seal(&mut envelope)?;
     }
 
+    let is_direct = over.id.is_none() && !over.replaces;
+    if is_direct && super::successors::follow_caller(queue, &mut envelope, job.delay) {
+        return wrap(queue, envelope, Duration::ZERO);
+    }
     wrap(queue, envelope, job.delay)
 }
 

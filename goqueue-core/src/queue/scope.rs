@@ -3,7 +3,10 @@
 
 use std::{cell::Cell, future::poll_fn, pin::pin};
 
-use crate::dispatch::Overdraft;
+use crate::{
+    dispatch::Overdraft,
+    job::{Envelope, JobId, QueueName, hash_key},
+};
 
 thread_local! {
     /// The scope of the running job whose future this thread is polling.
@@ -30,6 +33,12 @@ pub(crate) struct JobScope {
     has_overdrawn: bool,
     /// The number of its [`WaitForJob`]s.
     waits: u32,
+    /// The job, and the hash of the unique key that it holds until it ends.
+    key: Option<(JobId, u128)>,
+}
+
+fn hash_of(queue: &QueueName, key: &str) -> u128 {
+    hash_key(&format!("{queue} {key}"))
 }
 
 /// A guard for a call that waits for another job. It has no effect outside a handler.
@@ -49,6 +58,23 @@ impl Drop for WaitForJob {
 }
 
 impl JobScope {
+    /// Returns the scope for a run of a job in this queue.
+    pub(crate) fn of(queue: &QueueName, job: &Envelope) -> Self {
+        let is_freed_at_end = job.unique_for.is_none() && !job.is_unique_until_started();
+        let key = job.unique_key.as_ref().filter(|_| is_freed_at_end);
+        Self {
+            key: key.map(|key| (job.id, hash_of(queue, key))),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the running job, if it holds the unique key of this new one.
+    pub(super) fn holder_of_key(job: &Envelope) -> Option<JobId> {
+        let key = job.unique_key.as_ref()?;
+        let (holder, held) = SCOPE.get()?.key?;
+        (held == hash_of(&job.queue, key)).then_some(holder)
+    }
+
     /// Calls `poll`. Jobs that it enqueues through any handle count as successors of this run.
     pub(crate) fn enter<T>(&mut self, poll: impl FnOnce() -> T) -> T {
         struct Leave<'a> {

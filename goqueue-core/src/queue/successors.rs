@@ -1,14 +1,21 @@
-//! The options with which a job may follow a running one that had its unique key: `replace` and
-//! `unique_until_started`.
+//! The ways in which a job may follow a running one that had its unique key: with `replace`, with
+//! `unique_until_started`, or because that job has enqueued it.
 //!
 //! [`ending`](crate::ending) stores a job with `replace`, and [`unique`](crate::unique) frees the
 //! key for `unique_until_started`.
 
-use super::{Enqueue, Queue};
+use std::time::Duration;
+
+use super::{Enqueue, JobScope, Queue};
 use crate::{
-    driver::Feature,
+    driver::{Feature, UniqueCapability},
     error::{Error, Result},
-    job::{JobOptions, reserved::ordering_key_of},
+    job::{
+        Envelope, JobOptions,
+        membership::Role,
+        reserved::{NEXT, ordering_key_of},
+    },
+    retry::whole_millis,
 };
 
 impl Enqueue {
@@ -38,8 +45,9 @@ impl Enqueue {
     /// Needs a unique key. Refused with `unique_for`, `replace` or `group`, in batches and
     /// workflows, and on SQS.
     ///
-    /// - The key also acts as an ordering key, so a job that waits for a retry holds back the next
-    ///   one. If you set an ordering key yourself, use the same one for all jobs of the unique key.
+    /// - The key also acts as an ordering key. If you set one yourself, use the same one for all jobs
+    ///   of the unique key.
+    /// - If the earlier job waits for a retry, it is retried at once, and the new one follows it.
     /// - No caller waits for a handler. A run also starts after each call through an outbox.
     /// - Overlapping transactions do not wait for each other. They may store extra jobs, which
     ///   workers merge.
@@ -100,4 +108,27 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
     let own = || ordering_key_of(key);
     options.ordering_key.get_or_insert_with(own);
     Ok(())
+}
+
+/// Lets a job wait for its unique key if the running job that enqueues it has that key, as for the
+/// next page of an import. It would otherwise be dropped as a duplicate of its caller. Returns whether
+/// it is now a stand-in, which has to be stored without a delay.
+pub(super) fn follow_caller(queue: &Queue, job: &mut Envelope, delay: Duration) -> bool {
+    let Some(caller) = JobScope::holder_of_key(job) else {
+        return false;
+    };
+    // The jobs of a batch wait for their keys anyway.
+    let is_member = job.batch.as_ref().is_some_and(|of| of.role != Role::Start);
+    if is_member
+        || job.is_unique_until_started()
+        || queue.capabilities().unique != UniqueCapability::Exact
+    {
+        return false;
+    }
+
+    let due_at = job.enqueued_at.saturating_add(whole_millis(delay));
+    job.await_key(Some((caller, due_at)));
+    // A retry of the caller must not add a second successor.
+    job.unique_key = Some(format!("{NEXT}{caller}"));
+    true
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
 use super::{
-    Enqueue, Hooks, Queue,
+    Enqueue, Hooks, JobScope, Queue,
     request::{Due, Origin, prepare},
 };
 use crate::{
@@ -21,7 +21,9 @@ impl Enqueue {
         inner.hooks = Hooks::default();
 
         let name = self.draft.name.clone();
-        let job = prepare(&Queue(Arc::new(inner)), self.draft, &self.over)?.job;
+        // A handler that sets a schedule does not enqueue its own successor.
+        let prepare = || prepare(&Queue(Arc::new(inner)), self.draft, &self.over);
+        let job = JobScope::default().enter(prepare)?.job;
 
         let mut template: Envelope =
             serde_json::from_slice(&job.body).map_err(|source| Error::Encode { name, source })?;

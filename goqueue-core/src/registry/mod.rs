@@ -73,6 +73,7 @@ struct JobType {
     variants: &'static [&'static str],
     queue: &'static str,
     derives_unique_key: bool,
+    derives_output: bool,
     // These are function pointers, since neither `TypeId::of` nor `type_name` can be called in a
     // `const` yet.
     type_id: fn() -> TypeId,
@@ -91,6 +92,7 @@ impl JobType {
             variants: T::NAMES_OF_VARIANTS,
             queue: T::QUEUE,
             derives_unique_key: T::DERIVES_UNIQUE_KEY,
+            derives_output: T::DERIVES_OUTPUT,
             type_id: TypeId::of::<T>,
             type_name: std::any::type_name::<T>,
             note_instance: note_instance::<T>,
@@ -384,6 +386,13 @@ impl Registry {
         let options = self.0.get(job.name.as_str())?.of.options;
         // If deserializing panics, it does so again in the run, which then fails.
         catch_unwind(|| options(decoded.unwrap_or(job.payload.get()))).ok()
+    }
+
+    /// Returns whether the type with this name declares an output.
+    pub(crate) fn has_output(&self, name: &str) -> bool {
+        self.0
+            .get(name)
+            .is_some_and(|known| known.of.derives_output)
     }
 
     /// Returns the options that all jobs with this name have from their type.

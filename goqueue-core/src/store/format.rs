@@ -20,7 +20,7 @@ use crate::{
 /// The format of most records. A record without `v` has this format too.
 const FORMAT: u64 = 1;
 /// The newest format that this program reads. Only the head of a workflow that was rerun has it, and
-/// a schedule that starts a batch or workflow.
+/// a schedule that owes runs, or starts a batch or workflow.
 const NEWEST: u64 = 2;
 /// The field for the tags of a job, which any record may have.
 const TAGS: &str = "with_tags";
@@ -66,13 +66,17 @@ impl<T: DeserializeOwned> Versioned<T> {
 
 /// Returns the format that a record needs, if this program is too old for it.
 pub(crate) fn newer_format(record: &Record) -> Option<u64> {
+    format_of(record).filter(|format| *format > NEWEST)
+}
+
+fn format_of(record: &Record) -> Option<u64> {
     #[derive(Deserialize)]
     struct Head {
         v: u64,
     }
 
     let Head { v } = serde_json::from_slice(&record.value).ok()?;
-    (v > NEWEST).then_some(v)
+    Some(v)
 }
 
 /// Encodes a new record. The types of records have nothing that cannot be encoded.
@@ -121,9 +125,13 @@ pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
     }
 }
 
-/// Keeps older programs from reading a record. Later changes of the record keep its format.
-pub(super) fn use_newest_format(record: &mut Record) {
-    if let Ok(value) = with_field(record, "v", &NEWEST) {
+/// Sets whether older programs are kept from reading a record. Later changes of the record keep its
+/// format.
+pub(super) fn use_format(record: &mut Record, is_newest: bool) {
+    let format = if is_newest { NEWEST } else { FORMAT };
+    if format_of(record) != Some(format)
+        && let Ok(value) = with_field(record, "v", &format)
+    {
         record.value = value.into();
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::format::{add_tags, encode, replace, use_newest_format};
+use super::format::{add_tags, encode, replace, use_format};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
 /// Backends list exactly those records that have no expiry. So a record that should neither be
@@ -100,7 +100,15 @@ impl Write {
     /// Keeps programs of the last release from reading the record, if they would misread it.
     pub(crate) fn in_newest_format_if(mut self, is_needed: bool) -> Self {
         if let Some(record) = self.write.record.as_mut().filter(|_| is_needed) {
-            use_newest_format(record);
+            use_format(record, true);
+        }
+        self
+    }
+
+    /// Like `in_newest_format_if`, but lets those programs read the record again if they can.
+    pub(crate) fn in_format(mut self, is_newest: bool) -> Self {
+        if let Some(record) = &mut self.write.record {
+            use_format(record, is_newest);
         }
         self
     }

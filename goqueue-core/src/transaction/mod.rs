@@ -44,6 +44,7 @@ use crate::{
     driver::{Feature, NewJob, PushOutcome},
     error::Result,
     job::{Job, Priority},
+    queue::hurry::Change,
     queue::{Enqueue, EnqueueAll, Enqueued, Prepared, Queue, answer},
     retry::RetryPolicy,
 };
@@ -95,7 +96,10 @@ impl Enqueue {
         note_keys_soon(&queue, std::slice::from_ref(&job));
 
         let id = job.id;
+        let change = Change::of(&job);
         let result = push(&queue, job).and_then(|outcome| answer(id, outcome));
+        let waiting = result.as_ref().ok().map(|enqueued| enqueued.id());
+        queue.hurry_retries(Vec::from_iter(change.zip(waiting)), true);
         queue.report_noted(noted.as_ref(), &result);
         result
     }
@@ -265,6 +269,9 @@ async fn store(
 
     match stored.await {
         Ok(results) => {
+            let change = |(job, result): (_, &Enqueued)| Some((Change::of(job)?, result.id()));
+            queue.hurry_retries(jobs.iter().zip(&results).filter_map(change).collect(), true);
+
             for (job, result) in noted.iter().zip(&results) {
                 queue.report_noted(job.as_ref(), &Ok(*result));
             }

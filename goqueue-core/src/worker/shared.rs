@@ -34,7 +34,7 @@ use crate::{
     driver::Driver,
     job::QueueName,
     queue::Queue,
-    registry::{Pattern, endpoint::EndpointInfo},
+    registry::{Pattern, Registry, endpoint::EndpointInfo},
 };
 
 /// What all stages of a worker need, and all that its features see of it. It has no field of any
@@ -87,6 +87,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    pub(crate) fn registry(&self) -> &Registry {
+        self.run.registry()
+    }
+
     pub(super) fn new(
         queue: Queue,
         settings: Settings,

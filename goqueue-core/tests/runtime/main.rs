@@ -41,6 +41,7 @@ mod memory_bound;
 mod meter;
 mod middleware;
 mod outcome_model;
+mod owed_runs;
 mod parsers;
 mod payloads;
 mod prefetch;

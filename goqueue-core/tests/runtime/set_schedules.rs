@@ -213,7 +213,10 @@ async fn jobs_have_their_options_and_pass_the_hooks_of_the_worker() {
     );
     let jobs = inspect.peek(&other, JobState::Ready, PageRequest::first(9));
     let job = Envelope::decode(&jobs.await.unwrap().items[0].body).unwrap();
-    assert_eq!(Vec::from_iter(job.headers.keys()), ["own", "worker"]);
+    assert_eq!(
+        Vec::from_iter(job.headers.keys()),
+        ["goqueue-scheduled-for", "own", "worker"]
+    );
     assert_eq!((job.priority, job.max_attempts), (Priority::High, Some(7)));
     assert_eq!(job.group.unwrap().key, "g");
 }
@@ -241,14 +244,13 @@ async fn a_declared_schedule_keeps_its_name_and_takes_that_of_a_set_one() {
 async fn what_cannot_work_is_refused_by_name() {
     let queue = Queue::new(MemoryDriver::new());
     let job = || queue.enqueue(task("tick"));
-    let (long, in_turn) = ("x".repeat(129), hourly().overlap(Overlap::Queue));
+    let long = "x".repeat(129);
     let mars = Schedule::cron("0 8 * * *").timezone("Mars/Olympus");
     for (name, schedule, job, problem) in [
         ("", hourly(), job(), "invalid schedule name ``"),
         (&long, hourly(), job(), &*long),
         ("s", mars, job(), "`Mars/Olympus` for `s`"),
         ("s", Schedule::every(Duration::ZERO), job(), "at least 1s"),
-        ("s", in_turn, job().group("g"), "`Overlap::Queue` for `s`"),
         ("s", hourly(), job().queue("a b"), "`a b`"),
         (
             "s",

@@ -298,7 +298,7 @@ fn blind_spots(queue: &Queue, causes: &Causes) -> Vec<String> {
     } else if !can_page(queue) {
         spots.push(
             "this backend cannot show how long jobs have waited, which ones hang, or why a \
-             schedule skips its times"
+             schedule is held up"
                 .into(),
         );
     } else if !causes.partly_checked.is_empty() {

@@ -141,7 +141,7 @@ async fn check(
     }
 
     let job = SeenJob::new(&held.queue, &held.job, &evidence.fleet);
-    let title = format!("schedule `{}` skips its times", held.schedule);
+    let title = format!("schedule `{}` is held up", held.schedule);
 
     let is_ready = job.state == State::Ready;
     let is_cause = |one: &&mut Problem| {

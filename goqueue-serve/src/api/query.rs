@@ -45,7 +45,7 @@ pub(super) fn check(uri: &Uri, own: &[String]) -> Result<(), Problem> {
 /// Escapes the slashes inside a key or a name again. Proxies often decode `%2F`.
 pub(super) fn with_escaped_key(uri: &Uri) -> Option<Uri> {
     let (kind, rest) = uri.path().strip_prefix("/v1/")?.split_once('/')?;
-    let has_action = ["/run", "/pause", "/resume"]
+    let has_action = ["/run", "/backfill", "/pause", "/resume"]
         .iter()
         .any(|end| rest.ends_with(end));
     let end = match kind {
@@ -53,7 +53,10 @@ pub(super) fn with_escaped_key(uri: &Uri) -> Option<Uri> {
         "signals" | "messages" | "schedules" if !rest.ends_with('/') => rest.len(),
         _ => return None,
     };
-    let (key, action) = Some(rest.split_at(end)).filter(|(key, _)| key.contains('/'))?;
+    let (key, action) = rest.split_at(end);
+    if !key.contains('/') {
+        return None;
+    }
 
     let key = key.replace('/', "%2F");
     let query = uri.query().unwrap_or_default();

@@ -56,7 +56,8 @@ routes! {
         dead::retry_dead_letter, dead::retry_dead_letters, dead::delete_dead_letter, signals::delete_signal,
         batches::cancel_batch, batches::cancel_workflow, batches::rerun_workflow,
         schedules::set_schedule, schedules::delete_schedule,
-        schedules::run_schedule, schedules::pause_schedule, schedules::resume_schedule;
+        schedules::run_schedule, schedules::backfill_schedule,
+        schedules::pause_schedule, schedules::resume_schedule;
 }
 
 /// The router that all `Api`s share. Each `Api` adds its own state to the request.

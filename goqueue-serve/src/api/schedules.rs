@@ -1,11 +1,13 @@
 //! Schedules.
 
+use std::time::SystemTime;
+
 use goqueue_core::{
     Error, Schedule,
     schedule::{CatchUp, Overlap},
 };
 use goqueue_report::json::{ScheduleLine, Schedules};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::{
@@ -57,7 +59,7 @@ struct NewSchedule {
     cron: Option<String>,
     /// A fixed interval of at least a second.
     every_ms: Option<Millis>,
-    /// The time zone of `cron`, such as `Europe/Berlin`. The default is UTC.
+    /// The time zone of `cron`, or of an interval of whole days, such as `Europe/Berlin`. The default is UTC.
     timezone: Option<String>,
     /// It does not run before this time, in milliseconds since the Unix epoch. `every_ms` counts
     /// from here.
@@ -103,15 +105,61 @@ pub(super) async fn set_schedule(call: Call) -> Reply {
 }
 
 fn changed(result: goqueue_core::Result<()>) -> Reply {
-    match result {
-        Ok(()) => no_content(),
-        Err(Error::Invalid {
+    result.map_err(problem)?;
+    no_content()
+}
+
+fn problem(error: Error) -> Problem {
+    match error {
+        Error::Invalid {
             what: "schedule",
             given,
             ..
-        }) => Err(unknown(&given)),
-        Err(error) => Err(error.into()),
+        } => unknown(&given),
+        error => error.into(),
     }
+}
+
+/// A past period. Both bounds are inclusive, and in milliseconds since the Unix epoch.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Period {
+    /// Its start.
+    #[schema(value_type = Millis)]
+    from: Time,
+    /// Its end. The default is now.
+    #[schema(value_type = Option<Millis>)]
+    until: Option<Time>,
+    /// Only reports the runs, and changes nothing.
+    dry_run: Option<bool>,
+}
+
+/// The times of a period.
+#[derive(Serialize, ToSchema)]
+struct Backfilled {
+    /// The times that get a job, the earliest first, in the time zone of the schedule.
+    runs: Vec<String>,
+    /// How many times are left out, since they have had a job or wait for one.
+    done: usize,
+}
+
+/// Run the times of a past period that have had no job
+#[utoipa::path(post, path = "/v1/schedules/{name}/backfill", request_body = Period,
+    responses((status = 200, description = "The runs, at most 1,000. They take place one after the other, and a repeated request adds none", body = Backfilled)))]
+pub(super) async fn backfill_schedule(call: Call) -> Reply {
+    let given: Period = call.json()?;
+    let until = given.until.map_or_else(SystemTime::now, |time| time.0);
+    let backfill = (call.backend()).backfill_schedule(call.param("name"), given.from.0, until);
+
+    let found = match given.dry_run {
+        Some(true) => backfill.preview().await,
+        _ => backfill.await,
+    };
+    let found = found.map_err(problem)?;
+    ok(Backfilled {
+        runs: found.runs.iter().map(ToString::to_string).collect(),
+        done: found.done,
+    })
 }
 
 /// Delete a schedule

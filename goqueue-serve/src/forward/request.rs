@@ -49,7 +49,8 @@ pub(crate) struct Forwarded<'a> {
     /// The bytes that were enqueued.
     #[schema(value_type = Value)]
     payload: &'a RawValue,
-    /// Its headers.
+    /// Its headers. The job of a schedule has its time in `goqueue-scheduled-for`, such as
+    /// `2027-03-01T00:00:00+09:00`.
     #[schema(value_type = BTreeMap<String, String>)]
     headers: &'a Headers,
     /// Where to post progress and the result after a 202. Null without a public URL or a state

@@ -299,7 +299,7 @@ fn facts(cx: &RequestContext<'_>, content: &Content) -> Markup {
         @if let Some(timeout) = content.timeout_ms { dt { "Timeout" } dd { (age(timeout)) } }
         @if let Some(key) = &content.unique_key { dt { "Unique key" } dd { (plain(key)) } }
         @if let Some(key) = &content.ordering_key { dt { "Ordering key" } dd { (plain(key)) } }
-        @for (name, value) in &content.headers { dt { (plain(name)) } dd { (plain(value)) } }
+        @for (name, value) in &content.headers { dt { @if name == goqueue_core::schedule::SCHEDULED_FOR { "Scheduled for" } @else { (plain(name)) } } dd { (plain(value)) } }
     }
 }
 

@@ -145,7 +145,6 @@ pub(crate) fn layout(
                         }
                     }
                 }
-                @for warning in crate::filter::warnings(&cx.params) { p.notice role="alert" { "Warning: " (warning) } }
                 p #notice .notice role="status" hidden[problem.is_none()] {
                     @if let Some(problem) = problem {
                         "Counts are out of date: " (problem)

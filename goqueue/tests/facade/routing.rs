@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{
-    BatchState, Envelope, Priority, Schedule, job::Route, memory::MemoryDriver, prelude::*,
-    schedule::Overlap,
-};
+use goqueue::{BatchState, Envelope, Priority, job::Route, memory::MemoryDriver, prelude::*};
 use serde::{Deserialize, Serialize};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -125,21 +122,4 @@ async fn a_replaced_job_is_cancelled() {
         matches!(status, goqueue::JobStatus::Cancelled),
         "{status:?}"
     );
-}
-
-#[tokio::test]
-async fn a_schedule_cannot_queue_the_runs_of_a_type_with_a_group() {
-    let queue = Queue::new(MemoryDriver::new());
-    let build = |overlap| {
-        let schedule = Schedule::every(HOUR).overlap(overlap);
-        let worker = Worker::builder(&queue).register::<Import>();
-        worker
-            .schedule("imports", schedule, |_| Import('a'))
-            .build()
-    };
-    let error = build(Overlap::Queue).unwrap_err().to_string();
-    for part in ["`Overlap::Queue` for `imports`", "group"] {
-        assert!(error.contains(part), "{error}");
-    }
-    build(Overlap::Skip).unwrap();
 }

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use super::tests::{from_environment, message, variables};
-use crate::config::{Config, duration_warning, parse_duration};
+use crate::config::{Config, duration_advice, parse_duration};
 
 #[test]
 fn a_variable_means_the_same_in_each_spelling() {
@@ -76,16 +76,12 @@ fn units_may_be_capitals_but_m_means_months() {
         ("1 Month", 2_630_016),
     ] {
         assert_eq!(parse_duration(text), Some(Duration::from_secs(seconds)));
-        assert_eq!(duration_warning(text), None);
+        assert_eq!(duration_advice(text), None);
     }
 
-    assert_eq!(parse_duration("5M"), parse_duration("5months"));
-    assert!(
-        duration_warning("5M")
-            .unwrap()
-            .contains("months; write `5m`")
-    );
-    assert!(message("worker.timeout = '1H30M'").contains("months; write `1h30m`"));
+    assert_eq!(parse_duration("5M"), None);
+    assert!(message("worker.timeout = '5M'").contains("ambiguous; write `5m`"));
+    assert!(message("worker.timeout = '1H30M'").contains("ambiguous; write `1h30m`"));
 }
 
 #[test]

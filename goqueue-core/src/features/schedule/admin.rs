@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Schedule, record::Record, renames, run_time::Editor, schedule_key};
+use super::{Schedule, backfill::Request, record::Record, renames, run_time::Editor, schedule_key};
 use crate::{
     codec::DecodeError,
     driver,
@@ -30,9 +30,11 @@ pub struct ScheduleInfo {
     pub last_job: Option<(QueueName, JobId)>,
     /// The time of its last job, in milliseconds since the Unix epoch.
     pub last_run: Option<u64>,
-    /// How many times were left out, because no worker was running, the last job had not ended, or
-    /// its unique key was taken.
+    /// How many times were left out, because they were missed or paused, the last job had not ended,
+    /// or its unique key was taken. One outage or pause counts for at most 10,000.
     pub skipped: u64,
+    /// How many times wait for their jobs, after a change, a backfill or a failure of the last job.
+    pub owed: usize,
     /// Its job if it was [set at run time](Queue::set_schedule). `None` if a worker has declared
     /// it.
     pub job: Option<ScheduledJob>,
@@ -63,6 +65,7 @@ impl ScheduleInfo {
             last_job: record.job.as_ref().map(|job| (job.queue.clone(), job.id)),
             last_run: record.job.as_ref().map(|job| job.slot),
             skipped: record.skipped,
+            owed: record.owed.len(),
             job: record.template.as_ref().map(|job| {
                 let payload = queue.payload_of(job);
                 ScheduledJob {
@@ -97,40 +100,56 @@ impl ScheduleInfo {
 }
 
 /// A change of a stored schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
+#[derive(Clone, Copy)]
+pub(super) enum Change<'a> {
     Run,
     Pause,
     Resume,
+    Backfill(&'a Request),
     Delete,
 }
 
-impl Change {
-    fn apply(self, mut record: Record, now: u64) -> Record {
+impl Change<'_> {
+    fn apply(self, name: &str, mut record: Record, now: u64) -> Result<Record> {
         match self {
             Self::Run => record.requested = Some(now),
-            Self::Pause => record.is_paused = true,
-            Self::Resume if record.is_paused => {
-                record.is_paused = false;
-                record.last = record.last.max(now);
+            Self::Pause if !record.is_paused => {
+                (record.is_paused, record.paused_at) = (true, Some(now));
             }
-            Self::Resume | Self::Delete => {}
+            Self::Resume if record.is_paused => {
+                record.decide(&record.schedule.parse(name)?, now);
+                (record.is_paused, record.paused_at) = (false, None);
+            }
+            Self::Backfill(request) => request.apply(name, &mut record, now)?,
+            Self::Pause | Self::Resume | Self::Delete => {}
         }
-        record
+        Ok(record)
+    }
+
+    fn deletes(self) -> bool {
+        matches!(self, Self::Delete)
     }
 
     /// Returns the write for a declared schedule.
     fn write(self, name: &str, stored: &driver::Record, now: u64) -> Result<Write> {
         let key = schedule_key(name);
-        if self == Self::Delete {
+        if self.deletes() {
             // Delete the record even if it cannot be decoded.
             return Ok(Write::delete_if(key, stored.version));
         }
 
-        let mut record = self.apply(Versioned::<Record>::decode(&key, stored)?.value, now);
+        let mut record = self.apply(name, Versioned::<Record>::decode(&key, stored)?.value, now)?;
         record.is_changed = true;
         let timetable = record.schedule.parse(name)?;
         Ok(record.write(name, &timetable, Some(stored), now))
+    }
+}
+
+pub(super) fn unknown(name: &str) -> Error {
+    Error::Invalid {
+        what: "schedule",
+        given: name.into(),
+        allowed: "a schedule that a worker has declared or that was set",
     }
 }
 
@@ -154,7 +173,8 @@ impl Queue {
         self.change_schedule(name, Change::Run).await
     }
 
-    /// Pauses a schedule. Times that pass until it is resumed are skipped.
+    /// Pauses a schedule. Times that pass until it is resumed are skipped. Those that are overdue
+    /// already wait for that.
     ///
     /// # Errors
     /// As for [`run_schedule`](Queue::run_schedule).
@@ -193,7 +213,7 @@ impl Queue {
         self.change_schedule(name, Change::Delete).await
     }
 
-    async fn change_schedule(&self, name: &str, change: Change) -> Result<()> {
+    pub(super) async fn change_schedule(&self, name: &str, change: Change<'_>) -> Result<()> {
         let changed = self.change_record(name, change).await;
         if !changed.as_ref().is_err_and(is_unknown) {
             return changed;
@@ -205,13 +225,9 @@ impl Queue {
         }
     }
 
-    async fn change_record(&self, name: &str, change: Change) -> Result<()> {
+    async fn change_record(&self, name: &str, change: Change<'_>) -> Result<()> {
         let store = self.store(capability::SCHEDULES)?;
-        let unknown = || Error::Invalid {
-            what: "schedule",
-            given: name.into(),
-            allowed: "a schedule that a worker has declared or that was set",
-        };
+        let unknown = || unknown(name);
         check_job_name(name).map_err(|_| unknown())?;
 
         let change = async {
@@ -229,15 +245,17 @@ impl Queue {
 
                 // A deletion goes on, so that a schedule that was set at run time with the same
                 // name does not take the place of this schedule.
-                if change != Change::Delete {
+                if !change.deletes() {
                     return Ok(());
                 }
             }
 
             let editor = Editor::new(store).await?;
-            if change != Change::Delete {
+            if !change.deletes() {
                 let edit = |record: Option<Record>| {
-                    Ok(Some(change.apply(record.ok_or_else(unknown)?, editor.now)))
+                    change
+                        .apply(name, record.ok_or_else(unknown)?, editor.now)
+                        .map(Some)
                 };
                 editor.change(name, edit).await?;
             } else if !editor.delete(name).await? && !is_declared {

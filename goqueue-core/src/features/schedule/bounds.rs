@@ -38,8 +38,9 @@ impl Schedule {
     /// let three_times = Schedule::every(day * 14).starting(first).until(first + day * 28);
     /// ```
     ///
-    /// A new schedule does not catch up on times that are more than a minute ago. A schedule that a
-    /// worker declares needs a fixed time, or it would change with each start of a worker.
+    /// If the start has passed, the times since then count as missed, and
+    /// [`catch_up`](Self::catch_up) applies to them. A schedule that a worker declares needs a fixed
+    /// time, or it would change with each start of a worker.
     pub fn starting(self, first: impl Into<SystemTime>) -> Self {
         let start = Some(unix_millis(first.into()));
         let bounds = self.bounds();

@@ -8,7 +8,7 @@ use jiff::{
     tz::{self, Offset, TimeZone},
 };
 
-use super::{CatchUp, Schedule};
+use super::{Schedule, zone};
 use crate::system::hash;
 
 const QUARTER: i64 = 900;
@@ -47,7 +47,7 @@ fn changes() -> BTreeMap<(i64, Offset, Offset), TimeZone> {
 
     for name in tz::db().available() {
         // The directory of zones has other files too.
-        let Ok(zone) = TimeZone::get(name.as_str()) else {
+        let Some(zone) = zone::find(name.as_str()) else {
             continue;
         };
 
@@ -113,8 +113,8 @@ fn times_are_right_around_every_clock_change() {
                 let next = timetable.next(last).filter(|next| *next <= end);
                 assert_eq!(next, later().next(), "{schedule} after {last}");
 
-                let due = timetable.due(last, now, 0, CatchUp::All(30)).slots;
-                let due: Vec<_> = due.iter().map(|slot| slot.0).collect();
+                let mut due = Vec::from_iter(timetable.latest(last, now));
+                due.reverse();
                 let expected: Vec<_> = later().filter(|at| *at <= now).collect();
                 assert_eq!(due, expected, "{schedule} from {last} to {now}");
             }

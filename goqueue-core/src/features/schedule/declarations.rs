@@ -169,10 +169,13 @@ impl Declaration {
             schedule = name, before = %record.schedule, now = %own,
             "schedule changed; workers with the former one follow the new one"
         );
-        write(Record {
-            is_changed: true,
-            ..record.changed_to(own.clone(), now)
-        })
+        let mut record = record.changed_to(own.clone(), now);
+        record.is_changed = true;
+        // Such a schedule changes with each worker, and must not run for each.
+        if declared.starts_about(now) {
+            record.last = record.last.max(now);
+        }
+        write(record)
     }
 
     /// Notes when this version of the dispute was first seen, and returns whether it has stayed for

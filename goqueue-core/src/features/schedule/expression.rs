@@ -1,10 +1,9 @@
-//! Parses cron expressions and the names of time zones.
+//! Parses cron expressions.
 
 use croner::{
     Cron,
     parser::{CronParser, FixedTimeRule},
 };
-use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 /// How many values each field has, and the period after which it starts again. Seconds come first.
 const PERIODS: [(u32, &str); 6] = [
@@ -28,9 +27,12 @@ pub(super) fn parse(expression: &str) -> Result<Cron, (String, &'static str)> {
         .build()
         .parse(&fields(expression).join(" "))
         .map_err(|error| {
-            let expected = if expression.contains("every") {
+            let is_zone = |word: &str| word.contains("TZ=") || super::zone::find(word).is_some();
+            let is_interval = expression.contains("every") && !expression.contains(" at ");
+
+            let expected = if is_interval {
                 "a cron expression; use `Schedule::every` for an interval"
-            } else if expression.contains("TZ=") {
+            } else if expression.split_whitespace().any(is_zone) {
                 "a cron expression alone; set the zone with `timezone`"
             } else {
                 "a cron expression such as `0 3 * * *`"
@@ -57,32 +59,81 @@ fn fields(expression: &str) -> Vec<String> {
     fields
 }
 
-/// Returns a warning if a step is not the interval that it looks like.
-pub(super) fn warning(expression: &str) -> Option<String> {
-    let mut fields = fields(expression).into_iter().zip(PERIODS).enumerate();
-    fields.find_map(|(at, (field, (size, period)))| {
-        let (range, step) = field.split_once('/')?;
-        let step: u32 = step.parse().ok()?;
-        let effect = if step > size {
-            "matches only once per"
-        } else if at < TIME && !range.contains('-') && size.checked_rem(step)? != 0 {
-            "has uneven gaps, since it starts again each"
-        } else {
-            return None;
-        };
-
-        Some(format!("the step {step} in `{expression}` {effect} {period}; use `Schedule::every` for an interval"))
-    })
+/// A step such as `*/15`.
+struct Step {
+    size: u32,
+    /// The number of values of its field, and the period after which they start again.
+    values: u32,
+    period: &'static str,
+    /// Whether it divides the whole of a field for the time of day.
+    is_of_clock: bool,
 }
 
-/// Looks up a zone. The system's rules may be newer than the bundled ones, but some systems leave
-/// out older names.
-pub(super) fn zone(system: &TimeZoneDatabase, name: &str) -> Option<TimeZone> {
-    let name = name.trim();
-    system
-        .get(name)
-        .or_else(|_| TimeZoneDatabase::bundled().get(name))
-        .ok()
+fn steps(expression: &str) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (at, (field, (values, period))) in fields(expression).iter().zip(PERIODS).enumerate() {
+        steps.extend(field.split(',').filter_map(|item| {
+            let (range, size) = item.split_once('/')?;
+            Some(Step {
+                size: size.parse().ok()?,
+                values,
+                period,
+                is_of_clock: at < TIME && !range.contains('-'),
+            })
+        }));
+    }
+    steps
+}
+
+/// Refuses an expression that parses, but does not mean what it seems to. The error is as for
+/// [`parse`].
+pub(super) fn check(expression: &str) -> Result<(), (String, &'static str)> {
+    if let Some(Step { size, period, .. }) = steps(expression)
+        .iter()
+        .find(|step| step.size > step.values)
+    {
+        return Err((
+            format!("`{expression}`, whose step {size} matches only once per {period},"),
+            "a step within its field; use `Schedule::every` for an interval",
+        ));
+    }
+
+    if let [_, _, _, days, _, weekdays, ..] = &fields(expression)[..]
+        && days.split(',').all(is_a_week)
+        && !weekdays.starts_with(['*', '?', '+'])
+    {
+        let given =
+            format!("`{expression}`, which runs on these days and also on each `{weekdays}`,");
+        let allowed = "a `+` before the weekday, as in `0 9 1-7 * +TUE`, to run only on days that match both \
+                       fields; or the days as a list, as in `0 9 1,2,3,4,5,6,7 * TUE`, to run on days that match either";
+        return Err((given, allowed));
+    }
+    Ok(())
+}
+
+/// Returns whether a range has seven days, and so has each weekday once.
+fn is_a_week(range: &str) -> bool {
+    let days = || {
+        let (first, last) = range.split_once('-')?;
+        last.parse::<u32>().ok()?.checked_sub(first.parse().ok()?)
+    };
+    days() == Some(6)
+}
+
+/// Returns a warning if a step has uneven gaps.
+pub(super) fn warning(expression: &str) -> Option<String> {
+    let is_uneven = |step: &Step| {
+        step.values
+            .checked_rem(step.size)
+            .is_some_and(|rest| rest > 0)
+    };
+    let mut steps = steps(expression).into_iter();
+    let Step { size, period, .. } = steps.find(|step| step.is_of_clock && is_uneven(step))?;
+
+    Some(format!(
+        "the step {size} in `{expression}` has uneven gaps, since it starts again each {period}; use \
+         `Schedule::every` for an interval"
+    ))
 }
 
 #[cfg(test)]
@@ -129,16 +180,16 @@ mod tests {
             ("0 */36 * * *", "once per day"),
             ("0 0 */45 * *", "once per month"),
             ("0 0 * * */14", "once per week"),
-            ("*/45 * * * *", "again each hour"),
+            ("0,5/70 * * * *", "once per hour"),
         ] {
             assert!(parse(given).is_ok());
-            let warning = warning(given).unwrap();
-            assert!(
-                warning.contains(&format!("{effect}; use `Schedule::every`")),
-                "{warning}"
-            );
+            let (found, allowed) = check(given).unwrap_err();
+            assert!(found.contains(effect), "{found}");
+            assert!(allowed.contains("`Schedule::every`"));
         }
 
+        assert_eq!(check("*/45 */24 * * *"), Ok(()));
+        assert!(warning("*/45 * * * *").unwrap().contains("again each hour"));
         assert_eq!(warning("*/0 * * * *"), None);
         assert!(
             parse("@every 5m")
@@ -155,12 +206,31 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_that_the_system_lacks_is_the_bundled_one() {
-        let offset = |name| {
-            Some(zone(&TimeZoneDatabase::none(), name)?.to_offset(jiff::Timestamp::UNIX_EPOCH))
-        };
-        assert_eq!(offset("US/Eastern"), Some(jiff::tz::offset(-5)));
-        assert_eq!(offset("europe/berlin\r"), Some(jiff::tz::offset(1)));
-        assert_eq!(offset("Europe/Atlantis"), None);
+    fn other_notations_get_the_advice_that_fits() {
+        let advice = |given| parse(given).unwrap_err().1;
+        assert!(advice("0 5 * * * America/Chicago").contains("`timezone`"));
+        assert!(advice("0 5 * * * UTC").contains("`timezone`"));
+        assert!(advice("every day at 04:02").contains("such as `0 3 * * *`"));
+    }
+
+    #[test]
+    fn a_week_of_the_month_with_a_weekday_has_to_say_which_is_meant() {
+        for given in ["0 9 1-7 * tue", "0 0 9 8-14,22-28 * 2"] {
+            assert!(check(given).unwrap_err().1.contains("+TUE"));
+        }
+
+        // In 2026.
+        for (given, runs) in [
+            ("0 9 1-7 * +TUE", 12),
+            ("0 9 * * TUE#1", 12),
+            ("0 9 1,2,3,4,5,6,7 * TUE", 124),
+            ("0 9 1-7 * *", 84),
+            ("0 9 1 * TUE", 62),
+        ] {
+            assert_eq!(check(given), Ok(()));
+            let timetable = Schedule::cron(given).timetable().unwrap();
+            let times = timetable.latest(1_767_225_600_000, 1_798_761_600_000);
+            assert_eq!(times.count(), runs, "{given}");
+        }
     }
 }

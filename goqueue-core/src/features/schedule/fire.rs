@@ -9,21 +9,23 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, stream};
-use serde_json::value::RawValue;
 use tokio::{sync::Semaphore, time::Instant};
 
 use super::{
-    CanRead, Declared, Due, HOLD, Hold, LastJob, Overlap, Record, Slot, hold::Writes, keep_until,
+    CanRead, Declared, HOLD, Hold, LastJob, Overlap, Record, SCHEDULED_FOR, Slot,
+    hold::Writes,
+    keep_until,
+    last_job::{self, State},
+    record::{job_id, second_job_id},
     timetable::Timetable,
 };
 use crate::{
-    driver::JobState,
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     outcome::JobStatus,
-    queue::{Enqueue, Enqueued, Prepared, Queue, push},
+    queue::{Enqueue, Prepared, Queue, push},
     store::{Store, Versioned, millis},
-    system::unix_millis,
+    system::hash,
     worker::panic_message,
 };
 
@@ -33,18 +35,20 @@ pub(super) const SINGLE_CALLS: usize = 8;
 /// If a schedule is this many milliseconds late, another worker may have held it before. Less than
 /// [`HOLD`], since times are rounded.
 const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
-/// The time after which a job no longer counts as running if the backend cannot tell, in
-/// milliseconds.
-const FORGET_UNKNOWN: u64 = 24 * 3_600_000;
+/// The bounds of the pause between two looks at a job for which owed times wait, in milliseconds.
+const LOOKS: (u64, u64) = (100, 300_000);
+/// The shortest time between two retries that a schedule brings forward, in milliseconds. One of every
+/// second would otherwise spend all attempts of its job at once.
+const BETWEEN_RETRIES: u64 = 30_000;
 const MISSED: &str = "schedule missed times, because no worker was running";
 
 /// The state that is shared by schedules which fire together.
 pub(super) struct Firing<'a> {
     pub(super) queue: &'a Queue,
-    single_calls: &'a Semaphore,
+    pub(super) single_calls: &'a Semaphore,
     pub(super) writes: Writes<'a>,
     /// The time of the store, and when this worker learned it.
-    now: u64,
+    pub(super) now: u64,
     since: Instant,
 }
 
@@ -129,8 +133,14 @@ async fn fire(firing: &Firing<'_>, declared: &Declared, mut hold: Hold) -> Resul
         make: &make,
         form: Form::Declared(declared.can_read),
     };
-    let run = firing.enqueue_due(source, &mut record, &timetable, &mut hold, is_repeated);
-    if !run.await? {
+    let turn = Turn {
+        source,
+        record: &mut record,
+        timetable: &timetable,
+        hold: &mut hold,
+        is_repeated,
+    };
+    if !firing.enqueue_due(turn).await? {
         return Ok(());
     }
 
@@ -171,64 +181,187 @@ impl<'a> Firing<'a> {
             .await;
     }
 
-    /// Enqueues the jobs that are due, and notes them in `record`. Returns false if the hold is
+    /// Enqueues the jobs that are due, and notes them in the record. Returns false if the hold is
     /// lost.
-    ///
-    /// Looks for each job first if `is_repeated` says that a worker may have enqueued it. That can
-    /// take long in a large queue.
-    pub(super) async fn enqueue_due(
-        &self,
-        source: Source<'_>,
-        record: &mut Record,
-        timetable: &Timetable,
-        hold: &mut Hold,
-        is_repeated: bool,
-    ) -> Result<bool> {
-        let Source { name, make, .. } = source;
-        let keep = keep_until(timetable.next(self.now), self.now);
+    pub(super) async fn enqueue_due(&self, mut turn: Turn<'_>) -> Result<bool> {
+        let new = turn.decide(self.now);
+        let requested = turn.record.requested.take();
+        let requested = requested.map(|at| (at, turn.id_of_request(at)));
 
-        for run in take_due_runs(name, record, timetable, self.now) {
-            let overlap = record.schedule.overlap_policy();
-            if overlap == Overlap::Skip
-                && !run.is_requested
-                && let Some(job) = &record.job
-                && is_live(self, job).await?
-                && !is_outdated(self, job, source.form).await?
-            {
-                tracing::info!(schedule = name, job = %job.id, "the last job of the schedule has not ended; skipping this time");
-                record.skipped += 1;
-                continue;
-            }
-
-            let mut job = make(run.slot).with_id(run.id).tracked_at_least(keep);
-            if overlap == Overlap::Queue {
-                job = job.ordering_key(format!("schedule {name}"));
-            }
-            let job = job.prepare()?;
-            let queue = job.job.queue.clone();
-            let own_id = job.job.id;
-            let slot = unix_millis(run.slot.time());
-
-            let id = if is_repeated && is_known(self, &queue, own_id).await? {
-                Some(own_id)
-            } else {
-                self.enqueue(name, job, slot, timetable, hold).await?
-            };
-            let Some(id) = id else { return Ok(false) };
-
-            record.skipped += u64::from(id != own_id);
-            record.job = Some(LastJob { queue, id, slot });
+        let mut is_last_over = turn.record.job.is_none();
+        if new > 0 && turn.record.schedule.overlap == Overlap::Skip {
+            is_last_over = self.skip_overlaps(&mut turn, new).await?;
         }
 
-        record.last = record.last.max(self.now);
+        turn.record.look_at = None;
+        while let Some(&time) = turn.record.owed.first()
+            && time <= self.now
+            && !turn.record.is_paused
+        {
+            let is_free = std::mem::take(&mut is_last_over);
+            match self.enqueue_owed(&mut turn, time, is_free).await? {
+                Some(true) => {}
+                Some(false) => break,
+                None => return Ok(false),
+            }
+        }
+
+        if let Some((at, id)) = requested {
+            let is_ordered = turn.record.schedule.overlap == Overlap::Queue;
+            let job = self.prepare(&turn, at, id, is_ordered)?;
+            let Some(job) = self.store(&mut turn, job, at).await? else {
+                return Ok(false);
+            };
+
+            if job.id != id {
+                note_duplicate(turn.source.name, job.id);
+                turn.record.skipped += 1;
+            }
+            turn.record.job = Some(job);
+        }
         Ok(true)
+    }
+
+    /// Applies [`Overlap::Skip`] to the last `new` of the owed times. Returns whether the last job
+    /// has ended.
+    async fn skip_overlaps(&self, turn: &mut Turn<'_>, new: usize) -> Result<bool> {
+        let record = &mut *turn.record;
+        let mut state = State::Over;
+        let mut is_skipped = false;
+
+        if let Some(last) = &mut record.job {
+            state = last_job::state(self, last, turn.source.form).await?;
+            // A backfill must not cost the schedule its present times.
+            is_skipped = state == State::Busy && !record.backfilled.contain(last.slot);
+
+            // After a long outage, the next retry would be hours away.
+            if state == (State::Retrying { is_due: false })
+                && last.since + BETWEEN_RETRIES <= self.now
+            {
+                let _permit = self.single_calls.acquire().await;
+                self.queue
+                    .job(last.queue.as_str(), last.id)
+                    .run_now()
+                    .await?;
+                last.since = self.now;
+            }
+        }
+
+        if record.schedule.skips_overlaps() {
+            if is_skipped {
+                tracing::info!(
+                    schedule = turn.source.name,
+                    "the last job of the schedule has not ended; skipping this time"
+                );
+            }
+            // Times that are due together would overlap each other, so only the latest stays.
+            let end = record.owed.len();
+            record.skip(end - new..end - usize::from(!is_skipped));
+        }
+        Ok(state == State::Over)
+    }
+
+    /// Enqueues the job of the first owed time, unless it has to wait for another job. `is_free` says
+    /// that the last job is known to have ended. Returns whether the time is done with, or `None` if
+    /// the hold is lost.
+    async fn enqueue_owed(
+        &self,
+        turn: &mut Turn<'_>,
+        time: u64,
+        is_free: bool,
+    ) -> Result<Option<bool>> {
+        let schedule = &turn.record.schedule;
+        let must_run = schedule.runs_each_time() || turn.record.backfilled.contain(time);
+        let is_in_turn = turn.record.takes_turns(time);
+
+        // The ordering key lets all jobs be enqueued at once. A job that cannot have it waits here
+        // instead. So does the job of a schedule that skips overlaps, which has to see whether the
+        // job before it waits for a retry.
+        let id = job_id(turn.source.name, time);
+        let job = self.prepare(turn, time, id, is_in_turn && must_run)?;
+
+        if let Some(last) = turn
+            .record
+            .job
+            .as_ref()
+            .filter(|last| is_in_turn && !is_free && turn.record.takes_turns(last.slot))
+        {
+            let is_behind = must_run && last.order.is_some() && last.order == order_of(&job);
+            if !is_behind && last_job::state(self, last, turn.source.form).await? != State::Over {
+                turn.record.look_at = Some(self.next_look(last.since));
+                return Ok(Some(false));
+            }
+        }
+
+        let Some(job) = self.store(turn, job, time).await? else {
+            return Ok(None);
+        };
+        let record = &mut *turn.record;
+        if job.id == id {
+            record.owed.remove(0);
+        } else if must_run {
+            let since = record.job.as_ref().map_or(time, |last| last.since);
+            record.look_at = Some(self.next_look(since));
+            return Ok(Some(false));
+        } else {
+            note_duplicate(turn.source.name, job.id);
+            record.skip(0..1);
+        }
+
+        record.job = Some(job);
+        Ok(Some(true))
+    }
+
+    /// Returns when to look again for the end of a job that has been in the way since `since`.
+    fn next_look(&self, since: u64) -> u64 {
+        self.now + (self.now.saturating_sub(since) / 4).clamp(LOOKS.0, LOOKS.1)
+    }
+
+    /// Makes the job for a time. With `is_ordered`, it gets the ordering key of the schedule if it can.
+    fn prepare(&self, turn: &Turn<'_>, time: u64, id: JobId, is_ordered: bool) -> Result<Prepared> {
+        let mut keep = keep_until(turn.timetable.next(self.now), self.now);
+        // Without lookups, a job whose outcome has expired during an outage would count as running.
+        if !self.queue.can_look_up() && turn.record.takes_turns(time) {
+            keep = keep.max(Duration::from_millis(last_job::FORGET_UNKNOWN));
+        }
+        let slot = turn.timetable.slot(time);
+
+        let mut job = (turn.source.make)(slot).with_id(id).tracked_at_least(keep);
+        // On SQS, an ordering key needs a FIFO queue.
+        if is_ordered && self.queue.capabilities().ordering && self.queue.can_look_up() {
+            job.over.spare_ordering_key = Some(format!("schedule {}", turn.source.name));
+        }
+        job.header(SCHEDULED_FOR, slot.to_string()).prepare()
+    }
+
+    /// Stores the job for a time, unless a lost worker has. Returns it, or the job that has its unique
+    /// key, or `None` if the hold is lost.
+    async fn store(
+        &self,
+        turn: &mut Turn<'_>,
+        job: Prepared,
+        time: u64,
+    ) -> Result<Option<LastJob>> {
+        let (queue, own, order) = (job.job.queue.clone(), job.job.id, order_of(&job));
+
+        let id = if turn.is_repeated && is_known(self, &queue, own).await? {
+            Some(own)
+        } else {
+            self.enqueue(job, time, turn.timetable, turn.hold).await?
+        };
+        Ok(id.map(|id| LastJob {
+            queue,
+            id,
+            slot: time,
+            since: self.now,
+            order: order.filter(|_| id == own),
+        }))
     }
 
     /// Enqueues the job for the time `slot`. Returns its id, or that of the job that has its unique
     /// key, or `None` if the hold is lost.
     async fn enqueue(
         &self,
-        schedule: &str,
         mut job: Prepared,
         slot: u64,
         timetable: &Timetable,
@@ -249,75 +382,62 @@ impl<'a> Firing<'a> {
             unique.hold = key_hold(unique.hold, slot, timetable, now);
         }
 
-        let id = job.job.id;
-        let enqueued = push(self.queue.clone(), Ok(job)).await?;
-        if let Enqueued::Duplicate(existing) = enqueued
-            && existing != id
-        {
-            tracing::warn!(
-                schedule, job = %existing,
-                "the job of the schedule was not enqueued, since another one has its unique key"
-            );
-        }
-
-        Ok(Some(enqueued.id()))
+        Ok(Some(push(self.queue.clone(), Ok(job)).await?.id()))
     }
 }
 
-/// A time for which a job is to be enqueued.
-struct DueRun {
-    slot: Slot,
-    id: JobId,
-    /// Whether someone has asked for this run by hand.
-    is_requested: bool,
+/// Returns the hash of a job's queue and ordering key. The key may be personal data.
+fn order_of(Prepared { job, .. }: &Prepared) -> Option<u64> {
+    let key = format!("{} {}", job.queue, job.ordering_key.as_ref()?);
+    Some(hash(key.bytes().map(u64::from)))
 }
 
-/// Returns the runs that are due in their order, and removes them from `record`. Counts the times
-/// that were missed.
-fn take_due_runs(name: &str, record: &mut Record, timetable: &Timetable, now: u64) -> Vec<DueRun> {
-    let outstanding = record.outstanding.take().map(Slot::at);
-    let mut due = Due::default();
-    if !record.is_paused {
-        due = record.schedule.due(timetable, record.last, now);
-        due.slots.splice(..0, outstanding);
-    }
+fn note_duplicate(schedule: &str, holder: JobId) {
+    tracing::warn!(
+        schedule, job = %holder,
+        "the job of the schedule was not enqueued, since another one has its unique key"
+    );
+}
 
-    match due.skipped {
-        0 => {}
-        // No warning, since there may be 100,000 schedules that were set at run time.
-        skipped if record.template.is_some() => {
-            tracing::info!(schedule = name, skipped, "{MISSED}");
+/// A schedule that is being fired.
+pub(super) struct Turn<'a> {
+    pub(super) source: Source<'a>,
+    pub(super) record: &'a mut Record,
+    pub(super) timetable: &'a Timetable,
+    pub(super) hold: &'a mut Hold,
+    /// Whether a worker may have enqueued some of the jobs. Each is then looked up first, which can
+    /// take long in a large queue.
+    pub(super) is_repeated: bool,
+}
+
+impl Turn<'_> {
+    /// Decides the times that have passed, and logs those that are missed. Returns how many are newly
+    /// owed.
+    fn decide(&mut self, now: u64) -> usize {
+        let (name, before) = (self.source.name, self.record.skipped);
+        let new = self.record.decide(self.timetable, now);
+
+        match self.record.skipped - before {
+            0 => {}
+            // No warning, since there may be 100,000 schedules that were set at run time.
+            skipped if self.record.template.is_some() || self.record.is_paused => {
+                tracing::info!(schedule = name, skipped, "{MISSED}");
+            }
+            skipped => tracing::warn!(schedule = name, skipped, "{MISSED}"),
         }
-        skipped => tracing::warn!(schedule = name, skipped, "{MISSED}"),
-    }
-    record.skipped += due.skipped;
-
-    let mut runs = Vec::from_iter(due.slots.into_iter().map(|slot| DueRun {
-        slot,
-        id: slot.job_id(name),
-        is_requested: false,
-    }));
-
-    if let Some(at) = record.requested.take() {
-        // A run by hand may be requested just at a time of this schedule or of the former one, and
-        // then needs another id.
-        let is_id_taken = timetable.next(at.saturating_sub(1)) == Some(at)
-            || outstanding == Some(Slot::at(at))
-            || record.job.as_ref().is_some_and(|job| job.slot == at);
-
-        let slot = Slot::at(at);
-        runs.push(DueRun {
-            slot,
-            id: if is_id_taken {
-                slot.second_job_id(name)
-            } else {
-                slot.job_id(name)
-            },
-            is_requested: true,
-        });
+        new
     }
 
-    runs
+    /// Returns the id for a run that was requested by hand at this time. That may be just a time of
+    /// this schedule or of the former one, whose job has the usual id.
+    fn id_of_request(&self, at: u64) -> JobId {
+        let is_taken = self.timetable.next(at.saturating_sub(1)) == Some(at)
+            || self.record.owed.contains(&at)
+            || self.record.job.as_ref().is_some_and(|job| job.slot == at);
+
+        let id = if is_taken { second_job_id } else { job_id };
+        id(self.source.name, at)
+    }
 }
 
 /// Returns for how long from `now` the job for the time `slot` keeps its unique key.
@@ -362,55 +482,5 @@ async fn is_known(firing: &Firing<'_>, queue: &QueueName, id: JobId) -> Result<b
         // only runs if it starts before the first one has ended.
         Err(Error::Timeout { .. }) => Ok(false),
         status => Ok(!matches!(status?, JobStatus::Gone | JobStatus::Unknown)),
-    }
-}
-
-/// Returns whether the last job has not ended.
-async fn is_live(firing: &Firing<'_>, job: &LastJob) -> Result<bool> {
-    let last = firing.queue.job(job.queue.as_str(), job.id);
-    // In the usual case the job is done, and all schedules share this read.
-    if last.outcome().await? == Some(JobStatus::Done) {
-        return Ok(false);
-    }
-
-    let _permit = firing.single_calls.acquire().await;
-    Ok(match last.status().await? {
-        JobStatus::Unknown => firing.now < job.slot.saturating_add(FORGET_UNKNOWN),
-        status => !status.has_ended(),
-    })
-}
-
-/// Returns whether the last job waits in a former form that workers cannot run, as after a
-/// rollback. The schedule would otherwise skip its times until that job dies.
-async fn is_outdated(firing: &Firing<'_>, last: &LastJob, form: Form<'_>) -> Result<bool> {
-    let queue = firing.queue;
-    if !queue.can_look_up() {
-        return Ok(false);
-    }
-
-    let _permit = firing.single_calls.acquire().await;
-    let found = queue.job(last.queue.as_str(), last.id).info().await?;
-    let waiting = found.filter(|job| job.state != JobState::Running);
-    let job = waiting.and_then(|job| Envelope::decode(&job.body).ok());
-    let Some(job) = job.filter(|job| !job.is_packed()) else {
-        return Ok(false);
-    };
-    let Ok(payload) = queue.payload_of(&job) else {
-        return Ok(false);
-    };
-
-    match form {
-        Form::Declared(can_read) => Ok(!can_read(&job.name, payload.get())),
-        Form::Set(next) => {
-            let has_payload = |own: Box<RawValue>| own.get() == payload.get();
-            if next.name == job.name && queue.payload_of(next).is_ok_and(has_payload) {
-                return Ok(false);
-            }
-
-            // This worker may not have the type, so it asks the others.
-            let fleet = queue.fleet().await?;
-            let lacks_handler = fleet.without_handler.contains(&job.name);
-            Ok(lacks_handler || fleet.unreadable.contains_key(&job.name))
-        }
     }
 }

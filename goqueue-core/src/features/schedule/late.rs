@@ -41,7 +41,7 @@ pub struct HeldUp {
 
 /// Returns how long ago the time after the last job was, if the schedule may have skipped it.
 fn skipping_for(schedule: &ScheduleInfo, now: u64) -> Option<u64> {
-    if schedule.is_paused || schedule.schedule.overlap_policy() != Overlap::Skip {
+    if schedule.is_paused || schedule.schedule.overlap != Overlap::Skip {
         return None;
     }
     let timetable = schedule.schedule.timetable().ok()?;

@@ -117,6 +117,12 @@ impl Queue {
     /// As for [`schedules`](Queue::schedules), and [`Error::Record`](crate::Error::Record) if this
     /// program cannot read it.
     pub async fn schedule(&self, name: &str) -> Result<Option<ScheduleInfo>> {
+        let found = self.schedule_record(name).await?;
+        Ok(found.map(|(name, record)| ScheduleInfo::new(self, name, &record)))
+    }
+
+    /// Returns the record of a schedule, with the name under which it is stored.
+    pub(super) async fn schedule_record(&self, name: &str) -> Result<Option<(String, Record)>> {
         let store = self.store(capability::SCHEDULES)?;
         if check_job_name(name).is_err() {
             return Ok(None);
@@ -124,12 +130,10 @@ impl Queue {
 
         let keys = [schedule_key(name), run_time::record_key(name)];
         let found = store.get_all::<Record>(&keys).await?;
-        let found = match found.into_iter().flatten().next() {
-            Some(record) => Some((name.into(), record)),
-            None => renames::find(store, name).await?,
-        };
-
-        Ok(found.map(|(name, record)| ScheduleInfo::new(self, name, &record)))
+        match found.into_iter().flatten().next() {
+            Some(record) => Ok(Some((name.into(), record))),
+            None => renames::find(store, name).await,
+        }
     }
 }
 

@@ -15,7 +15,10 @@
 //! ```
 //!
 //! Running workers enqueue the jobs, so you need no separate scheduler. [`CatchUp`] decides what
-//! happens after downtime, and [`Overlap`] what happens if the previous job has not ended.
+//! happens after downtime, and [`Overlap`] what happens if the previous job has not ended. Nothing
+//! else but a pause makes a schedule skip a time. A job learns its time from
+//! [`JobContext::scheduled_for`](crate::JobContext::scheduled_for), and
+//! [`Queue::backfill_schedule`] runs the times of a past period.
 //!
 //! Guide: `docs/src/schedules.md`.
 //!
@@ -34,13 +37,14 @@
 // A schedule is *declared* by a worker, or *set* at run time (`run_time/`). To *fire* it is to
 // enqueue the jobs of its due times.
 // - `expression.rs`, `bounds.rs` and `timetable.rs` compute the times, and `record.rs` has the
-//   stored state.
+//   stored state. `owed.rs` decides which times get a job, and `periods.rs` remembers them.
 // - `scheduler.rs` asks for due schedules, `hold.rs` keeps other workers out, and `fire.rs` fires
-//   them.
+//   them. `last_job.rs` finds out what has become of the previous job.
 // - `declarations.rs` and `renames.rs` update the records after a deploy.
-// - `admin.rs`, `list.rs` and `late.rs` have the methods of `Queue`.
+// - `admin.rs`, `backfill.rs`, `list.rs` and `late.rs` have the methods of `Queue`.
 
 mod admin;
+mod backfill;
 mod bounds;
 #[cfg(test)]
 mod clock_tests;
@@ -48,8 +52,11 @@ mod declarations;
 mod expression;
 mod fire;
 mod hold;
+mod last_job;
 mod late;
 mod list;
+mod owed;
+mod periods;
 mod record;
 mod renames;
 pub(crate) mod run_time;
@@ -57,11 +64,9 @@ pub(crate) mod scheduler;
 #[cfg(test)]
 mod tests;
 mod timetable;
+mod zone;
 
-use std::{
-    fmt,
-    time::{Duration, SystemTime},
-};
+use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -73,13 +78,15 @@ use crate::{
     retry::{millis, whole_millis},
 };
 
+pub use crate::job::{SCHEDULED_FOR, Slot};
 pub use admin::{ScheduleInfo, ScheduledJob};
+pub use backfill::{Backfill, Backfilled};
 pub(crate) use declarations::{DISPUTE, Declarations};
 pub(crate) use hold::Hold;
 pub(crate) use record::{DECLARED, HOLD, LastJob, Record, keep_until, schedule_key};
-pub(crate) use timetable::Due;
 
-/// The maximum number of missed times that [`CatchUp::All`] makes up for.
+/// The maximum number of times that wait for their jobs: missed ones that [`CatchUp::All`] makes up
+/// for, and those of a [backfill](Queue::backfill_schedule).
 pub const MAX_CATCH_UP: u32 = 1_000;
 
 /// When to enqueue a job, again and again.
@@ -115,14 +122,18 @@ enum Rule {
     Cron(String),
     /// In milliseconds.
     Every(u64),
+    /// An interval of this many days on the calendar of the time zone. It is a rule of its own, since
+    /// 0.1.8 has stored `Every` with a zone that has no effect.
+    Days(u64),
     /// Another rule, with a start or an end.
     Between(Box<bounds::Between>),
 }
 
-/// What to do about times that were missed because no worker was running.
+/// What to do about times that were missed, because no worker was running or the schedule was
+/// stored after its [start](Schedule::starting).
 ///
-/// A time counts as missed if it is more than a minute ago, plus the jitter. The worker logs how
-/// many it has left out.
+/// A time counts as missed if it is more than a minute ago, plus the jitter. Those that are left out
+/// count as [`skipped`](ScheduleInfo::skipped).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CatchUp {
@@ -132,24 +143,22 @@ pub enum CatchUp {
     /// Skip them.
     None,
     /// Run the job for each of them, but at most for this many, the latest ones. Up to
-    /// [`MAX_CATCH_UP`]. Needs [`Overlap::Queue`] or [`Overlap::Allow`]: with [`Overlap::Skip`],
-    /// times are left out while the last job has not ended.
+    /// [`MAX_CATCH_UP`]. Unless you set [`Overlap::Allow`], the jobs run one after the other, and no
+    /// time is skipped because the last job has not ended.
     All(u32),
 }
 
 /// What to do if the job is still waiting or running at the next time.
 ///
 /// A batch or workflow from `into_job` counts as running until it has ended.
-///
-/// `Queue` does not work for a job with a group. If its type has the attribute `group`, the worker
-/// refuses to start. If a hook or `Job::options` sets the group, the schedule fails when it is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
-    /// Skip that time.
+    /// Skip that time. A job that waits for a retry is retried at that time instead, and the time
+    /// gets its job afterwards.
     #[default]
     Skip,
-    /// Enqueue the job, and run it after the others. Needs a backend with ordering keys.
+    /// Run the job after the others.
     Queue,
     /// Enqueue the job, and run it at once.
     Allow,
@@ -162,7 +171,10 @@ impl Schedule {
     ///
     /// Six fields begin with the seconds, unless the last one is a year, as in `0 3 * * * 2027`.
     /// Monday is `1`, and Sunday is `0` or `7`. `0/15` means the same as `*/15`. The worker warns
-    /// about uneven steps such as `*/45`, or `*/90`, which runs hourly.
+    /// about uneven steps such as `*/45`. It refuses a step beyond its field, such as `*/90` minutes.
+    ///
+    /// If both fields for days are set, a day has to match only one of them, as in Unix cron. Since
+    /// `1-7 * TUE` is mostly meant as the first Tuesday, it is refused; write `* * TUE#1`.
     pub fn cron(expression: impl Into<String>) -> Self {
         Self::new(Rule::Cron(expression.into()))
     }
@@ -184,11 +196,24 @@ impl Schedule {
         }
     }
 
-    /// Sets the time zone of a cron expression by its IANA name, such as `Europe/Berlin`. The
-    /// default is UTC, never the zone of the machine. Zones that the system lacks come from a
-    /// bundled copy.
+    /// Sets the time zone by its IANA name, such as `Europe/Berlin`. The default is UTC, never the
+    /// zone of the machine. The rules are those of the system or of a bundled copy, whichever are
+    /// newer.
+    ///
+    /// An interval has to be of whole days. It then keeps the time of day of its start, or else
+    /// runs at midnight.
     pub fn timezone(mut self, name: impl Into<String>) -> Self {
         self.timezone = Some(name.into());
+
+        let rule = match &mut self.rule {
+            Rule::Between(between) => &mut between.rule,
+            rule => rule,
+        };
+        if let Rule::Every(interval @ 1..) = *rule
+            && interval.is_multiple_of(timetable::DAY)
+        {
+            *rule = Rule::Days(interval / timetable::DAY);
+        }
         self
     }
 
@@ -215,8 +240,14 @@ impl Schedule {
 }
 
 impl Schedule {
-    pub(crate) fn overlap_policy(&self) -> Overlap {
-        self.overlap
+    /// Returns whether a time is skipped if the last job is still waiting or running.
+    fn skips_overlaps(&self) -> bool {
+        self.overlap == Overlap::Skip && !self.runs_each_time()
+    }
+
+    /// Returns whether the settings say that each time matters.
+    fn runs_each_time(&self) -> bool {
+        self.overlap == Overlap::Queue || matches!(self.catch_up, CatchUp::All(_))
     }
 }
 
@@ -232,8 +263,10 @@ impl Rule {
             Self::Cron(expression) => write!(f, "{expression}")?,
             Self::Every(interval) => {
                 let interval = Duration::from_millis(*interval);
-                write!(f, "every {}", humantime::format_duration(interval))?;
+                return write!(f, "every {}", humantime::format_duration(interval));
             }
+            Self::Days(1) => write!(f, "every 1day")?,
+            Self::Days(days) => write!(f, "every {days}days")?,
             Self::Between(between) => {
                 between.rule.write(zone, f)?;
                 return write!(f, "{}", between.bounds);
@@ -241,23 +274,6 @@ impl Rule {
         }
 
         zone.map_or(Ok(()), |zone| write!(f, " {zone}"))
-    }
-}
-
-/// One of the times of a schedule.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Slot(u64);
-
-impl Slot {
-    /// Creates a slot from milliseconds since the Unix epoch.
-    pub(crate) fn at(millis: u64) -> Self {
-        Self(millis)
-    }
-
-    /// Returns the time, before any jitter.
-    #[must_use]
-    pub fn time(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(self.0)
     }
 }
 
@@ -274,7 +290,6 @@ pub struct Declared {
     aliases: &'static [&'static str],
     pub(crate) schedule: Schedule,
     pub(crate) make: std::sync::Arc<Make>,
-    has_group: bool,
     pub(crate) can_read: CanRead,
 }
 
@@ -299,7 +314,6 @@ impl Declared {
             renamed_to: None,
             schedule,
             make: std::sync::Arc::new(move |queue, slot| queue.enqueue(make(slot))),
-            has_group: J::DERIVES_GROUP,
             can_read: |name, payload| {
                 let names = [&[J::NAME], J::ALIASES, J::NAMES_OF_VARIANTS].concat();
                 names.contains(&name) && crate::job::from_payload::<J>(payload).is_ok()
@@ -311,15 +325,20 @@ impl Declared {
     pub(crate) fn check(&self, queue: &Queue) -> Result<()> {
         crate::job::check_job_name(&self.name)?;
 
-        let start = self.schedule.bounds().start;
-        if start.is_some_and(|start| start.abs_diff(queue.now_millis()) < timetable::ON_TIME) {
+        if self.starts_about(queue.now_millis()) {
             tracing::warn!(
                 schedule = self.name,
                 "a declared schedule starts about now; give it a fixed start, or its times move \
                  whenever a worker starts"
             );
         }
-        self.schedule.check(&self.name, queue, self.has_group)
+        self.schedule.check(&self.name, queue)
+    }
+
+    /// Returns whether the start seems to be the time at which this worker was built.
+    fn starts_about(&self, now: u64) -> bool {
+        let start = self.schedule.bounds().start;
+        start.is_some_and(|start| start.abs_diff(now) < timetable::ON_TIME)
     }
 }
 
@@ -333,8 +352,9 @@ fn invalid(name: &str, given: &str, allowed: &'static str) -> Error {
 }
 
 impl Schedule {
-    /// Checks that a queue can run the schedule.
-    fn check(&self, name: &str, queue: &Queue, has_group: bool) -> Result<()> {
+    /// Checks that a queue can run the schedule, and that it means what it seems to. A stored
+    /// schedule only has to [parse](Self::parse).
+    fn check(&self, name: &str, queue: &Queue) -> Result<()> {
         if let CatchUp::All(times) = self.catch_up
             && !(1..=MAX_CATCH_UP).contains(&times)
         {
@@ -342,22 +362,26 @@ impl Schedule {
             return Err(invalid(name, &given, "1 to 1000 missed times"));
         }
 
-        if self.overlap == Overlap::Queue && !queue.capabilities().ordering {
-            return Err(queue.unsupported("ordering_key"));
-        }
-        if self.overlap == Overlap::Queue && has_group {
-            let allowed = "`Overlap::Skip` or `Overlap::Allow` for a job type with a group";
-            return Err(invalid(name, "`Overlap::Queue`", allowed));
-        }
-
         queue.store(capability::SCHEDULES)?;
-        if let Rule::Cron(cron) = self.rule.unbounded()
-            && let Some(warning) = expression::warning(cron)
-        {
-            tracing::warn!(schedule = name, "{warning}");
-        }
+        self.parse(name)?;
 
-        self.parse(name).map(drop)
+        match (self.rule.unbounded(), &self.timezone) {
+            (Rule::Cron(cron), _) => {
+                expression::check(cron)
+                    .map_err(|(given, allowed)| invalid(name, &given, allowed))?;
+                if let Some(warning) = expression::warning(cron) {
+                    tracing::warn!(schedule = name, "{warning}");
+                }
+            }
+            (Rule::Every(_), Some(zone)) if !zone.trim().eq_ignore_ascii_case("UTC") => {
+                let given = format!("`{self}` with the time zone `{zone}`");
+                let allowed =
+                    "a time zone only with a cron expression, or an interval of whole days";
+                return Err(invalid(name, &given, allowed));
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Like [`timetable`](Self::timetable), with an error that names the schedule.

@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    CatchUp, Due, Schedule, Slot,
-    timetable::{ON_TIME, Timetable},
-};
+use super::{Schedule, periods::Periods, timetable::Timetable};
 use crate::{
     driver::{self, RecordKey},
     job::{Envelope, JobId, QueueName},
-    retry::{fraction, whole_millis},
+    retry::fraction,
     store::{Labels, OnMove, Owner, RecordKind, Setting, Write, encode},
     system::hash,
 };
@@ -40,20 +37,34 @@ pub(crate) fn schedule_key(name: &str) -> RecordKey {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) schedule: Schedule,
-    /// All times up to this one are done.
+    /// All times up to this one are decided (`owed.rs`).
     pub(crate) last: u64,
+    /// The times that are still to get their jobs, in the order in which they will.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) owed: Vec<u64>,
+    /// When to look again whether the first of them may have its job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) look_at: Option<u64>,
+    /// The periods in which no time was skipped, as far as they are known.
+    #[serde(default, skip_serializing_if = "Periods::is_empty")]
+    pub(crate) served: Periods,
+    /// The periods of backfills.
+    #[serde(default, skip_serializing_if = "Periods::is_empty")]
+    pub(crate) backfilled: Periods,
     /// The last job.
     #[serde(default)]
     pub(crate) job: Option<LastJob>,
-    /// How many missed times were left out.
+    /// How many times were left out.
     #[serde(default)]
     pub(crate) skipped: u64,
     #[serde(default)]
     pub(crate) is_paused: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) paused_at: Option<u64>,
     /// When a run was requested by hand.
     #[serde(default)]
     pub(crate) requested: Option<u64>,
-    /// A time of the former schedule that is still to run.
+    /// An owed time, as 0.1.8 stores it.
     #[serde(default)]
     pub(crate) outstanding: Option<u64>,
     /// Whether it was changed after its last run. A worker may have enqueued a job at that moment,
@@ -79,14 +90,26 @@ pub(crate) struct LastJob {
     pub(crate) queue: QueueName,
     pub(crate) id: JobId,
     pub(crate) slot: u64,
+    /// When it was enqueued, or last made due.
+    #[serde(default)]
+    pub(crate) since: u64,
+    /// The hash of its ordering key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) order: Option<u64>,
 }
 
 impl Record {
-    /// Creates the record of a new schedule, which does not catch up on earlier times.
+    /// Creates the record of a new schedule. Without a start, it starts now.
     pub(crate) fn new(schedule: Schedule, now: u64) -> Self {
+        let start = schedule.bounds().start;
         Self {
-            last: schedule.just_before_start(now).unwrap_or(now),
+            last: start.map_or(now, |start| start.saturating_sub(1).min(now)),
             schedule,
+            owed: Vec::new(),
+            look_at: None,
+            served: Periods::default(),
+            backfilled: Periods::default(),
+            paused_at: None,
             job: None,
             skipped: 0,
             is_paused: false,
@@ -104,42 +127,24 @@ impl Record {
         encode(self).value == encode(other).value
     }
 
-    /// Changes the schedule. If a time of the former one was just about to run, it runs now.
-    pub(crate) fn changed_to(mut self, new: Schedule, now: u64) -> Self {
-        let former = std::mem::replace(&mut self.schedule, new).catch_up(CatchUp::None);
-        if let Ok(timetable) = former.timetable()
-            && !self.is_paused
-        {
-            let due = former.due(&timetable, self.last, now).slots.pop();
-            self.outstanding = self.outstanding.or(due.map(|slot| slot.0));
-        }
-
-        let bounds = self.schedule.bounds();
-        self.outstanding.take_if(|slot| !bounds.contain(*slot));
-        self.last = self.last.max(now);
-
-        // The former schedule may have a job for a time after a new start, which must not run twice.
-        // A declared schedule that starts "now" changes with each worker, and must not run for each.
-        let taken = self.job.as_ref().map(|job| job.slot).max(self.outstanding);
-        if bounds.start != former.bounds().start
-            && self.template.is_some()
-            && let Some(before) = self.schedule.just_before_start(now)
-            && taken.is_none_or(|slot| slot <= before)
-        {
-            self.last = before;
-        }
-        self
-    }
-
     /// Returns when the schedule is due, including the jitter. `None` if the schedule is paused or
     /// has no more times.
     pub(crate) fn due(&self, name: &str, timetable: &Timetable) -> Option<u64> {
-        if let Some(at) = self.requested.or(self.outstanding) {
-            return Some(at);
+        if self.requested.is_some() || self.is_paused {
+            return self.requested;
         }
 
-        let next = timetable.next(self.last).filter(|_| !self.is_paused)?;
-        Some(next.saturating_add(self.schedule.delay_of(name, next)))
+        let owed = self.outstanding.or(self.owed.first().copied());
+        let owed = owed.map(|time| time.max(self.look_at.unwrap_or_default()));
+        let next = timetable.next(self.last);
+        let next = next.map(|next| next.saturating_add(self.schedule.delay_of(name, next)));
+        owed.into_iter().chain(next).min()
+    }
+
+    /// Returns whether a worker of 0.1.8 has to leave the schedule to others. It would forget the
+    /// owed times, or enqueue a packed job that no worker can unpack.
+    pub(crate) fn needs_newest_format(&self) -> bool {
+        !self.owed.is_empty() || self.template.as_ref().is_some_and(|job| job.is_packed())
     }
 
     /// Returns the write of this record in place of `stored`, which wakes a worker at the next
@@ -153,53 +158,39 @@ impl Record {
     ) -> Write {
         let next = self.due(name, timetable);
         Write::replace(schedule_key(name), stored, self)
+            .in_format(self.needs_newest_format())
             .listed()
             .wakes_in(next.map(|next| Duration::from_millis(next.saturating_sub(now))))
     }
 }
 
 impl Schedule {
-    /// Returns the times after `last` and up to `now` that are to be run.
-    pub(crate) fn due(&self, timetable: &Timetable, last: u64, now: u64) -> Due {
-        timetable.due(last, now, whole_millis(self.jitter), self.catch_up)
-    }
-
-    /// Returns the moment before the start, if the start has only just passed. A program that starts
-    /// a schedule "now" expects a job now, although storing the schedule takes a moment.
-    fn just_before_start(&self, now: u64) -> Option<u64> {
-        let start = self.bounds().start?;
-        let age = now.checked_sub(start)?;
-        (age < ON_TIME).then(|| start.saturating_sub(1))
-    }
-
     fn delay_of(&self, name: &str, slot: u64) -> u64 {
         let share = fraction(hash(words(name, slot)));
         (self.jitter.as_millis() as f64 * share) as u64
     }
 }
 
-impl Slot {
-    /// Returns the id for a second job of a schedule at this time. It is the first id of a name
-    /// that no schedule can have, since names have no control characters. Workers of all releases
-    /// have to compute the same id.
-    pub(crate) fn second_job_id(self, name: &str) -> JobId {
-        self.job_id(&format!("{name}\n"))
-    }
+/// Returns the id for a second job of a schedule at this time. It is the first id of a name that no
+/// schedule can have, since names have no control characters. Workers of all releases have to compute
+/// the same id.
+pub(super) fn second_job_id(name: &str, time: u64) -> JobId {
+    job_id(&format!("{name}\n"), time)
+}
 
-    /// Returns the id of the job for this time of a schedule. It is always the same, so that a
-    /// worker that takes over finds the job of the worker that was lost.
-    pub(crate) fn job_id(self, name: &str) -> JobId {
-        let first = hash(words(name, self.0));
-        let second = hash(words(name, self.0).chain([1]));
+/// Returns the id of the job for this time of a schedule. It is always the same, so that a worker
+/// that takes over finds the job of the worker that was lost.
+pub(super) fn job_id(name: &str, time: u64) -> JobId {
+    let first = hash(words(name, time));
+    let second = hash(words(name, time).chain([1]));
 
-        let mut random = [0; 10];
-        random[..8].copy_from_slice(&first.to_le_bytes());
-        random[8..].copy_from_slice(&second.to_le_bytes()[..2]);
+    let mut random = [0; 10];
+    random[..8].copy_from_slice(&first.to_le_bytes());
+    random[8..].copy_from_slice(&second.to_le_bytes()[..2]);
 
-        uuid::Builder::from_unix_timestamp_millis(self.0, &random)
-            .into_uuid()
-            .into()
-    }
+    uuid::Builder::from_unix_timestamp_millis(time, &random)
+        .into_uuid()
+        .into()
 }
 
 fn words(name: &str, slot: u64) -> impl Iterator<Item = u64> {

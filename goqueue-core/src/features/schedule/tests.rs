@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use jiff::{Timestamp, civil, tz::TimeZone};
+use jiff::{Timestamp, civil};
 
-use super::{CatchUp, Record, Schedule, Slot};
+use super::{CatchUp, Record, Schedule, record::job_id, zone};
 
 fn millis(time: &str) -> u64 {
     let time: Timestamp = time.parse().unwrap();
@@ -13,7 +13,7 @@ fn millis(time: &str) -> u64 {
 
 /// Returns the local times of a schedule in Berlin on one day.
 fn times(schedule: Schedule, day: &str) -> Vec<String> {
-    let zone = TimeZone::get("Europe/Berlin").unwrap();
+    let zone = zone::find("Europe/Berlin").unwrap();
     let timetable = schedule.timezone("Europe/Berlin").timetable().unwrap();
 
     // From shortly before midnight, in winter as in summer.
@@ -96,44 +96,88 @@ fn times_are_the_same_in_both_directions() {
             let end = millis("2027-01-01T00:00:00Z");
 
             let forward = std::iter::successors(timetable.next(start), |at| timetable.next(*at));
-            let forward: Vec<_> = forward.take_while(|at| *at <= end).map(Slot).collect();
-            let back = timetable.due(start, end, 0, CatchUp::All(u32::MAX));
-            assert_eq!(back.slots, forward, "{expression} in {zone}");
+            let mut forward: Vec<_> = forward.take_while(|at| *at <= end).collect();
+            forward.reverse();
+            let back = Vec::from_iter(timetable.latest(start, end));
+            assert_eq!(back, forward, "{expression} in {zone}");
         }
     }
 }
 
+/// Returns how many times after `last` are owed at `now`, and how many are skipped.
+fn decided(schedule: Schedule, last: u64, now: &str) -> (usize, u64) {
+    let timetable = schedule.timetable().unwrap();
+    let mut record = Record::new(schedule, last);
+    (record.decide(&timetable, millis(now)), record.skipped)
+}
+
 #[test]
 fn missed_times_are_made_up_for_as_set() {
-    let timetable = cron("*/5 * * * *").timetable().unwrap();
     let last = millis("2026-01-01T09:00:00Z");
-    let now = millis("2026-01-01T12:02:30Z");
-    let due = |catch_up| {
-        let due = timetable.due(last, now, 0, catch_up);
-        (due.slots.len(), due.skipped)
-    };
+    let with = |catch_up| cron("*/5 * * * *").catch_up(catch_up);
+    let due = |catch_up| decided(with(catch_up), last, "2026-01-01T12:02:30Z");
 
     assert_eq!(due(CatchUp::Latest), (1, 35));
     assert_eq!(due(CatchUp::None), (0, 36));
     assert_eq!(due(CatchUp::All(10)), (10, 26));
     assert_eq!(due(CatchUp::All(100)), (36, 0));
 
-    // A time that is due now is not missed.
-    let now = millis("2026-01-01T12:00:10Z");
-    let due = timetable.due(last, now, 0, CatchUp::None);
-    assert_eq!((due.slots.len(), due.skipped), (1, 35));
-
-    // Neither is a time that its jitter has delayed.
-    let now = millis("2026-01-01T12:04:00Z");
-    let due = timetable.due(last, now, 240_000, CatchUp::None);
-    assert_eq!((due.slots.len(), due.skipped), (1, 35));
+    // A time that is due now is not missed. Neither is a time that its jitter has delayed.
+    let none = with(CatchUp::None);
+    assert_eq!(decided(none.clone(), last, "2026-01-01T12:00:10Z"), (1, 35));
+    let delayed = none.jitter(Duration::from_secs(240));
+    assert_eq!(decided(delayed, last, "2026-01-01T12:04:00Z"), (1, 35));
 }
 
 #[test]
 fn a_schedule_of_every_second_is_quick_after_years() {
-    let timetable = cron("* * * * * *").timetable().unwrap();
-    let due = timetable.due(0, millis("2026-01-01T00:00:00Z"), 0, CatchUp::Latest);
-    assert_eq!(due.slots.len(), 60);
+    let (owed, _) = decided(cron("* * * * * *"), 0, "2026-01-01T00:00:00Z");
+    assert_eq!(owed, 60);
+}
+
+#[test]
+fn whole_days_keep_their_time_on_the_clock_of_the_zone() {
+    let day = Duration::from_secs(24 * 3600);
+    let from = |start| std::time::UNIX_EPOCH + Duration::from_millis(millis(start));
+    let nine = Schedule::every(day * 7).starting(from("2026-01-04T09:00:00+01:00"));
+    assert_eq!(times(nine.clone(), "2026-03-29"), ["09:00 +0200"]);
+    assert_eq!(times(nine.clone(), "2026-10-25"), ["09:00 +0100"]);
+    assert!(times(nine, "2026-10-26").is_empty());
+
+    let night = Schedule::every(day).starting(from("2026-01-04T02:30:00+01:00"));
+    assert_eq!(times(night.clone(), "2026-03-29"), ["03:00 +0200"]);
+    assert_eq!(times(night.clone(), "2026-10-25"), ["02:30 +0200"]);
+    assert_eq!(times(Schedule::every(day), "2026-07-01"), ["00:00 +0200"]);
+
+    let timetable = night.timezone("Europe/Berlin").timetable().unwrap();
+    assert_eq!(timetable.next(0), Some(millis("2026-01-04T02:30:00+01:00")));
+    assert_eq!(
+        timetable.latest(0, millis("2027-01-04T00:00:00Z")).count(),
+        365
+    );
+}
+
+/// 0.1.8 has stored an interval with a zone that had no effect.
+#[test]
+fn a_stored_interval_with_a_zone_keeps_its_times_and_loses_none_to_the_calendar() {
+    let week = Duration::from_secs(7 * 24 * 3600);
+    let start = millis("2026-01-04T09:00:00+01:00");
+    let stored = serde_json::json!({
+        "between": { "rule": { "every": week.as_millis() }, "start": start }, "timezone": "Europe/Berlin"
+    });
+    let stored: Schedule = serde_json::from_value(stored).unwrap();
+    let now = millis("2026-04-05T09:30:00+02:00");
+    let next = stored.timetable().unwrap().next(now);
+    assert_eq!(next, Some(millis("2026-04-05T10:00:00+02:00")));
+
+    let new = Schedule::every(week)
+        .starting(stored.start().unwrap())
+        .timezone("Europe/Berlin");
+    let mut record = Record::new(stored, now);
+    record.last = now;
+    let mut record = record.changed_to(new.clone(), now);
+    record.decide(&new.timetable().unwrap(), now);
+    assert_eq!(record.owed, [millis("2026-04-05T09:00:00+02:00")]);
 }
 
 #[test]
@@ -154,15 +198,15 @@ fn invalid_schedules_say_what_is_expected() {
 
 #[test]
 fn the_id_of_a_job_follows_from_its_schedule_and_time() {
-    let slot = Slot(1_800_000_000_000);
+    let time = 1_800_000_000_000;
     // Never changes: old and new versions have to agree during a deployment.
     assert_eq!(
-        slot.job_id("report.nightly").to_string(),
+        job_id("report.nightly", time).to_string(),
         "01a3185c-5000-7a82-bca1-c143d488c979"
     );
 
     let names = (0..1_000).map(|n| format!("schedule {n}"));
-    let ids: BTreeSet<_> = names.map(|name| slot.job_id(&name)).collect();
+    let ids: BTreeSet<_> = names.map(|name| job_id(&name, time)).collect();
     assert_eq!(ids.len(), 1_000);
 }
 
@@ -220,7 +264,7 @@ fn times_match_the_fields_of_every_minute() {
         .iter()
         .flat_map(|name| weeks.map(|week| (*name, week)))
     {
-        let zone = TimeZone::get(name).unwrap();
+        let zone = zone::find(name).unwrap();
         let start = millis(&format!("{week}T00:00:00Z")) - 4 * 86_400_000;
         let end = start + 8 * 86_400_000;
         let minutes = (start + 60_000..=end).step_by(60_000);
@@ -249,21 +293,26 @@ fn times_match_the_fields_of_every_minute() {
 }
 
 #[test]
-fn a_time_that_is_about_to_run_survives_a_change() {
+fn a_time_that_is_due_survives_a_change() {
     let nightly = cron("0 3 * * *").jitter(Duration::from_secs(3600));
     let yesterday = millis("2026-05-01T03:00:00Z");
     let three = millis("2026-05-02T03:00:00Z");
-    let changed = |now: &str, is_paused| {
+    let changed = |now: &str, paused_at: Option<u64>| {
         let mut record = Record::new(nightly.clone(), yesterday);
-        record.is_paused = is_paused;
-        record
-            .changed_to(cron("0 4 * * *"), millis(now))
-            .outstanding
+        (record.is_paused, record.paused_at) = (paused_at.is_some(), paused_at);
+        let record = record.changed_to(cron("0 4 * * *"), millis(now));
+        (record.owed, record.skipped)
     };
 
-    assert_eq!(changed("2026-05-02T02:59:00Z", false), None);
-    assert_eq!(changed("2026-05-02T03:10:00Z", false), Some(three));
-    assert_eq!(changed("2026-05-02T03:10:00Z", true), None);
-    // No worker was running at that time.
-    assert_eq!(changed("2026-05-02T07:00:00Z", false), None);
+    assert_eq!(changed("2026-05-02T02:59:00Z", None), (vec![], 0));
+    assert_eq!(changed("2026-05-02T03:10:00Z", None), (vec![three], 0));
+    assert_eq!(changed("2026-05-02T07:00:00Z", None), (vec![three], 0));
+    assert_eq!(
+        changed("2026-05-02T07:00:00Z", Some(three)),
+        (vec![three], 0)
+    );
+    assert_eq!(
+        changed("2026-05-02T07:00:00Z", Some(three - 1)),
+        (vec![], 1)
+    );
 }

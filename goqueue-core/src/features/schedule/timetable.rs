@@ -1,35 +1,24 @@
 //! The times of a schedule.
 
 use croner::{Cron, Direction, JobType};
-use jiff::{Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime, civil::DateTime, tz::TimeZone};
 
-use super::{CatchUp, Rule, Schedule, Slot, bounds::Bounds, expression};
+use super::{Rule, Schedule, Slot, bounds::Bounds, expression, zone};
 
 /// Times that are late by less than this do not count as missed: another worker takes over when the
 /// one that fires a schedule is lost. In milliseconds.
 pub(super) const ON_TIME: u64 = 60_000;
 
-const DAY: u64 = 24 * 3_600_000;
+pub(super) const DAY: u64 = 24 * 3_600_000;
 
 /// A parsed [`Schedule`].
 #[derive(Clone, Debug)]
 pub(crate) enum Timetable {
     Cron(Box<Cron>, TimeZone),
     Every(u64),
+    /// The first time on the clock of a zone, and the number of days between two times.
+    Days(DateTime, u64, TimeZone),
     Between(Box<Self>, Bounds),
-}
-
-/// The maximum number of missed times to count, so that a schedule of every second does not take
-/// long after years.
-const MAX_MISSED: usize = 10_000;
-
-/// The times to run now.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Due {
-    /// The earliest first.
-    pub(crate) slots: Vec<Slot>,
-    /// How many missed times are left out, up to [`MAX_MISSED`].
-    pub(crate) skipped: u64,
 }
 
 impl Schedule {
@@ -45,6 +34,14 @@ impl Schedule {
                 return Err((given, "at least 1s"));
             }
             Rule::Every(interval) => return Ok(Timetable::Every(*interval)),
+            Rule::Days(days) => {
+                let zone = self.zone()?;
+                let first = match self.bounds().start {
+                    Some(start) => local(start, &zone),
+                    None => local(0, &TimeZone::UTC),
+                };
+                return Ok(Timetable::Days(first, (*days).max(1), zone));
+            }
             Rule::Between(between) => {
                 between.bounds.check()?;
                 let inner = self.timetable_of(&between.rule)?;
@@ -54,15 +51,7 @@ impl Schedule {
         };
 
         let cron = expression::parse(expression)?;
-        let zone = match &self.timezone {
-            None => TimeZone::UTC,
-            Some(name) => expression::zone(jiff::tz::db(), name).ok_or_else(|| {
-                let given = format!("time zone `{name}`");
-                (given, "an IANA name such as `Europe/Berlin`")
-            })?,
-        };
-
-        let timetable = Timetable::Cron(Box::new(cron), zone);
+        let timetable = Timetable::Cron(Box::new(cron), self.zone()?);
         // Search from the epoch and not from now, so that workers still start after the last time
         // of an expression with a year.
         match timetable.next(0) {
@@ -73,6 +62,54 @@ impl Schedule {
             )),
         }
     }
+
+    fn zone(&self) -> Result<TimeZone, (String, &'static str)> {
+        let Some(name) = &self.timezone else {
+            return Ok(TimeZone::UTC);
+        };
+        zone::find(name).ok_or_else(|| {
+            let given = format!("time zone `{name}`");
+            (given, "an IANA name such as `Europe/Berlin`")
+        })
+    }
+
+    /// Returns a function from the times of this schedule to those of `new`, if that only has them in
+    /// another time zone. Then each day's time runs once, as it does when clocks change.
+    pub(super) fn moved_to(&self, new: &Self) -> Option<impl Fn(u64) -> u64 + use<>> {
+        let (old_times, new_times) = (self.timetable().ok()?, new.timetable().ok()?);
+        let (from, to) = (old_times.zone(), new_times.zone());
+        let start = self.bounds().start;
+
+        let is_from_start = match (self.rule.unbounded(), new.rule.unbounded()) {
+            _ if from == to => return None,
+            (old @ Rule::Cron(_), new) if old == new && old_times.has_fixed_times() => false,
+            (old, rule) if old.days()? == rule.days()? && start == new.bounds().start => {
+                start.is_some()
+            }
+            _ => return None,
+        };
+
+        Some(move |time: u64| {
+            // Intervals from the same start differ only by the changes of the clocks since.
+            let moved = if is_from_start {
+                new_times.next(time.saturating_sub(DAY / 2))
+            } else {
+                first_instant(local(time, &from), &to)
+            };
+            moved.unwrap_or(time)
+        })
+    }
+}
+
+impl Rule {
+    /// Returns the interval, if it is of whole days.
+    fn days(&self) -> Option<u64> {
+        match *self {
+            Self::Days(days) => Some(days),
+            Self::Every(interval) => interval.is_multiple_of(DAY).then_some(interval / DAY),
+            _ => None,
+        }
+    }
 }
 
 impl Timetable {
@@ -80,6 +117,11 @@ impl Timetable {
     pub(crate) fn next(&self, after: u64) -> Option<u64> {
         match self {
             Self::Every(interval) => (after / interval + 1).checked_mul(*interval),
+            Self::Days(first, days, zone) => {
+                let near = intervals_until(*first, *days, zone, after);
+                let times = (near - 1..).map(|number| day_after(*first, *days, zone, number));
+                times.take(4).flatten().find(|at| *at > after)
+            }
             Self::Between(inner, bounds) => {
                 let start = bounds.start.unwrap_or_default();
                 let next = match **inner {
@@ -107,6 +149,12 @@ impl Timetable {
     fn last(&self, until: u64) -> Option<u64> {
         match self {
             Self::Every(interval) => Some(until / interval * interval),
+            Self::Days(first, days, zone) => {
+                let near = intervals_until(*first, *days, zone, until);
+                let times =
+                    (near - 1..=near + 1).map(|number| day_after(*first, *days, zone, number));
+                times.flatten().rfind(|at| *at <= until)
+            }
             Self::Between(inner, bounds) => {
                 let start = bounds.start.unwrap_or_default();
                 let until = until.min(bounds.end.unwrap_or(until));
@@ -137,35 +185,62 @@ impl Timetable {
         }
     }
 
-    /// Returns the times after `last` and up to `now` that are to be run. `jitter` is the maximum
-    /// by which they are delayed, in milliseconds.
-    pub(crate) fn due(&self, last: u64, now: u64, jitter: u64, catch_up: CatchUp) -> Due {
-        let mut slots = Vec::new();
-        let mut until = now;
-        while let Some(slot) = self
-            .last(until)
-            .filter(|slot| last < *slot && *slot <= until)
-            && slots.len() < MAX_MISSED
-        {
-            slots.push(Slot(slot));
-            until = slot - 1;
-        }
-        slots.reverse();
-
-        let on_time = Slot(now.saturating_sub(ON_TIME.saturating_add(jitter)));
-        let missed = slots.partition_point(|slot| *slot <= on_time);
-        let run = match catch_up {
-            CatchUp::None => slots.len() - missed,
-            CatchUp::Latest => (slots.len() - missed).max(1),
-            CatchUp::All(most) => (slots.len() - missed).max(most as usize),
+    /// Returns the times after `after` and up to `until`, the latest first.
+    pub(super) fn latest(&self, after: u64, until: u64) -> impl Iterator<Item = u64> {
+        let last = move |until| {
+            self.last(until)
+                .filter(|time| after < *time && *time <= until)
         };
+        std::iter::successors(last(until), move |time| last(time - 1))
+    }
 
-        let skipped = slots.len().saturating_sub(run);
-        Due {
-            slots: slots.split_off(skipped),
-            skipped: skipped as u64,
+    pub(super) fn slot(&self, time: u64) -> Slot {
+        let at = exactly(time);
+        Slot::new(at, self.zone().to_offset(at))
+    }
+
+    fn zone(&self) -> TimeZone {
+        match self {
+            Self::Cron(_, zone) | Self::Days(.., zone) => zone.clone(),
+            Self::Every(_) => TimeZone::UTC,
+            Self::Between(inner, _) => inner.zone(),
         }
     }
+
+    fn has_fixed_times(&self) -> bool {
+        match self {
+            Self::Cron(cron, _) => is_fixed(cron),
+            Self::Between(inner, _) => inner.has_fixed_times(),
+            _ => false,
+        }
+    }
+}
+
+/// Returns how many intervals of `days` the clock has gone from `first` to `time`. A change of the
+/// clocks may make it one too many or too few.
+fn intervals_until(first: DateTime, days: u64, zone: &TimeZone, time: u64) -> i64 {
+    let hours = local(time, zone).duration_since(first).as_hours();
+    (hours / 24).div_euclid(days.try_into().unwrap_or(i64::MAX))
+}
+
+/// Returns the time that is `number` intervals of `days` after `first`.
+fn day_after(first: DateTime, days: u64, zone: &TimeZone, number: i64) -> Option<u64> {
+    let seconds = number
+        .checked_mul(days.try_into().ok()?)?
+        .checked_mul(24 * 3600)?;
+    first_instant(
+        first.checked_add(SignedDuration::from_secs(seconds)).ok()?,
+        zone,
+    )
+}
+
+fn local(time: u64, zone: &TimeZone) -> DateTime {
+    zone.to_datetime(exactly(time))
+}
+
+fn exactly(time: u64) -> Timestamp {
+    let time = time.try_into().unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(time).unwrap_or(Timestamp::MAX)
 }
 
 /// Returns whether an expression has fixed times of day. These are searched without the zone, since

@@ -97,6 +97,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
     });
 
     if mode == Mode::Drain {
+        // An enqueue may still be about to make a retry due.
+        shared.queue.finish_calls().await;
         for hook in &shared.hooks.background {
             hook.before_drain(&shared).await?;
         }

@@ -230,7 +230,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     // Each poll is timed, to find handlers that block their thread. The scope notices a handler
     // that awaits another job, and so keeps its slot without working.
     let mut polls = TimedPolls::default();
-    let mut scope = JobScope::default();
+    let mut scope = JobScope::of(&running.lease().queue, context.envelope());
     let mut guarded = poll_fn(move |task| {
         polls.poll(shared, context, task, |task| {
             running.attachments.iter().for_each(|value| value.enter());

@@ -95,7 +95,8 @@ impl Fleet {
     fn longest_gap(&self, jobs: usize) -> u128 {
         let times = self.times.lock();
         assert_eq!(times.len(), 2 * jobs);
-        let gaps = times[1..].chunks_exact(2).map(|pair| pair[1] - pair[0]);
+        let (pairs, _) = times[1..].as_chunks();
+        let gaps = pairs.iter().map(|[end, start]| *start - *end);
         round_trips(gaps.max().unwrap())
     }
 }

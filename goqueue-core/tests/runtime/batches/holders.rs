@@ -49,8 +49,9 @@ async fn members_and_callbacks_count_as_done_if_the_holder_has_succeeded() {
     let members = [unique(queue, "member"), queue.enqueue(tag("parent"))];
     let batch = batch.enqueue_all(members).await.unwrap();
     app.drain().await;
-    assert_eq!(app.notes(), "holder parent duplicate:false");
-    assert_eq!(counts(batch.status().await), (Succeeded, [3, 0, 0, 0]));
+    // The added member and the first one have the same key, and so are one.
+    assert_eq!(app.notes(), "holder parent duplicate:true");
+    assert_eq!(counts(batch.status().await), (Succeeded, [2, 0, 0, 0]));
 }
 
 #[tokio::test(start_paused = true)]

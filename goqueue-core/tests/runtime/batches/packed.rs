@@ -5,7 +5,7 @@ use goqueue_core::{
     BatchState::{Cancelled, Failed, Running, Succeeded},
     JobError, JobRef, JobStatus,
     batch::BatchStart,
-    driver::{JobState, PageRequest},
+    driver::PageRequest,
     error::BackendFull,
     job::Priority,
     queue::Enqueue,
@@ -658,27 +658,23 @@ async fn end_beside_a_paused_packed_job(app: &App) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn on_end_waits_a_minute_for_its_unique_key_and_leaves_its_slot_meanwhile() {
+async fn the_worker_of_on_end_frees_the_unique_key_first() {
     let app = app();
     end_beside_a_paused_packed_job(&app).await;
+    let next = async || {
+        app.queue
+            .enqueue(tag("next"))
+            .unique_key("k")
+            .await
+            .unwrap()
+    };
+    assert!(next().await.is_duplicate());
+
     let worker = app.worker(&app.queue).queue("other", 1).build().unwrap();
     tokio::spawn(worker.run());
-
-    sleep(55 * SECOND).await;
-    let page = app
-        .queue
-        .jobs()
-        .queue("other")
-        .page(PageRequest::first(1))
-        .await;
-    assert_eq!(
-        page.unwrap().items[0].live().unwrap().state,
-        JobState::Scheduled
-    );
-    assert_eq!(app.count("end"), 0);
-
-    sleep(10 * SECOND).await;
+    sleep(5 * SECOND).await;
     assert_eq!(app.count("end"), 1);
+    assert!(!next().await.is_duplicate());
 }
 
 #[tokio::test(start_paused = true)]

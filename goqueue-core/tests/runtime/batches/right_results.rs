@@ -96,7 +96,8 @@ async fn a_job_with_a_time_runs_at_that_time_in_a_rerun() {
     flow.rerun_from("remind").await.unwrap();
     app.drain_after(HOUR - MINUTE).await;
     assert_eq!(app.notes(), "");
-    app.drain_after(MINUTE).await;
+    // The time is rounded up.
+    app.drain_after(MINUTE + SECOND).await;
     assert_eq!(app.notes(), "remind");
 }
 
@@ -363,4 +364,148 @@ async fn a_job_that_dies_after_its_output_is_dead() {
 
     let status = app.queue.job("default", id).status().await.unwrap();
     assert!(matches!(status, JobStatus::Dead { .. }), "{status:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn children_and_their_children_keep_their_ids_in_a_rerun() {
+    let app = App::new(|name, cx| async move {
+        cx.state::<App>()?.note(&cx.id().to_string());
+        match &*name {
+            "checkout" => cx.call("pay", tag("pay")).await,
+            "pay" => cx.call("debit", tag("debit")).await,
+            _ => Ok(()),
+        }
+    });
+    let flow = chain(&app, &["total", "checkout"]).await;
+    app.drain().await;
+    flow.rerun_from("total").await.unwrap();
+    app.drain().await;
+
+    assert_eq!(flow.status().await.unwrap().state, Succeeded);
+    assert_eq!(app.count("debit"), 2);
+    let notes = app.notes.lock().clone();
+    let ids = HashSet::<_>::from_iter(notes.iter().filter(|note| note.contains('-')));
+    assert_eq!(ids.len(), 4, "{notes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_step_that_goes_on_with_fewer_parts_loses_none_and_gives_no_total() {
+    let app = App::new(|name, cx| async move {
+        if name == "split" {
+            let batch = cx.batch()?;
+            let rows = if cx.attempt() == 1 {
+                &["a", "b"][..]
+            } else {
+                &["c"]
+            };
+            let add = async || {
+                let part = |row: &&str| cx.queue_handle().enqueue(tag(*row)).delay(HOUR);
+                batch
+                    .enqueue_all(Vec::from_iter(rows.iter().map(part)))
+                    .await?;
+                (cx.attempt() > 1)
+                    .then_some(())
+                    .ok_or(JobError::retry_in(SECOND, "cut"))
+            };
+            cx.step("add", add).await?;
+        } else if name == "total" {
+            cx.outputs_of::<()>("split").try_collect::<Vec<_>>().await?;
+        }
+        Ok(())
+    });
+    let flow = chain(&app, &["split", "total"]).await;
+    app.drain().await;
+    app.drain_after(MINUTE).await;
+    app.drain_after(HOUR).await;
+
+    assert_eq!(["a", "b", "c"].map(|row| app.count(row)), [1, 1, 1]);
+    assert_eq!(flow.status().await.unwrap().state, Failed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_does_not_wait_for_a_unique_key_whose_holder_waits_for_its_packed_job() {
+    let app = App::succeeding();
+    let sync = |name| {
+        app.queue
+            .enqueue(tag(name))
+            .unique_key("sync")
+            .ordering_key("customer")
+    };
+    let mut flow = app.queue.workflow("w");
+    let first = flow
+        .add("first", app.queue.enqueue(tag("first")).delay(MINUTE))
+        .id();
+    flow.add("inner", sync("inner")).after(first);
+    app.queue
+        .enqueue(flow.into_job().unwrap())
+        .ordering_key("customer")
+        .await
+        .unwrap();
+    app.drain().await;
+
+    sync("outer").await.unwrap();
+    app.drain_after(MINUTE * 2).await;
+    app.drain_after(MINUTE).await;
+    assert_eq!(app.notes(), "first inner outer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_whose_output_is_needed_does_not_count_as_done_by_another() {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct Discount;
+
+    impl goqueue_core::Job for Discount {
+        const NAME: &'static str = "discount";
+        const DERIVES_OUTPUT: bool = true;
+    }
+
+    let app = App::succeeding();
+    let mut states = Vec::new();
+    for _ in 0..2 {
+        let mut flow = app.queue.workflow("w");
+        flow.add(
+            "discount",
+            app.queue.enqueue(Discount).unique_key("k").unique_for(DAY),
+        );
+        let flow = flow.enqueue().await.unwrap();
+
+        let discount = async |_: Discount, cx: JobContext| cx.output(&100);
+        app.test
+            .drain_with(app.worker(&app.queue).handle(discount))
+            .await
+            .unwrap();
+        states.push(flow.status().await.unwrap().state);
+    }
+    assert_eq!(states, [Succeeded, Failed]);
+    assert!(
+        app.test.dead_letters()[0]
+            .error
+            .contains("its output is gone")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_names_the_step_that_its_retries_have_not_repeated() {
+    let app = App::new(|_, cx| async move {
+        let first = cx
+            .step("mail 1", async || {
+                Err::<(), _>(JobError::retry_in(SECOND, "busy"))
+            })
+            .await;
+        cx.step("mail 2", async || Ok::<_, JobError>(())).await?;
+        first.map_err(|_| "one was not sent".into())
+    });
+    app.queue
+        .enqueue(tag("mails"))
+        .max_attempts(2)
+        .await
+        .unwrap();
+    app.drain().await;
+    app.drain_after(MINUTE).await;
+
+    let error = &app.test.dead_letters()[0].error;
+    assert!(
+        error.contains("step `mail 1` was not tried again"),
+        "{error}"
+    );
 }

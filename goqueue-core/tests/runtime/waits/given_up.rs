@@ -100,7 +100,7 @@ async fn each_try_that_has_timed_out_stays_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_that_fails_because_of_a_timeout_tries_its_step_again() {
+async fn a_step_that_has_timed_out_is_tried_again_unless_another_has_followed() {
     for name in ["at once", "after the others", "after a sleep has won"] {
         let stage = Stage::new(async |run: Run| {
             let slow = run.slow("slow", if run.cx.attempt() == 1 { NEVER } else { 0 });
@@ -122,8 +122,10 @@ async fn a_handler_that_fails_because_of_a_timeout_tries_its_step_again() {
         }
         let mut notes = stage.notes();
         notes.sort();
-        assert_eq!(notes, ["other", "slow", "slow"], "{name}");
-        assert_eq!(stage.live(), 0);
+        // A later step may have done its work, or have undone earlier work.
+        let tries = if name == "after the others" { 1 } else { 2 };
+        assert_eq!(notes[1..], ["slow"].repeat(tries), "{name}");
+        assert_eq!((&*notes[0], stage.live()), ("other", 2 - tries));
     }
 }
 

@@ -176,6 +176,21 @@ async fn a_schedule_is_set_run_paused_and_deleted() {
     client.expect(204, &format!("POST {path}/run"), "").await;
     pass(15).await;
     assert_eq!(client.get("/v1/queues/mail").await["ready"], 1);
+
+    let past = json!({ "job": job, "cron": "0 0 0 1 1,2 * 2020" });
+    client.expect(200, "PUT /v1/schedules/past", past).await;
+    let backfill = "POST /v1/schedules/past/backfill";
+    let both = json!(["2020-01-01T00:00:00+00:00", "2020-02-01T00:00:00+00:00"]);
+    for (dry_run, runs) in [(true, &both), (false, &both), (false, &json!([]))] {
+        let period = json!({ "from": 0, "dry_run": dry_run });
+        assert_eq!(client.expect(200, backfill, period).await["runs"], *runs);
+    }
+    let unknown = "POST /v1/schedules/none/backfill";
+    client
+        .refused(404, unknown, json!({ "from": 0 }), "no schedule")
+        .await;
+    client.expect(204, "DELETE /v1/schedules/past", "").await;
+
     for (change, is_paused) in [("pause", true), ("resume", false)] {
         client
             .expect(204, &format!("POST {path}/{change}"), "")

@@ -177,7 +177,7 @@ async fn the_first_page_names_a_schedule_that_waits_for_a_retry() {
     let often = goqueue_core::Schedule::every(Duration::from_secs(60));
     let worker = goqueue_core::Worker::builder(&queue)
         .only_registered()
-        .register::<Step>()
+        .handle(async |_: Step, _| -> goqueue_core::JobResult { Err("declined".into()) })
         .retry(goqueue_core::RetryPolicy::constant(Duration::from_secs(
             7_200,
         )))
@@ -186,6 +186,6 @@ async fn the_first_page_names_a_schedule_that_waits_for_a_retry() {
     worker.build().unwrap().run_until(later).await.unwrap();
     let job = queue.jobs().list().next().await.unwrap().unwrap();
     let page = on(&queue, Access::by(|_| Right::Change)).see("").await;
-    says(&page, "charges skips its times");
+    says(&page, "charges is held up");
     says(&page, &job.id().to_string());
 }

@@ -276,13 +276,9 @@ async fn read_only_access_has_no_buttons_and_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_age_in_months_gets_a_warning() {
+async fn an_age_with_a_capital_m_is_refused() {
     let browser = Browser::open();
-    says(&browser.see("?view=retries&newer_than=30M").await, "months");
-    assert!(
-        !browser
-            .see("?view=retries&newer_than=30m")
-            .await
-            .contains("months")
-    );
+    let page = browser.get("?view=retries&newer_than=30M").await;
+    assert_eq!(page.response.status(), 400);
+    says(&page.text, "30m");
 }

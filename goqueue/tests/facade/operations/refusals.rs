@@ -71,7 +71,6 @@ const REFUSALS: &[Refusal] = &[
             "ordering_key",
             "ordering_key_after_cancel",
             "ordering_key_of_its_jobs_too",
-            "schedule(Overlap::Queue)",
         ],
         is_on_sqs,
         "ordering",

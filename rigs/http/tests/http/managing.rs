@@ -68,16 +68,15 @@ async fn chromium_shows_hanging_failing_and_discarded_jobs() {
         client: phone().await,
     };
     let url = visit.open(Access::unguarded()).await;
-    visit.see("Schedule often skips its times").await;
+    visit.see("Schedule often is held up").await;
     visit.click("Schedule often", "the bank is closed").await;
     let process = format!("(process {})", std::process::id());
     for (page, text) in [
-        ("", "Schedule often skips its times"),
+        ("", "Schedule often is held up"),
         ("?queue=default&state=running&running_for=1s", &*process),
         (&format!("?queue=default&job={hung}"), &process),
         (&format!("?queue=default&job={sleeping}"), "in a wait"),
         ("?view=retries", "the bank is closed"),
-        ("?queue=default&state=scheduled&newer_than=30M", "Warning"),
         (&format!("?view=batches&id={batch}"), "count as cancelled"),
     ] {
         load(&visit.client, &format!("{url}{page}")).await;

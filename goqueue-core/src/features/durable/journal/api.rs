@@ -294,6 +294,9 @@ impl JobContext {
     /// - A child whose call has lost a `select!` is cancelled when the parent next waits or ends,
     ///   or after five seconds. After that, and after [`retry_from`](crate::Queue::retry_from), the
     ///   same call gets a new child.
+    /// - In a workflow, a child keeps its id in a rerun and after `retry_from`, so the id still guards
+    ///   its effects. That does not hold on SQS, for a packed child, or while the earlier child is a
+    ///   dead letter.
     /// - While a parent waits for its child, its handler also runs once a day.
     /// - Workers notice a child or a parent that has vanished within ten minutes. For an old call,
     ///   or with more than 100 open calls, it takes up to about a day.

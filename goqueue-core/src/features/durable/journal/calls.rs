@@ -1,7 +1,11 @@
 //! Pushes the child jobs of a run, cancels children that no call waits for, and retries (*takes
 //! up*) dead children. `mod.rs` defines the other terms.
 
-use std::{collections::BTreeSet, iter, mem, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter, mem,
+    time::Duration,
+};
 
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -18,7 +22,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    job::parent::Parent,
+    job::{JobId, parent::Parent},
     step::{KEEP, history::Id},
     store::Write,
     system::{now_millis, random_number},
@@ -43,7 +47,44 @@ impl Work<'_> {
         }
     }
 
+    /// Returns the lasting id, if there is one, of each call that has had no child yet. No such call
+    /// is missing when this returns.
+    async fn lasting_ids(&self) -> Result<BTreeMap<String, Option<JobId>>> {
+        let job = self.cx.envelope();
+        let mut ids = BTreeMap::new();
+
+        while job.is_in_workflow() {
+            let new = {
+                let state = self.journal.lock();
+                let calls = state.leaves.named().filter(|(name, leaf)| {
+                    matches!(leaf.phase, Phase::Pushing)
+                        && !ids.contains_key(*name)
+                        && state
+                            .known
+                            .get(*name)
+                            .is_none_or(|known| known.start.is_none())
+                });
+                Vec::from_iter(
+                    calls.filter_map(|(name, leaf)| Some((name.clone(), leaf.child.clone()?))),
+                )
+            };
+            if new.is_empty() {
+                break;
+            }
+
+            let lookups =
+                Vec::from_iter(new.iter().map(|(name, child)| child.lasting_id(job, name)));
+            let found: Vec<_> = stream::iter(lookups)
+                .buffered(AT_ONCE)
+                .try_collect()
+                .await?;
+            ids.extend(iter::zip(new.into_iter().map(|(name, _)| name), found));
+        }
+        Ok(ids)
+    }
+
     pub(super) async fn push_children(&self) -> Result<()> {
+        let lasting_ids = self.lasting_ids().await?;
         let mut calls = Vec::new();
         let mut starts = Vec::new();
         let mut writes = Vec::new();
@@ -71,7 +112,13 @@ impl Work<'_> {
                     .filter(|known| known.ending.is_none());
                 let earlier = known.and_then(|known| known.start.clone());
                 let is_repeated = earlier.is_some();
-                let on = On::Child(child.describe());
+                let mut described = child.describe();
+                described.id = lasting_ids
+                    .get(&name)
+                    .copied()
+                    .flatten()
+                    .unwrap_or(described.id);
+                let on = On::Child(described);
                 let start = earlier.unwrap_or(Start {
                     place,
                     since: now_millis(),
@@ -121,6 +168,7 @@ impl Work<'_> {
                 step: name,
                 is_repeated: at.is_none(),
                 copy: (!self.cx.queue_handle().can_look_up()).then(random_number),
+                is_in_workflow: self.cx.envelope().is_in_workflow(),
             };
             pushes.extend(
                 start

@@ -447,7 +447,7 @@ impl State {
             }
         };
 
-        let is_final = self.log.final_error(&error);
+        let is_final = self.log.final_error(&error, cx.is_last_attempt());
         let dies = is_final.is_some() || !is_retried(&error, cx.is_last_attempt());
         self.log.note_returned(&error, dies, self.leaves.last());
         let error = is_final.unwrap_or(error);

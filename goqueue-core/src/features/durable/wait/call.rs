@@ -19,8 +19,8 @@ use crate::{
     dead_letter::DeadReason,
     driver::{JobState, Selection},
     error::{Error, Result, capability},
-    job::{CHILD, Envelope, JobId, parent::Parent},
-    queue::{Enqueue, Queue, push},
+    job::{CHILD, Envelope, JobId, hash_key, parent::Parent, status::JobStatus},
+    queue::{Enqueue, JobScope, Queue, push},
     step,
     store::Write,
 };
@@ -111,7 +111,8 @@ impl NewChild {
     /// Runs the hooks and validates the child.
     pub(crate) fn prepare(parent: &JobContext, step: &str, job: Enqueue) -> Result<Self> {
         let queue = job.handle().clone();
-        let job = job.prepare()?.job;
+        // A child is no successor: it cannot wait for the end of its parent.
+        let job = JobScope::default().enter(|| job.prepare())?.job;
         if let Some(key) = job.ordering_key
             && parent.envelope().ordering_key.as_ref() == Some(&key)
             && job.queue == parent.running().lease().queue
@@ -133,6 +134,35 @@ impl NewChild {
             delay: job.delay,
             inherited: parent.envelope().tags.clone(),
         })
+    }
+
+    /// Returns the id that this child has in each run of the workflow around its parent, so that it
+    /// guards the child's effects in a rerun. Returns `None` if an earlier child with that id is still
+    /// live or a dead letter.
+    pub(crate) async fn lasting_id(&self, parent: &Envelope, step: &str) -> Result<Option<JobId>> {
+        // A packed job has the id of its batch. Without lookups, the time in an id has to be true.
+        if self.envelope.is_packed() || !self.queue.can_look_up() {
+            return Ok(None);
+        }
+
+        let hash = hash_key(&format!(
+            "{} {} {}",
+            parent.id,
+            parent.own_restarts(),
+            step::shown(step)
+        ));
+        let mut bytes = hash.to_be_bytes();
+        bytes[..6].copy_from_slice(&parent.id.as_uuid().as_bytes()[..6]);
+        let id = uuid::Builder::from_random_bytes(bytes).with_version(uuid::Version::SortRand);
+        let (queue, id) = (&self.envelope.queue, JobId::from(id.into_uuid()));
+
+        match self.queue.job(queue.as_str(), id).status().await? {
+            JobStatus::Gone => {}
+            JobStatus::Dead { .. } => return Ok(None),
+            status if status.has_ended() => self.queue.forget_ends(&[(queue.clone(), id)]).await?,
+            _ => return Ok(None),
+        }
+        Ok(Some(id))
     }
 
     pub(crate) fn describe(&self) -> Child {
@@ -172,7 +202,7 @@ impl NewChild {
         if push(queue.clone(), prepared).await?.id() != child.id
             && let Some(mut stand_in) = unique
         {
-            stand_in.await_key();
+            stand_in.await_key(None);
             let prepared = queue.prepare_inheriting(stand_in, delay, &inherited);
             push(queue, prepared).await?;
         }

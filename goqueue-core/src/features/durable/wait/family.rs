@@ -275,6 +275,7 @@ async fn end(queue: &Queue, caller: &Waiter, child: &Child, failure: Failure) ->
         step: caller.step.clone(),
         is_repeated: false,
         copy: None,
+        is_in_workflow: false,
     };
 
     let ending = Ending::failed(failure).of_child(child.id);

@@ -192,6 +192,9 @@ pub(crate) struct Ending {
     /// Whether the child was cancelled because the handler had dropped the call.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_dropped: bool,
+    /// Whether it is a signal with the default lifetime.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) goes_stale: bool,
     /// The tags of the child, for the write.
     #[serde(skip)]
     pub(crate) tags: Vec<String>,
@@ -226,6 +229,7 @@ impl Ending {
             at: None,
             message: None,
             is_dropped: false,
+            goes_stale: false,
             tags: Vec::new(),
         }
     }

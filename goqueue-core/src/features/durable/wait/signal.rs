@@ -20,11 +20,14 @@ use crate::{
     job::to_json,
     queue::Queue,
     step::is_name,
-    store::{Labels, OnMove, Owner, RecordKind, Write},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Versioned, Write, millis},
 };
 
-/// How long a signal is kept unless [`Signal::keep`] is set: 30 days.
+/// For how long new jobs get a signal, unless [`Signal::keep`] is set: 30 days.
 pub const DEFAULT_KEEP: Duration = Duration::from_secs(30 * 24 * 3600);
+/// How long such a signal is stored for the jobs that exist by then. A job may sleep for a year before
+/// it looks.
+const STORED_FOR: Duration = Duration::from_secs(400 * 24 * 3600);
 const LONGEST_KEEP: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 pub(crate) const SIGNAL: RecordKind = RecordKind {
@@ -99,6 +102,9 @@ pub(super) struct Sent {
     /// Set if the signal itself has still to be stored, for so many milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) keep: Option<u64>,
+    /// Whether it has the default lifetime; see [`Ending::is_stale_at`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    goes_stale: bool,
     /// The tags of the job whose callback this is, by which `erase` finds the signal.
     #[serde(skip)]
     tags: Vec<String>,
@@ -111,6 +117,7 @@ impl Sent {
         let encoded = self.encoded.clone();
         let mut ending = Ending::of(StoredValue { value, encoded });
         ending.at = self.at;
+        ending.goes_stale = self.goes_stale;
         ending
     }
 
@@ -121,6 +128,41 @@ impl Sent {
     fn write(&self, keep: Duration) -> Write {
         let write = Write::insert(signal_key(&self.key), &self.ending());
         write.tagged(&self.tags).expires_in(keep)
+    }
+
+    /// Returns the first signal with this key, and whether that is now this one, since it has replaced
+    /// a stale one.
+    async fn first(&self, store: Store<'_>, keep: Duration) -> Result<(Ending, bool)> {
+        let key = signal_key(&self.key);
+        let sent = self.at.map_or(0, |at| at.0);
+
+        loop {
+            let Some(stored) = store.read_one(&key).await? else {
+                return Ok((self.ending(), false));
+            };
+            let first = Versioned::<Ending>::decode(&key, &stored)?.value;
+            if !first.is_stale_at(sent) {
+                return Ok((first, false));
+            }
+
+            store
+                .write_one(Write::delete_if(key.clone(), stored.version))
+                .await?;
+            if store.write_one(self.write(keep)).await? {
+                return Ok((self.ending(), true));
+            }
+        }
+    }
+}
+
+impl Ending {
+    /// Returns whether this is a signal with the default lifetime that has passed by `time`. Its key
+    /// is then free again, and only jobs that were enqueued before still get it.
+    pub(crate) fn is_stale_at(&self, time: u64) -> bool {
+        self.goes_stale
+            && self
+                .at
+                .is_some_and(|at| at.0 + millis(DEFAULT_KEEP) <= time)
     }
 }
 
@@ -137,7 +179,7 @@ pub struct Signal {
     pub(super) queue: Queue,
     key: String,
     value: serde_json::Result<Box<RawValue>>,
-    keep: Duration,
+    keep: Option<Duration>,
     pub(crate) tags: Vec<String>,
 }
 
@@ -150,7 +192,7 @@ impl Queue {
             queue: self.clone(),
             key: key.as_ref().into(),
             value: to_json(&value),
-            keep: DEFAULT_KEEP,
+            keep: None,
             tags: Vec::new(),
         }
     }
@@ -181,8 +223,11 @@ pub(super) struct Outgoing {
 impl Signal {
     /// Sets for how long jobs that begin to wait later still get the value: 1 ms to 10 years. Until
     /// then, further signals with this key change nothing.
+    ///
+    /// Without this call, that is 30 days. A job that was enqueued by then gets the value for 400 days,
+    /// unless it has had it before or has started afresh, or the key has a new one.
     pub fn keep(mut self, keep: Duration) -> Self {
-        self.keep = keep;
+        self.keep = Some(keep);
         self
     }
 
@@ -196,6 +241,8 @@ impl Signal {
         } = self;
 
         check_key("signal key", &key)?;
+        let goes_stale = keep.is_none();
+        let keep = keep.unwrap_or(STORED_FOR);
         if !(Duration::from_millis(1)..=LONGEST_KEEP).contains(&keep) {
             return Err(Error::InvalidSetting {
                 setting: "keep",
@@ -212,6 +259,7 @@ impl Signal {
             encoded,
             at: None,
             keep: None,
+            goes_stale,
             tags,
         };
         Ok(Outgoing { sent, keep })
@@ -232,15 +280,14 @@ impl Signal {
             sent.write(keep),
             Timer::of(sent.clone()).write(timer.clone()),
         ];
-        let is_first = store.write(writes).await?[0];
+        let (first, is_first) = match store.write(writes).await?[0] {
+            true => (sent.ending(), true),
+            false => sent.first(store, keep).await?,
+        };
 
         let finish = async {
-            if is_first {
-                let early = early.ok().flatten().unwrap_or_default();
-                deliver(queue, &sent.key, &sent.ending(), early).await?;
-            } else {
-                deliver_late(queue, sent).await?;
-            }
+            let early = early.ok().flatten().unwrap_or_default();
+            deliver(queue, &sent.key, &first, early).await?;
             store.forget(&[timer]).await
         };
         if let Err(error) = finish.await {
@@ -262,24 +309,14 @@ impl IntoFuture for Signal {
 
 /// Delivers a signal that may have lost to an earlier one, or may have expired.
 pub(super) async fn deliver_late(queue: &Queue, sent: Sent) -> Result<()> {
-    if let Some(keep) = sent.keep {
-        queue
-            .store(capability::SIGNALS)?
-            .write_one(sent.write(Duration::from_millis(keep)))
-            .await?;
+    let store = queue.store(capability::SIGNALS)?;
+    let keep = sent.keep.map(Duration::from_millis);
+    if let Some(keep) = keep {
+        store.write_one(sent.write(keep)).await?;
     }
 
-    let first = queue
-        .store(capability::SIGNALS)?
-        .get::<Ending>(&signal_key(&sent.key))
-        .await?;
-    deliver(
-        queue,
-        &sent.key,
-        &first.unwrap_or_else(|| sent.ending()),
-        Vec::new(),
-    )
-    .await
+    let (first, _) = sent.first(store, keep.unwrap_or(STORED_FOR)).await?;
+    deliver(queue, &sent.key, &first, Vec::new()).await
 }
 
 /// Ends the waits for a signal, first those that are `known`.

@@ -1,5 +1,6 @@
 //! Lets a job wait until its unique key is free, if other work depends on it: a job of a batch or
-//! workflow, or a child. As a duplicate, it would count as done although its work is not.
+//! workflow, or a child. As a duplicate, it would count as done although its work is not. A job
+//! that the holder of the key has enqueued waits too, but only for that holder.
 //!
 //! Such a job is stored without its keys, as a *stand-in*. It has the job's id, so it can be found
 //! and cancelled like the job. Each delivery of the stand-in tries to store the job with its keys. If
@@ -14,10 +15,12 @@ use crate::{
     },
     context::JobContext,
     dead_letter::DeadReason,
-    driver::JobState,
+    driver::{JobInfo, JobState},
     error::Result,
     job::{
-        AWAITS_KEY, AwaitedKeys, Envelope, JobId, QueueName, membership::Role, status::JobStatus,
+        AWAITS_KEY, AwaitedKeys, Envelope, JobId, QueueName,
+        membership::{Membership, Role},
+        status::JobStatus,
     },
     queue::{Enqueued, Queue, answer},
     worker::{
@@ -32,17 +35,6 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_
 const ANCESTORS: usize = 8;
 
 impl Envelope {
-    /// Turns the job into its stand-in. That has no ordering key, since the next holder of the unique
-    /// key may have the same one, and would wait for it.
-    pub(crate) fn await_key(&mut self) {
-        self.requires.push(AWAITS_KEY.into());
-        self.awaits_key = Some(Box::new(AwaitedKeys {
-            unique_key: self.unique_key.take(),
-            unique_for: self.unique_for.take(),
-            ordering_key: self.ordering_key.take(),
-        }));
-    }
-
     /// Returns the job that a stand-in stands for.
     fn with_awaited_keys(&self, keys: AwaitedKeys) -> Self {
         let mut job = Self {
@@ -63,13 +55,15 @@ pub(crate) struct StandIns;
 impl BeforeRun for StandIns {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let keys = job.envelope().awaits_key.as_deref()?;
-        let take = move || take_key(&shared.queue, job, keys.clone());
+        let take = move || take_key(shared, job, keys.clone());
         Some(Box::pin(ask_store(shared, job.running(), take)))
     }
 }
 
-async fn take_key(queue: &Queue, cx: &JobContext, keys: AwaitedKeys) -> Result<Admission> {
+async fn take_key(shared: &Shared, cx: &JobContext, keys: AwaitedKeys) -> Result<Admission> {
+    let queue = &shared.queue;
     let name = &cx.running().lease().queue;
+    let follows = keys.follows;
     let mut job = cx.envelope().with_awaited_keys(keys);
     let waited = Duration::from_millis(queue.now_millis().saturating_sub(job.first_due_at()));
     (job.queue, job.enqueued_at) = (name.clone(), queue.now_millis());
@@ -77,18 +71,28 @@ async fn take_key(queue: &Queue, cx: &JobContext, keys: AwaitedKeys) -> Result<A
 
     let mut gone = None;
     loop {
-        let push = queue.push_job(queue.prepare_again(job.clone(), Duration::ZERO)?.job);
+        let delay = follows.map_or(0, |(_, due_at)| due_at.saturating_sub(job.enqueued_at));
+        let again = queue.prepare_again(job.clone(), Duration::from_millis(delay))?;
+        let push = queue.push_job(again.job);
         let holder = match answer(job.id, queue.within_deadline("enqueue", push).await?)? {
             Enqueued::Duplicate(holder) if holder != job.id => holder,
             _ => {
-                queue.move_to_front(name, job.priority, &[job.id]).await;
+                if follows.is_none() {
+                    queue.move_to_front(name, job.priority, &[job.id]).await;
+                }
                 return Ok(Err(Refusal::Surplus(Decision::outdated_copy())));
             }
         };
 
+        // Otherwise a job that polls for ever would do so twice from now on.
+        if follows.is_some_and(|(caller, _)| caller != holder) {
+            let reason = format!("it is a duplicate of job {holder}");
+            return Ok(Err(Refusal::Decided(Decision::discarded(&reason))));
+        }
+
         let refusal = match queue.look_up(name, holder).await? {
             // Each would wait for the other. The holder keeps other duplicates out meanwhile.
-            Some(_) if is_ancestor(queue, &job, holder).await? => {
+            Some(live) if follows.is_none() && waits_for(queue, &live, &job).await? => {
                 (job.unique_key, job.unique_for) = (None, None);
                 continue;
             }
@@ -96,8 +100,10 @@ async fn take_key(queue: &Queue, cx: &JobContext, keys: AwaitedKeys) -> Result<A
             Some(_) => Refusal::for_other_job(waited, later(Duration::ZERO)).await,
             // It may just have ended. If it still has the key then, that is due to `unique_for`.
             None if gone.replace(holder) != Some(holder) => continue,
-            None if job.unique_for.is_none() => Refusal::Later(later(Duration::ZERO)),
-            None => match end_like(queue, cx, name, holder).await? {
+            None if job.unique_for.is_none() || follows.is_some() => {
+                Refusal::Later(later(Duration::ZERO))
+            }
+            None => match end_like(shared, cx, name, holder).await? {
                 Some(decision) => Refusal::Decided(decision),
                 None => Refusal::Later(PAUSE.0),
             },
@@ -106,9 +112,13 @@ async fn take_key(queue: &Queue, cx: &JobContext, keys: AwaitedKeys) -> Result<A
     }
 }
 
-/// Returns whether `holder` cannot end before this job, since it is a parent or a packed job around
-/// it.
-async fn is_ancestor(queue: &Queue, job: &Envelope, holder: JobId) -> Result<bool> {
+/// Returns whether `holder` cannot end before this job: it is a parent or a packed job around it, or
+/// has the ordering key of one.
+async fn waits_for(queue: &Queue, holder: &JobInfo, job: &Envelope) -> Result<bool> {
+    let order = Envelope::decode(&holder.body)
+        .ok()
+        .and_then(|holder| holder.ordering_key);
+    let own_queue = job.queue.clone();
     let mut job = job.clone();
     for _ in 0..ANCESTORS {
         let next = match (job.parent, job.batch) {
@@ -123,15 +133,20 @@ async fn is_ancestor(queue: &Queue, job: &Envelope, holder: JobId) -> Result<boo
         };
 
         let Some((name, id)) = next else { break };
-        if id == holder {
+        if id == holder.id {
             return Ok(true);
         }
         match queue
             .follow(&name, id)
             .await?
-            .map(|(_, info)| Envelope::decode(&info.body))
+            .map(|(name, info)| (name, Envelope::decode(&info.body)))
         {
-            Some(Ok(ancestor)) => job = ancestor,
+            Some((name, Ok(ancestor)))
+                if name == own_queue && order.is_some() && ancestor.ordering_key == order =>
+            {
+                return Ok(true);
+            }
+            Some((_, Ok(ancestor))) => job = ancestor,
             _ => break,
         }
     }
@@ -141,11 +156,12 @@ async fn is_ancestor(queue: &Queue, job: &Envelope, holder: JobId) -> Result<boo
 /// Decides about a job with `unique_for`, whose work a job that has ended was to do. Returns `None` if
 /// that job has just been retried.
 async fn end_like(
-    queue: &Queue,
+    shared: &Shared,
     cx: &JobContext,
     name: &QueueName,
     holder: JobId,
 ) -> Result<Option<Decision>> {
+    let queue = &shared.queue;
     let end = match queue.job(name.as_str(), holder).status().await? {
         JobStatus::Dead { .. } => Some("is dead; retry both"),
         JobStatus::Cancelled | JobStatus::Discarded(_) => Some("has not succeeded"),
@@ -154,6 +170,15 @@ async fn end_like(
             .await?
             .then_some("has not succeeded"),
     };
+
+    // Whoever waits for this job would take the missing output for `null`.
+    let job = cx.envelope();
+    let is_node = |of: &Membership| matches!(of.role, Role::Dependent(_)) && !of.role.is_callback();
+    let is_read = job.parent.is_some() || job.batch.as_deref().is_some_and(is_node);
+    let lacks_output = is_read && shared.registry().has_output(&job.name);
+    let end = end.or(lacks_output
+        .then_some("its output is gone; use a plain unique key for a job with an output"));
+
     if let Some(end) = end {
         let error = format!(
             "job {holder} keeps the unique key of this job for its `unique_for`, and {end}"

@@ -28,8 +28,8 @@ use crate::{
     context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{Feature, KeyHolder, is_extra},
     error::Result,
-    queue::Queue,
-    store::Combiner,
+    queue::{Queue, hurry::note_failure},
+    store::{Combiner, Write},
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Settings, Shared,
@@ -147,6 +147,15 @@ async fn end_hold(queue: &Queue, job: &KeyHolder) {
     }
 }
 
+/// Returns the record by which a new job finds one with `unique_until_started` that waits for a retry.
+fn failure_note(job: &RunningJob, decision: &Decision) -> Option<Write> {
+    let JobOutcome::Retried(delay) = decision.outcome else {
+        return None;
+    };
+    let job = holder(job).filter(|job| job.frees_key && delay >= PATIENCE)?;
+    Some(note_failure(&job.queue, &job.key, job.id, delay))
+}
+
 impl BeforeRun for KeyStarts {
     fn check<'a>(&'a self, shared: &'a Shared, context: &'a JobContext) -> Option<Check<'a>> {
         let job = context.envelope();
@@ -195,6 +204,10 @@ impl BeforeRun for KeyStarts {
 
 impl Recorder for KeyStarts {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
+        if failure_note(job, decision).is_some() {
+            return true;
+        }
+
         (self.has_pins || leaves_hold(job, decision))
             && decision.outcome.is_final()
             // After a lost lease, a job that a recorder wants runs again although it has succeeded.
@@ -211,7 +224,13 @@ impl Recorder for KeyStarts {
         Box::pin(async move {
             let queue = &shared.queue;
             let pass_on = |run: Run| async move {
-                if let Some(job) = holder(&run.running) {
+                if let Some(note) = failure_note(&run.running, &run.decision) {
+                    if let Some(store) = queue.optional_store()
+                        && let Err(error) = store.write_one(note).await
+                    {
+                        tracing::debug!(%error, "failed to note a retry; a new job with its key waits for it");
+                    }
+                } else if let Some(job) = holder(&run.running) {
                     // After an error the settler takes over, which retries while the backend is
                     // unreachable.
                     let check =

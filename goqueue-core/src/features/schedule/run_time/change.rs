@@ -134,10 +134,8 @@ impl<'a> Editor<'a> {
             return Ok(true);
         }
 
-        // A worker of 0.1.8 would enqueue a packed job that no worker can unpack.
-        let is_packed = record.template.as_ref().is_some_and(|job| job.is_packed());
         let write = Write::replace(key.clone(), stored, record).listed();
-        let write = write.in_newest_format_if(is_packed);
+        let write = write.in_format(record.needs_newest_format());
         self.writes.write(write, self.since).await
     }
 

@@ -13,7 +13,7 @@ use crate::{
     retry::TransientBackoff,
     schedule::{
         HOLD, Hold, Record,
-        fire::{Firing, Form, Source},
+        fire::{Firing, Form, Source, Turn},
         schedule_key,
         scheduler::CHUNK,
     },
@@ -170,7 +170,13 @@ async fn fire(
         // The write also stops a slow worker that has had the timer before.
         let is_done = hold.renew(&firing.writes).await?
             && firing
-                .enqueue_due(source, &mut after, &timetable, &mut hold, is_repeated)
+                .enqueue_due(Turn {
+                    source,
+                    record: &mut after,
+                    timetable: &timetable,
+                    hold: &mut hold,
+                    is_repeated,
+                })
                 .await?;
         if !is_done {
             // Redis lists a deleted timer again after a write that had a conflict.
@@ -185,7 +191,7 @@ async fn fire(
     // schedule is set in a loop.
     let note = |current: Option<Record>| {
         let current = current.filter(|current| current.timer == id);
-        Ok(current.map(|current| with_run(current, &before, &after)))
+        Ok(current.map(|current| with_run(current, &before, &after, editor.now)))
     };
     editor.change(name, note).await?;
 
@@ -193,17 +199,38 @@ async fn fire(
     Ok(())
 }
 
-/// Adds to the current record what a worker has done between `before` and `after`, and takes away
-/// its timer.
-fn with_run(current: Record, before: &Record, after: &Record) -> Record {
-    Record {
-        last: current.last.max(after.last),
-        job: after.job.clone(),
-        skipped: after.skipped,
+/// Returns the record that the worker has made of `before`, with what others have changed since, and
+/// without a timer.
+fn with_run(current: Record, before: &Record, after: &Record, now: u64) -> Record {
+    let mut merged = Record {
         requested: current.requested.filter(|at| Some(*at) != before.requested),
-        outstanding: current.outstanding.filter(|at| *at > after.last),
-        is_changed: after.is_changed,
         timer: None,
-        ..current
+        ..after.clone()
+    };
+
+    // The same changes again, now that the times up to `after.last` are decided. A pause may have
+    // come and gone.
+    let changed_at = now.max(current.last);
+    if current.schedule != before.schedule {
+        merged = merged.changed_to(current.schedule.clone(), changed_at);
+    } else if before.is_paused
+        && let Ok(timetable) = merged.schedule.timetable()
+    {
+        merged.decide(&timetable, current.last);
+    }
+
+    let is_new =
+        |time: &&u64| current.backfilled.contain(**time) && !before.backfilled.contain(**time);
+    let is_new = |time: &&u64| is_new(time) && !after.served.contain(**time);
+    merged.owed.extend(current.owed.iter().filter(is_new));
+    if current.backfilled != before.backfilled {
+        merged.backfilled = current.backfilled;
+    }
+
+    Record {
+        is_paused: current.is_paused,
+        paused_at: current.paused_at,
+        template: current.template,
+        ..merged
     }
 }

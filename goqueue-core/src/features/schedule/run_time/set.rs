@@ -19,8 +19,8 @@ impl Queue {
     /// its times, even a worker that has no handler for it. `job` is a [`Job`](crate::Job), or one
     /// with options as [`enqueue`](Queue::enqueue) returns it.
     ///
-    /// Setting the same again changes nothing. A new rule or job applies from the next time, and a
-    /// paused schedule stays paused. Each job passes the [hooks](Queue::with_hook) of the worker
+    /// Setting the same again changes nothing. A new rule applies from now on, so a run that is overdue
+    /// still takes place, with the new job. A paused schedule stays paused. Each job passes the [hooks](Queue::with_hook) of the worker
     /// that enqueues it, not those of this handle.
     ///
     /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares
@@ -93,7 +93,7 @@ impl Queue {
         }
 
         let template = job.into_template()?;
-        schedule.check(name, self, template.group.is_some())?;
+        schedule.check(name, self)?;
 
         let size = encode(&new_record(schedule, &template, 0)).value.len();
         if size > MAX_SIZE {

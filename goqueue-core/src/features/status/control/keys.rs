@@ -40,7 +40,7 @@ use crate::{
     ending::{Cause, Ties},
     error::{Error, Result, capability},
     job::{JobId, QueueName},
-    queue::Queue,
+    queue::{Queue, hurry::Change},
     store::decode,
 };
 
@@ -87,6 +87,15 @@ impl Known {
     }
 }
 
+/// Returns the change that a pushed job stands for, and the job that waits for it.
+fn change(job: &NewJob, outcome: &PushOutcome) -> Option<(Change, JobId)> {
+    match outcome {
+        PushOutcome::Stored => Some((Change::of(job)?, job.id)),
+        PushOutcome::Duplicate(holder) => Some((Change::of(job)?, *holder)),
+        PushOutcome::Refused(_) => None,
+    }
+}
+
 impl Queue {
     /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does, after it has ended those
     /// holders of their keys that are cancelled by id or by name.
@@ -116,6 +125,11 @@ impl Queue {
         let with_keys = with_keys.filter(|(_, job)| job.unique.is_some());
         let with_keys = Vec::from_iter(with_keys.map(|(at, job)| (at, job.clone())));
         let mut outcomes = self.push_past_listed(jobs).await?;
+
+        let changes = with_keys
+            .iter()
+            .filter_map(|(at, job)| change(job, outcomes.get(*at)?));
+        self.hurry_retries(changes.collect(), false);
 
         // Whether a holder belongs to a cancelled batch can only be checked now: the push has
         // returned its id, which names the batch.
@@ -171,6 +185,7 @@ impl Queue {
         self.adopt_former_keys(slice::from_mut(&mut job)).await;
 
         let outcome = self.push_job(job.clone()).await?;
+        self.hurry_retries(Vec::from_iter(change(&job, &outcome)), false);
 
         // If a push is repeated after a lost reply, the holder is the job itself.
         if let PushOutcome::Duplicate(holder) = outcome

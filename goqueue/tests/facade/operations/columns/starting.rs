@@ -22,6 +22,7 @@ columns![
     schedule(Overlap::Skip),
     schedule(Overlap::Queue),
     set_schedule,
+    backfill,
     as_a_child,
     as_a_job_of_a_workflow,
 ];
@@ -219,6 +220,42 @@ async fn set_schedule(cell: &mut Cell) -> Check {
     cell.run_to_middle(&work).await?;
     cell.queue.delete_schedule(&cell.name).await?;
     cell.finish(&work).await
+}
+
+/// A backfill starts the work of a past time once, and each of its jobs knows that time.
+async fn backfill(cell: &mut Cell) -> Check {
+    only_if(cell.row.is_one_plain_call())?;
+
+    let plan = cell.plan("a").conduct(Conduct::Hangs);
+    let (job, _) = plan.call(&cell.queue)?;
+    let once = Schedule::cron("0 0 0 1 1 * 2020").timezone("Asia/Tokyo");
+    cell.queue.set_schedule(&cell.name, once, job).await?;
+
+    let backfill =
+        |cell: &Cell| (cell.queue).backfill_schedule(&cell.name, UNIX_EPOCH, cell.queue.now());
+    ensure!(
+        backfill(cell).await?.runs.len() == 1,
+        "the backfill has no run"
+    );
+    let work = plan.unidentified();
+    cell.run_to_middle(&work).await?;
+    ensure!(
+        backfill(cell).await?.runs.is_empty(),
+        "a second backfill has a run"
+    );
+
+    cell.queue.delete_schedule(&cell.name).await?;
+    cell.finish(&work).await?;
+
+    // A child is a job of its own.
+    let stages = match work.kind {
+        Kind::Parent => work.kind.first_tasks(),
+        kind => kind.tasks(),
+    };
+    cell.each_run(&work, stages, "the time", |run| {
+        let time = run.headers.get(goqueue::schedule::SCHEDULED_FOR);
+        time.is_some_and(|time| time == "2020-01-01T00:00:00+09:00")
+    })
 }
 
 /// A job that calls the work of its cell.

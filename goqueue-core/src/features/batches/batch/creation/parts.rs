@@ -5,7 +5,9 @@
 //!
 //! - When a step succeeds, the parts that only its earlier attempts have added are *dropped*: they
 //!   are cancelled, and give no output.
-//! - Outside of steps, such parts stay. But no later job gets the outputs of the fan-out.
+//! - Outside of steps, such parts stay. But no later job gets the outputs of the fan-out. The same
+//!   holds if the last attempt of a step has added fewer parts than an earlier one: it has probably
+//!   gone on from there.
 //!
 //! `records/additions.rs` has the notes on which this relies, and explains the terms.
 
@@ -49,7 +51,8 @@ pub(crate) struct Added {
 struct State {
     /// By the name of the step. That of the code outside of steps is empty.
     attempts: BTreeMap<String, Attempt>,
-    /// Counts the jobs of all steps together, as for the keys that they would have outside of steps.
+    /// Numbers the equal jobs of all steps together. That gives the keys under which a build without
+    /// these steps has added them.
     all: Seen,
     /// Whether a scope has had more than one attempt.
     is_repeated: bool,
@@ -164,7 +167,8 @@ impl Member {
                 let is_rerun = job.run() > 0 && self.added.fan.initialized();
                 (Some(at), has_fanned_out || is_rerun)
             }
-            // A part cannot tell its first delivery from that after a wait or a retry by hand.
+            // No mark says whether a part has added parts in an earlier run. So it looks whenever it
+            // may have run before, and whenever it has added some now.
             _ if self.is_of_fan() => {
                 let may_have_run = self.is_repeated || self.head.has_failure || job.run() > 0;
                 (None, may_have_run || attempt.is_some())
@@ -243,8 +247,9 @@ impl Ledger {
 
         // A part without a mark is from an earlier run of the workflow, or its call has failed.
         let is_added = |mark: &Mark| !matches!(mark, Mark::Unset | Mark::Void);
-        let is_unclear = !is_step && left_out.values().any(is_added);
-        left_out.retain(|_, mark| is_step || *mark == Mark::Unset);
+        let replaces = is_step && !own.has_more_than(success);
+        let is_unclear = !replaces && left_out.values().any(is_added);
+        left_out.retain(|_, mark| replaces || *mark == Mark::Unset);
 
         let note = |head: &mut Head| {
             head.is_added_again = true;

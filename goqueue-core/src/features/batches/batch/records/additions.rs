@@ -85,6 +85,15 @@ impl Additions {
         self.0.push(success.clone());
     }
 
+    /// Returns whether another attempt in the same run has added more parts than this one.
+    pub(crate) fn has_more_than(&self, own: &Addition) -> bool {
+        let mut parts = BTreeMap::from([(own.attempt, 0)]);
+        for note in self.0.iter().filter(|note| note.run == own.run) {
+            *parts.entry(note.attempt).or_default() += note.parts().count();
+        }
+        parts.values().any(|count| *count > parts[&own.attempt])
+    }
+
     /// Returns the parts that no attempt has added which counts.
     pub(crate) fn left_out(&self, run: u32) -> BTreeSet<u64> {
         let kept = BTreeSet::from_iter(self.counted(run).flat_map(Addition::parts));

@@ -54,13 +54,13 @@ impl Ledger {
         if head.displaced.contains(ADDED_AGAIN) {
             return Ok(Some(
                 "an earlier attempt has added parts that the last one has not added again, so some \
-                 may count twice; add the parts inside `cx.step`, and rerun the workflow from that job",
+                 may count twice; add the parts inside `cx.step`, all of them in each attempt, and rerun the workflow from that job",
             ));
         }
 
         let dropped = Vec::from_iter(head.displaced.iter().cloned());
         let is_missing = self.chosen(&dropped).await?.iter().any(Option::is_none);
-        Ok(is_missing.then_some("a part has not run, because an unrelated job had its unique key"))
+        Ok(is_missing.then_some("a part has not run, because an unrelated job had its unique key; give parts no `unique_for`, and rerun the workflow"))
     }
 
     /// Returns the parts that have succeeded, in the order in which they were last added.

@@ -72,7 +72,7 @@ impl Ledger {
             match self.judge(&head, (job.id, role), holder, &stored).await? {
                 Next::Nothing => continue,
                 Next::IgnoreKey => job.unique_for = None,
-                Next::Wait => job.await_key(),
+                Next::Wait => job.await_key(None),
             }
             job.unique_key = own_key;
             places.push(at);
@@ -94,7 +94,7 @@ impl Ledger {
         holder: JobId,
         stored: &BTreeSet<JobId>,
     ) -> Result<Next> {
-        // The holder may then be a job of an earlier run, or a part that no longer counts.
+        // After a rerun, or a retry that has added parts, the holder may be a job of an earlier run, or a part that no longer counts.
         let may_be_former = head.run > 0 || head.is_added_again;
         let ignores = |ignores, otherwise| if ignores { Next::IgnoreKey } else { otherwise };
 

@@ -149,7 +149,7 @@ impl Ledger {
             return Ok(());
         };
 
-        // A fan-out reports its end by itself, but a late report must not undo one.
+        // Only tell the workflow that the fan-out runs. Its end is reported by the call that ends it.
         if let (Some((workflow, at)), BatchState::Running) = (fan.parent, fan.state) {
             let reopen = |head: &mut Head| {
                 if head.has_fan(&fan) {

@@ -368,12 +368,16 @@ impl Log {
     }
 
     /// Returns the permanent error that replaces the `answer` of the handler, if that is the error of
-    /// a leaf that a step has followed. A retry would go on with work that may be undone.
+    /// a leaf that a step has followed. A retry would go on with work that may be undone. In the last
+    /// attempt, any other error is replaced by one that names such a leaf.
     pub(in crate::features::durable::journal) fn final_error(
         &self,
         answer: &JobError,
+        is_last_attempt: bool,
     ) -> Option<JobError> {
-        let returned = self.returned(answer, false)?;
+        let Some(returned) = self.returned(answer, false) else {
+            return self.with_given_up(answer).filter(|_| is_last_attempt);
+        };
         let is_returned =
             |entry: &&Entry| entry.error().is_some_and(|own| returned.is_clone_of(own));
         let (step, later) = self.entries.iter().filter(is_returned).find_map(|entry| {
@@ -391,6 +395,25 @@ impl Log {
              such as `{first}`",
             answer.message()
         )))
+    }
+
+    /// Adds to an error of the handler's own which step its retries have not run again.
+    fn with_given_up(&self, answer: &JobError) -> Option<JobError> {
+        let is_given_up = |entry: &&Entry| match &entry.failure {
+            Some(failure) => failure.is_final(),
+            None => entry.event == Event::Dropped && entry.is_replaced,
+        };
+        let step = shown(&self.entries.iter().find(is_given_up)?.name);
+        let text = format!(
+            "{}; step `{step}` was not tried again, since another has followed it; to repeat it, retry \
+             this job from that step",
+            answer.message()
+        );
+        matches!(
+            answer.kind(),
+            JobErrorKind::Retry | JobErrorKind::RetryIn(_)
+        )
+        .then(|| JobError::restored(answer.kind(), text))
     }
 
     /// Returns the error of a leaf that the handler has returned, perhaps wrapped in another error.

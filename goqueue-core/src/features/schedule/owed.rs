@@ -1,0 +1,107 @@
+//! Decides which times of a schedule get a job.
+//!
+//! Each time is *decided* once: it is either counted as skipped, or joins the *owed* times of the
+//! record. An owed time stays there until it has its job (`fire.rs`). Whatever changes a schedule
+//! first decides the times up to that moment, so no edit loses one.
+//!
+//! Times are in milliseconds since the Unix epoch.
+
+use super::{
+    CatchUp, MAX_CATCH_UP, Overlap, Record, Schedule,
+    timetable::{ON_TIME, Timetable},
+};
+use crate::retry::whole_millis;
+
+/// The most times that one decision counts, so that a schedule of every second does not take long
+/// after years.
+const MOST_COUNTED: usize = 10_000;
+/// The most owed times. It leaves a full backfill room for the times that come due meanwhile.
+const MOST_OWED: usize = MAX_CATCH_UP as usize + 100;
+
+impl Record {
+    /// Decides the times up to `now` by the rule for catching up. Returns how many are newly owed;
+    /// they are the last of `owed`.
+    pub(super) fn decide(&mut self, timetable: &Timetable, now: u64) -> usize {
+        // 0.1.8 has kept at most one such time, in a field of its own.
+        self.owed.splice(..0, self.outstanding.take());
+
+        let running_until = match self.paused_at {
+            _ if !self.is_paused => now,
+            paused_at => paused_at.unwrap_or_default().min(now),
+        };
+        let times = timetable.latest(self.last, running_until);
+        let mut times = Vec::from_iter(times.take(MOST_COUNTED));
+
+        let on_time =
+            now.saturating_sub(ON_TIME.saturating_add(whole_millis(self.schedule.jitter)));
+        let made_up = match self.schedule.catch_up {
+            CatchUp::None => 0,
+            CatchUp::Latest => 1,
+            CatchUp::All(most) => most as usize,
+        };
+        let kept = made_up.max(times.partition_point(|time| *time > on_time));
+        let missed = times.split_off(kept.min(times.len()));
+
+        self.skipped += missed.len() as u64;
+        let after = missed.first().map_or(self.last, |_| {
+            // A backfill finds the gap also after the times of the schedule have changed.
+            times.last().map_or(running_until, |first| first - 1)
+        });
+        self.served.add(after + 1, running_until);
+        self.owed.extend(times.iter().rev());
+
+        let paused = timetable.latest(self.last.max(running_until), now);
+        self.skipped += paused.take(MOST_COUNTED).count() as u64;
+        self.last = self.last.max(now);
+
+        let surplus = self.owed.len().saturating_sub(MOST_OWED);
+        self.skip(0..surplus);
+        times.len().min(self.owed.len())
+    }
+
+    /// Returns whether the job for a time must not run beside others of which that holds.
+    pub(super) fn takes_turns(&self, time: u64) -> bool {
+        self.schedule.overlap != Overlap::Allow || self.backfilled.contain(time)
+    }
+
+    /// Skips these of the owed times.
+    pub(super) fn skip(&mut self, positions: std::ops::Range<usize>) {
+        for time in self.owed.drain(positions) {
+            self.skipped += 1;
+            self.served.remove(time, time);
+            self.backfilled.remove(time, time);
+        }
+    }
+
+    /// Changes the schedule. The former one applies to the times up to `now`.
+    pub(super) fn changed_to(mut self, new: Schedule, now: u64) -> Self {
+        let former = self.schedule.timetable().ok();
+        if let Some(former) = &former {
+            self.decide(former, now);
+        }
+        self.last = self.last.max(now);
+
+        if let Some(moved) = self.schedule.moved_to(&new)
+            && let Some(next) = former.and_then(|former| former.next(self.last))
+        {
+            self.last = moved(next) - 1;
+            self.owed.iter_mut().for_each(|time| *time = moved(*time));
+        }
+
+        // A new start that has passed is like that of a new schedule, unless the former one has
+        // run since.
+        let taken = self.job.iter().map(|job| &job.slot).chain(&self.owed).max();
+        let bounds = new.bounds();
+        if let Some(start) = bounds.start
+            && bounds.start != self.schedule.bounds().start
+            && taken.is_none_or(|time| *time < start)
+        {
+            self.last = self.last.min(start.saturating_sub(1));
+        }
+
+        self.owed
+            .retain(|time| bounds.end.is_none_or(|end| *time <= end));
+        self.schedule = new;
+        self
+    }
+}
