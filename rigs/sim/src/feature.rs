@@ -42,6 +42,7 @@ pub enum Feature {
     Batches,
     Workflows,
     Results,
+    Owed,
     IntoJob,
     Packed,
     Repeats,

@@ -78,6 +78,8 @@ spec! {
         schedule: Option<ScheduleSpec>,
         /// Runs a billing run with known results in the end.
         results: bool,
+        /// Runs a schedule with known times in the end.
+        owed: bool,
         traps: Vec<Trap>,
     }
 

@@ -139,6 +139,7 @@ pub fn generate(seed: u64, target: Target<'_>, with: &[Feature]) -> Program {
                     CancelIn,
                     Units,
                     Results,
+                    Owed,
                 ]
                 .contains(feature)
             });
@@ -289,6 +290,7 @@ impl Generator {
         self.used.extend(self.setup.imitates.map(|_| Sqs));
         self.setup.separate_store = self.uses(SeparateStore, 100);
         self.setup.results = self.uses(Results, 100);
+        self.setup.owed = self.uses(Owed, 100);
         self.setup.finished = self.uses(Finished, 100) || self.setup.results;
         self.setup.outbox = self.on.contains(&Outbox);
         self.setup.layers = self.uses(Layers, 100);

@@ -202,7 +202,7 @@ impl World {
         self.jump(by).await;
     }
 
-    async fn jump(self: &Arc<Self>, by: Duration) {
+    pub(super) async fn jump(self: &Arc<Self>, by: Duration) {
         let (to, busy_until) = (self.now() + by, self.known.lock().busy_until);
         if by <= PATIENCE[0] {
             return sleep(by.max(Duration::from_millis(1))).await;
@@ -304,8 +304,11 @@ impl World {
         self.audit_finished().await;
         Box::pin(self.check_results()).await;
         if !self.host.is_real() {
-            if self.program.workers() > 1 {
+            if self.program.workers() > 1 || self.program.setup.owed {
                 self.stop_fleet().await;
+                if self.program.setup.owed && !self.network.is_spent() {
+                    Box::pin(self.check_owed_runs()).await;
+                }
                 self.start_fleet(1);
             }
             for days in RETENTION {

@@ -16,6 +16,7 @@ mod line;
 mod network;
 mod once;
 mod operator;
+mod owed;
 mod packed;
 mod planted;
 mod producer;
@@ -457,7 +458,7 @@ impl EnqueueHook for Process {
 
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         // They would keep the clock from jumping.
-        if [schedules::TICKS, results::QUEUE].contains(&job.queue.as_str()) {
+        if [schedules::TICKS, results::QUEUE, owed::QUEUE].contains(&job.queue.as_str()) {
             return;
         }
         let (id, told) = (job.id, told(answer.as_ref().copied()));

@@ -65,7 +65,7 @@ impl Conditions {
         let jobs = [None, Some("split"), Some("factor"), Some("total")];
         Self {
             rows,
-            fails_after: Some(random.u64(1..=rows)).filter(|_| random.bool()),
+            fails_after: random.bool().then(|| random.u64(1..=rows)),
             links_vary: random.bool(),
             adds_in_step: random.bool(),
             shares_keys: has_keys && random.bool(),
