@@ -258,7 +258,7 @@ async fn load(server: &Server, options: &Options) -> Result<(), Failure> {
             if let Some(fewer) = rate_of_30.filter(|_| workers > 30) {
                 rows.add("load", rate / fewer, "x 30 workers");
             }
-            rate_of_30 = rate_of_30.or(Some(rate).filter(|_| workers == 30));
+            rate_of_30 = rate_of_30.or((workers == 30).then_some(rate));
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use crate::{
 
 /// Makes traffic until it is dropped.
 pub async fn run(queue: Queue, services: Services) {
-    for second in 0.. {
+    for second in 0..=u64::MAX {
         services.set_down(match second % 180 {
             0..10 => &["carrier"],
             40..70 => &["initech"],

@@ -125,7 +125,8 @@ pub struct Envelope {
 }
 
 /// The fields of an envelope that a job gets back when its unique key is free.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// A job that has taken the key over from its caller has none of them here, only `follows`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct AwaitedKeys {
     pub(crate) unique_key: Option<String>,
     #[serde(default, with = "crate::retry::millis_opt")]

@@ -8,7 +8,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
-    Queue, RawPayload,
+    JobScope, Queue, RawPayload,
     request::{Draft, Due, Overrides, Prepared, prepare},
 };
 use crate::{
@@ -245,13 +245,26 @@ impl IntoFuture for Enqueue {
     fn into_future(self) -> Self::IntoFuture {
         // Prepared outside the future to keep pending futures small: allocations below a kilobyte
         // are fast.
-        let Self { queue, draft, over } = self;
+        let Self {
+            queue,
+            draft,
+            mut over,
+        } = self;
+        over.takes_key_over = true;
         let prepared = prepare(&queue, draft, &over);
 
         if over.replaces {
             return Box::pin(queue.push_replacing(prepared));
         }
-        push(queue, prepared)
+
+        let caller = |Prepared { job, .. }: &Prepared| {
+            let caller = JobScope::holder_of_key(&job.queue, &job.unique.as_ref()?.key)?;
+            (!job.is_unique_until_started()).then_some(caller)
+        };
+        match (prepared.as_ref().ok().and_then(caller), prepared) {
+            (Some(caller), Ok(job)) => Box::pin(queue.push_after_caller(job, caller)),
+            (_, prepared) => push(queue, prepared),
+        }
     }
 }
 

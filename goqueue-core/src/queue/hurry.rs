@@ -14,7 +14,7 @@ use crate::{
     driver::{JobState, NewJob, RecordKey},
     error::Result,
     job::{JobId, QueueName, hash_key},
-    store::{Labels, OnMove, Owner, RecordKind, Store, Write, decode},
+    store::{Labels, OnMove, Owner, RecordKind, Store, Write, decode, millis},
 };
 
 /// The pauses, in seconds, after which to look whether a transaction has committed.
@@ -31,6 +31,9 @@ pub(crate) const FAILED: RecordKind = RecordKind {
 #[derive(Serialize, Deserialize)]
 struct Failed {
     job: JobId,
+    /// From when on a duplicate may bring the retry forward, in milliseconds since the Unix epoch. If
+    /// each could, a row that keeps changing would spend all attempts of its job at once.
+    again_at: u64,
 }
 
 fn failed_key(queue: &QueueName, unique_key: &str) -> RecordKey {
@@ -46,14 +49,17 @@ pub(crate) fn note_failure(
     unique_key: &str,
     job: JobId,
     delay: Duration,
+    now: u64,
 ) -> Write {
-    Write::set(failed_key(queue, unique_key), &Failed { job }).expires_in(delay)
+    let again_at = now.saturating_add(millis(delay / 8));
+    Write::set(failed_key(queue, unique_key), &Failed { job, again_at }).expires_in(delay)
 }
 
 /// A new job with `unique_until_started`.
 pub(crate) struct Change {
     queue: QueueName,
     key: RecordKey,
+    id: JobId,
 }
 
 impl Change {
@@ -65,6 +71,7 @@ impl Change {
         Some(Self {
             queue: job.queue.clone(),
             key: failed_key(&job.queue, &unique.key),
+            id: job.id,
         })
     }
 }
@@ -99,6 +106,8 @@ impl Queue {
         let mut failed = Vec::new();
         for ((change, waiting), record) in changes.iter().zip(records) {
             let found = decode::<Failed>(&change.key, record.as_ref())?;
+            let found =
+                found.filter(|found| change.id == *waiting || found.again_at <= self.now_millis());
             failed.extend(found.map(|found| (change.queue.as_str(), found.job, *waiting)));
         }
 

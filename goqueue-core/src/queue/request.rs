@@ -64,6 +64,8 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
+    /// Whether the call takes the unique key from the running job that makes it, if that has the key.
+    pub(super) takes_key_over: bool,
     /// The ordering key for a job that gets none otherwise, and has no group.
     pub(crate) spare_ordering_key: Option<String>,
     pub(super) origin: Origin,
@@ -282,7 +284,9 @@ fn encode(
     }
 
     let is_direct = over.id.is_none() && !over.replaces;
-    if is_direct && super::successors::follow_caller(queue, &mut envelope, job.delay) {
+    if is_direct
+        && super::successors::follow_caller(queue, &mut envelope, job.delay, over.takes_key_over)
+    {
         return wrap(queue, envelope, Duration::ZERO);
     }
     wrap(queue, envelope, job.delay)

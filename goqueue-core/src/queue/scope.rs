@@ -68,11 +68,10 @@ impl JobScope {
         }
     }
 
-    /// Returns the running job, if it holds the unique key of this new one.
-    pub(super) fn holder_of_key(job: &Envelope) -> Option<JobId> {
-        let key = job.unique_key.as_ref()?;
+    /// Returns the running job, if it holds this unique key.
+    pub(super) fn holder_of_key(queue: &QueueName, key: &str) -> Option<JobId> {
         let (holder, held) = SCOPE.get()?.key?;
-        (held == hash_of(&job.queue, key)).then_some(holder)
+        (held == hash_of(queue, key)).then_some(holder)
     }
 
     /// Calls `poll`. Jobs that it enqueues through any handle count as successors of this run.

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use super::{Enqueue, JobScope, Queue};
+use super::{Enqueue, JobScope, Prepared, Queue, push};
 use crate::{
     driver::{Feature, UniqueCapability},
     error::{Error, Result},
     job::{
-        Envelope, JobOptions,
+        AWAITS_KEY, AwaitedKeys, Enqueued, Envelope, JobId, JobOptions,
         membership::Role,
         reserved::{NEXT, ordering_key_of},
     },
@@ -110,11 +110,23 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
     Ok(())
 }
 
-/// Lets a job wait for its unique key if the running job that enqueues it has that key, as for the
-/// next page of an import. It would otherwise be dropped as a duplicate of its caller. Returns whether
-/// it is now a stand-in, which has to be stored without a delay.
-pub(super) fn follow_caller(queue: &Queue, job: &mut Envelope, delay: Duration) -> bool {
-    let Some(caller) = JobScope::holder_of_key(job) else {
+/// Lets a job wait for the running job that enqueues it, if that has its unique key, as for the next
+/// page of an import. It would otherwise be dropped as a duplicate of its caller.
+///
+/// A single call [takes the key over](Queue::push_after_caller). A transaction or a call with many jobs
+/// cannot, and stores a stand-in. Returns whether the job is now one, which has to be stored without a
+/// delay.
+pub(super) fn follow_caller(
+    queue: &Queue,
+    job: &mut Envelope,
+    delay: Duration,
+    takes_key_over: bool,
+) -> bool {
+    let Some(caller) = job
+        .unique_key
+        .as_ref()
+        .and_then(|key| JobScope::holder_of_key(&job.queue, key))
+    else {
         return false;
     };
     // The jobs of a batch wait for their keys anyway.
@@ -127,8 +139,30 @@ pub(super) fn follow_caller(queue: &Queue, job: &mut Envelope, delay: Duration) 
     }
 
     let due_at = job.enqueued_at.saturating_add(whole_millis(delay));
+    if takes_key_over {
+        job.requires.push(AWAITS_KEY.into());
+        job.awaits_key = Some(Box::new(AwaitedKeys {
+            follows: Some((caller, due_at)),
+            ..AwaitedKeys::default()
+        }));
+        return false;
+    }
+
     job.await_key(Some((caller, due_at)));
     // A retry of the caller must not add a second successor.
     job.unique_key = Some(format!("{NEXT}{caller}"));
     true
+}
+
+impl Queue {
+    /// Frees the unique key of the running job `caller`, and stores its successor with that key. So no
+    /// other job gets the key between the two runs.
+    pub(super) async fn push_after_caller(self, job: Prepared, caller: JobId) -> Result<Enqueued> {
+        let routing = self.driver().routing_for(Feature::Replace);
+        if let Some((routing, unique)) = routing.zip(job.job.unique.as_ref()) {
+            let free = routing.free_key(&job.job.queue, &unique.key, caller);
+            self.within_deadline("enqueue", free).await?;
+        }
+        push(self, Ok(job)).await
+    }
 }

@@ -292,18 +292,59 @@ async fn a_queued_run_does_not_overtake_the_jobs_of_its_own_ordering_key() {
 
 #[tokio::test(start_paused = true)]
 async fn after_an_outage_of_five_hours_a_sync_runs_at_its_next_time() {
-    let (shop, year) = Shop::open();
-    shop.set(Schedule::every(MINUTE * 5)).await;
-    shop.is_down.store(true, SeqCst);
-    shop.work(HOUR * 5 + MINUTE).await;
+    for catch_up in [CatchUp::Latest, CatchUp::All(3)] {
+        let (shop, year) = Shop::open();
+        shop.set(Schedule::every(MINUTE * 5).catch_up(catch_up))
+            .await;
+        shop.is_down.store(true, SeqCst);
+        shop.work(HOUR * 5 + MINUTE).await;
 
-    shop.is_down.store(false, SeqCst);
-    shop.work(MINUTE * 8).await;
-    let times = shop.times();
-    assert!(times.is_sorted());
-    assert_eq!(times.last(), Some(&(utc(year, 12, 15, 17) + MINUTE * 5)));
-    assert_eq!(times.len() + shop.test.dead_letters().len(), 61);
-    assert_eq!(shop.skipped().await, 0);
+        shop.is_down.store(false, SeqCst);
+        shop.work(MINUTE * 8).await;
+        let (times, skipped) = (shop.times(), shop.skipped().await as usize);
+        assert!(times.is_sorted());
+        assert_eq!(times.last(), Some(&(utc(year, 12, 15, 17) + MINUTE * 5)));
+        assert_eq!(times.len() + shop.test.dead_letters().len() + skipped, 61);
+        match catch_up {
+            CatchUp::Latest => assert_eq!(times.len(), 2),
+            _ => assert_eq!(skipped, 0),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_change_of_zone_a_backfill_repeats_nothing_and_a_new_rule_applies() {
+    let (shop, year) = Shop::open();
+    let (queue, opened) = (shop.test.queue(), shop.test.now());
+    shop.set(monthly().timezone("Asia/Tokyo")).await;
+    shop.skip_to(utc(year, 12, 31, 20));
+    shop.work(MINUTE).await;
+    assert_eq!(shop.times().len(), 1);
+
+    shop.set(monthly().timezone("America/New_York")).await;
+    shop.work(DAY * 2).await;
+    let backfill = queue.backfill_schedule("bill", opened, shop.test.now());
+    assert!(backfill.await.unwrap().runs.is_empty());
+
+    shop.set(monthly().timezone("America/Vancouver")).await;
+    shop.set(Schedule::cron("30 * * * *")).await;
+    shop.work(HOUR * 2).await;
+    assert_eq!(shop.times().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_start_does_not_bring_back_paused_times() {
+    let (shop, _) = Shop::open();
+    let (queue, opened) = (shop.test.queue(), shop.test.now());
+    let all = monthly().catch_up(CatchUp::All(12));
+    shop.set(all.clone()).await;
+    queue.pause_schedule("bill").await.unwrap();
+    shop.test.advance(DAY * 90);
+    queue.resume_schedule("bill").await.unwrap();
+
+    shop.set(all.starting(opened)).await;
+    shop.work(HOUR).await;
+    assert_eq!((shop.times().len(), shop.skipped().await), (0, 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -397,14 +438,26 @@ async fn what_would_run_at_other_times_than_it_seems_is_refused() {
 
 #[tokio::test(start_paused = true)]
 async fn a_unique_job_can_enqueue_its_successor_once() {
-    for delay in [Duration::ZERO, HOUR] {
+    for (delay, is_single) in [(Duration::ZERO, true), (HOUR, true), (HOUR, false)] {
         let test = TestQueue::new();
         let pages = Arc::new(Mutex::new(Vec::new()));
         let own = Arc::clone(&pages);
         let import = async move |Bill(page), cx: JobContext| -> JobResult {
             if page < 5 {
-                let next = cx.queue_handle().enqueue(Bill(page + 1));
-                next.unique_key("import").delay(delay).await?;
+                let queue = cx.queue_handle();
+                let next = queue
+                    .enqueue(Bill(page + 1))
+                    .unique_key("import")
+                    .delay(delay);
+                if is_single {
+                    let next = next.await?.id();
+                    // Between the two runs, the key belongs to the successor.
+                    let outside = queue.clone();
+                    let other = async move { outside.enqueue(Bill(1)).unique_key("import").await };
+                    assert_eq!(tokio::spawn(other).await??.id(), next);
+                } else {
+                    queue.enqueue_all([next]).await?;
+                }
             }
             if page == 2 && cx.attempt() == 1 {
                 return Err(std::io::Error::other("after the enqueue").into());
@@ -439,10 +492,10 @@ async fn a_change_does_not_wait_for_the_retry_of_the_job_before_it() {
     };
     shop.is_down.store(true, SeqCst);
     // The third is a duplicate of the second, which waits.
-    for number in 1..=2 {
-        change(number).await;
-        shop.work(HOUR * 10).await;
-    }
+    change(1).await;
+    shop.work(HOUR * 10).await;
+    change(2).await;
+    shop.work(HOUR).await;
 
     shop.is_down.store(false, SeqCst);
     change(3).await;
@@ -479,4 +532,16 @@ async fn a_signal_reaches_a_job_that_looks_for_it_after_a_month_and_no_later_one
     assert!(!test.queue().signal("cancelled", 3).await.unwrap());
     work(30).await;
     assert_eq!(*seen.lock(), [(Some(1), None), (None, Some(2))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_that_keeps_changing_in_an_outage_leaves_no_dead_letter() {
+    let (shop, _) = Shop::open();
+    shop.is_down.store(true, SeqCst);
+    for _ in 0..100 {
+        let job = shop.test.queue().enqueue(Bill(1)).unique_key("row");
+        job.unique_until_started().await.unwrap();
+        shop.work(MINUTE / 10).await;
+    }
+    assert!(shop.test.dead_letters().is_empty());
 }

@@ -141,7 +141,7 @@ fn shop(file: &str, is_over: impl Fn() -> bool) {
 #[tokio::main]
 async fn push(file: &str) {
     let queue = queue_on(connect(file).await);
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         enqueue(&queue, number).await;
         println!("job {number}");
     }

@@ -185,7 +185,7 @@ impl Program {
         if self.has_arrivals {
             let queue = scene.queue.clone();
             tokio::spawn(async move {
-                for number in self.backlog + 1.. {
+                for number in self.backlog + 1..usize::MAX {
                     pass(5 + self.duration / 500).await;
                     self.enqueue(&queue, number).await;
                 }

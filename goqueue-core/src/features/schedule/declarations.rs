@@ -171,7 +171,7 @@ impl Declaration {
         );
         let mut record = record.changed_to(own.clone(), now);
         record.is_changed = true;
-        // Such a schedule changes with each worker, and must not run for each.
+        // A schedule that starts "now" changes with each worker, and must not run for each.
         if declared.starts_about(now) {
             record.last = record.last.max(now);
         }

@@ -20,6 +20,7 @@ use super::{
     timetable::Timetable,
 };
 use crate::{
+    driver::{JobInfo, JobState},
     error::{Error, Result},
     job::{Envelope, JobId, QueueName},
     outcome::JobStatus,
@@ -234,15 +235,23 @@ impl<'a> Firing<'a> {
             // A backfill must not cost the schedule its present times.
             is_skipped = state == State::Busy && !record.backfilled.contain(last.slot);
 
+            let failed = match state {
+                State::Retrying { is_due: false } => Some(last.id),
+                State::Busy => {
+                    let first =
+                        last_job::first_ahead(self, turn.source.name, last, turn.timetable).await?;
+                    let is_retrying = |job: &JobInfo| {
+                        job.state == JobState::Scheduled && job.last_error.is_some()
+                    };
+                    first.filter(is_retrying).map(|job| job.id)
+                }
+                _ => None,
+            };
+
             // After a long outage, the next retry would be hours away.
-            if state == (State::Retrying { is_due: false })
-                && last.since + BETWEEN_RETRIES <= self.now
-            {
+            if let Some(id) = failed.filter(|_| last.since + BETWEEN_RETRIES <= self.now) {
                 let _permit = self.single_calls.acquire().await;
-                self.queue
-                    .job(last.queue.as_str(), last.id)
-                    .run_now()
-                    .await?;
+                self.queue.job(last.queue.as_str(), id).run_now().await?;
                 last.since = self.now;
             }
         }
@@ -254,9 +263,17 @@ impl<'a> Firing<'a> {
                     "the last job of the schedule has not ended; skipping this time"
                 );
             }
-            // Times that are due together would overlap each other, so only the latest stays.
+
+            // Only the latest time waits for a job that has not ended. Times that are due together
+            // would overlap each other too.
             let end = record.owed.len();
-            record.skip(end - new..end - usize::from(!is_skipped));
+            let is_regular = |time: &&u64| !record.backfilled.contain(**time);
+            let overlapping = match state {
+                State::Over => new,
+                _ if is_skipped => new,
+                _ => new.max(record.owed.iter().rev().take_while(is_regular).count()),
+            };
+            record.skip(end - overlapping..end - usize::from(!is_skipped));
         }
         Ok(state == State::Over)
     }
@@ -274,9 +291,8 @@ impl<'a> Firing<'a> {
         let must_run = schedule.runs_each_time() || turn.record.backfilled.contain(time);
         let is_in_turn = turn.record.takes_turns(time);
 
-        // The ordering key lets all jobs be enqueued at once. A job that cannot have it waits here
-        // instead. So does the job of a schedule that skips overlaps, which has to see whether the
-        // job before it waits for a retry.
+        // If each time has to run, an ordering key lets all jobs be enqueued at once. A job without
+        // that key stays owed until the one before it has ended.
         let id = job_id(turn.source.name, time);
         let job = self.prepare(turn, time, id, is_in_turn && must_run)?;
 
@@ -293,10 +309,16 @@ impl<'a> Firing<'a> {
             }
         }
 
-        let Some(job) = self.store(turn, job, time).await? else {
+        let Some(mut job) = self.store(turn, job, time).await? else {
             return Ok(None);
         };
         let record = &mut *turn.record;
+        let before = record
+            .job
+            .as_ref()
+            .filter(|last| !is_free && last.order.is_some() && last.order == job.order);
+        job.behind = before.map(|last| last.behind.unwrap_or(last.slot).min(time));
+
         if job.id == id {
             record.owed.remove(0);
         } else if must_run {
@@ -355,6 +377,7 @@ impl<'a> Firing<'a> {
             slot: time,
             since: self.now,
             order: order.filter(|_| id == own),
+            behind: None,
         }))
     }
 

@@ -5,6 +5,8 @@ use serde_json::value::RawValue;
 use super::{
     LastJob,
     fire::{Firing, Form},
+    record::job_id,
+    timetable::Timetable,
 };
 use crate::{
     driver::{JobInfo, JobState},
@@ -54,6 +56,27 @@ pub(super) async fn state(firing: &Firing<'_>, job: &LastJob, form: Form<'_>) ->
         },
         _ => State::Busy,
     })
+}
+
+/// Returns the job that the last one waits behind, if it finds one, and notes how far it has looked.
+pub(super) async fn first_ahead(
+    firing: &Firing<'_>,
+    name: &str,
+    last: &mut LastJob,
+    timetable: &Timetable,
+) -> Result<Option<JobInfo>> {
+    const MOST_LOOKUPS: usize = 50;
+
+    let _permit = firing.single_calls.acquire().await;
+    for _ in 0..MOST_LOOKUPS {
+        let Some(time) = last.behind else { break };
+        let job = firing.queue.job(last.queue.as_str(), job_id(name, time));
+        if let Some(info) = job.info().await? {
+            return Ok(Some(info));
+        }
+        last.behind = timetable.next(time).filter(|next| *next < last.slot);
+    }
+    Ok(None)
 }
 
 /// Returns whether the last job waits in a former form that workers cannot run, as after a

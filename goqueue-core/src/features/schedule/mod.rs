@@ -154,8 +154,8 @@ pub enum CatchUp {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overlap {
-    /// Skip that time. A job that waits for a retry is retried at that time instead, and the time
-    /// gets its job afterwards.
+    /// Skip that time. A job that waits for a retry is retried at that time instead, and the latest
+    /// time gets its job afterwards.
     #[default]
     Skip,
     /// Run the job after the others.

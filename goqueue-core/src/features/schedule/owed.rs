@@ -44,7 +44,8 @@ impl Record {
 
         self.skipped += missed.len() as u64;
         let after = missed.first().map_or(self.last, |_| {
-            // A backfill finds the gap also after the times of the schedule have changed.
+            // Leave out all that lies before the first time that runs, not only the missed times. So a
+            // backfill still finds them if the schedule has another hour by then.
             times.last().map_or(running_until, |first| first - 1)
         });
         self.served.add(after + 1, running_until);
@@ -59,7 +60,8 @@ impl Record {
         times.len().min(self.owed.len())
     }
 
-    /// Returns whether the job for a time must not run beside others of which that holds.
+    /// Returns whether the job for a time waits for the one before it. With [`Overlap::Allow`], only the
+    /// jobs of backfills wait, and only for each other.
     pub(super) fn takes_turns(&self, time: u64) -> bool {
         self.schedule.overlap != Overlap::Allow || self.backfilled.contain(time)
     }
@@ -79,28 +81,36 @@ impl Record {
         if let Some(former) = &former {
             self.decide(former, now);
         }
-        self.last = self.last.max(now);
 
-        if let Some(moved) = self.schedule.moved_to(&new)
-            && let Some(next) = former.and_then(|former| former.next(self.last))
-        {
-            self.last = moved(next) - 1;
+        // After a move to the west, the schedule is up to a day ahead. That only holds for its times.
+        if !self.schedule.has_clock_times_of(&new) {
+            self.last = now;
+        }
+        if let Some(moved) = self.schedule.moved_to(&new) {
+            self.last = moved(self.last);
             self.owed.iter_mut().for_each(|time| *time = moved(*time));
+            self.served.map(&moved);
+            self.backfilled.map(&moved);
         }
 
-        // A new start that has passed is like that of a new schedule, unless the former one has
-        // run since.
-        let taken = self.job.iter().map(|job| &job.slot).chain(&self.owed).max();
+        // A new start that has passed is like that of a new schedule, unless the former one has had a
+        // time since.
         let bounds = new.bounds();
-        if let Some(start) = bounds.start
+        if let Some(before) = bounds.start.map(|start| start.saturating_sub(1))
             && bounds.start != self.schedule.bounds().start
-            && taken.is_none_or(|time| *time < start)
+            && self.job.as_ref().is_none_or(|job| job.slot <= before)
+            && self.owed.iter().all(|time| *time <= before)
+            && former.is_none_or(|former| former.latest(before, now).next().is_none())
         {
-            self.last = self.last.min(start.saturating_sub(1));
+            self.last = self.last.min(before);
         }
 
-        self.owed
-            .retain(|time| bounds.end.is_none_or(|end| *time <= end));
+        if let Some(end) = bounds.end
+            && self.owed.iter().any(|time| *time > end)
+        {
+            let kept = self.owed.partition_point(|time| *time <= end);
+            self.skip(kept..self.owed.len());
+        }
         self.schedule = new;
         self
     }

@@ -37,6 +37,13 @@ impl Periods {
         self.0.drain(..self.0.len().saturating_sub(MOST));
     }
 
+    /// Moves each period.
+    pub(super) fn map(&mut self, moved: impl Fn(u64) -> u64) {
+        for period in &mut self.0 {
+            *period = (moved(period.0), moved(period.1));
+        }
+    }
+
     /// Removes the times from `first` to `last`.
     pub(super) fn remove(&mut self, first: u64, last: u64) {
         let rests = |(from, to): (u64, u64)| [(from, to.min(first - 1)), (from.max(last + 1), to)];

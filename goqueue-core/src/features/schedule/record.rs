@@ -96,6 +96,9 @@ pub(crate) struct LastJob {
     /// The hash of its ordering key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) order: Option<u64>,
+    /// The time of the earliest job that may still be ahead of it with that key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) behind: Option<u64>,
 }
 
 impl Record {

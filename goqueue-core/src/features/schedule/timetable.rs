@@ -73,30 +73,40 @@ impl Schedule {
         })
     }
 
-    /// Returns a function from the times of this schedule to those of `new`, if that only has them in
-    /// another time zone. Then each day's time runs once, as it does when clocks change.
-    pub(super) fn moved_to(&self, new: &Self) -> Option<impl Fn(u64) -> u64 + use<>> {
-        let (old_times, new_times) = (self.timetable().ok()?, new.timetable().ok()?);
-        let (from, to) = (old_times.zone(), new_times.zone());
-        let start = self.bounds().start;
-
-        let is_from_start = match (self.rule.unbounded(), new.rule.unbounded()) {
-            _ if from == to => return None,
-            (old @ Rule::Cron(_), new) if old == new && old_times.has_fixed_times() => false,
-            (old, rule) if old.days()? == rule.days()? && start == new.bounds().start => {
-                start.is_some()
+    /// Returns whether `new` has the same times on the clock, whatever its zone and its end.
+    pub(super) fn has_clock_times_of(&self, new: &Self) -> bool {
+        match (self.rule.unbounded(), new.rule.unbounded()) {
+            (old @ Rule::Cron(_), rule) => {
+                old == rule && self.timetable().is_ok_and(|times| times.has_fixed_times())
             }
-            _ => return None,
-        };
+            (old, rule) => {
+                old.days().is_some()
+                    && old.days() == rule.days()
+                    && self.bounds().start == new.bounds().start
+            }
+        }
+    }
 
+    /// Returns a function from the moments of this schedule to the same ones on the clock of `new`, if
+    /// only the zone differs. Then each day's time runs once, as it does when clocks change.
+    pub(super) fn moved_to(&self, new: &Self) -> Option<impl Fn(u64) -> u64 + use<>> {
+        let (from, to) = (self.timetable().ok()?.zone(), new.timetable().ok()?.zone());
+        if from == to || !self.has_clock_times_of(new) {
+            return None;
+        }
+
+        // The start of an interval is the same moment in both zones.
+        let start = self
+            .bounds()
+            .start
+            .filter(|_| self.rule.unbounded().days().is_some());
+        let ahead = start.map(|start| local(start, &to).duration_since(local(start, &from)));
         Some(move |time: u64| {
-            // Intervals from the same start differ only by the changes of the clocks since.
-            let moved = if is_from_start {
-                new_times.next(time.saturating_sub(DAY / 2))
-            } else {
-                first_instant(local(time, &from), &to)
-            };
-            moved.unwrap_or(time)
+            let on_clock = local(time, &from).checked_add(ahead.unwrap_or_default());
+            on_clock
+                .ok()
+                .and_then(|at| first_instant(at, &to))
+                .unwrap_or(time)
         })
     }
 }

@@ -184,8 +184,8 @@ async fn the_first_page_names_a_schedule_that_waits_for_a_retry() {
         .schedule("charges", often, |_| charge(1));
     let later = tokio::time::sleep(Duration::from_secs(600));
     worker.build().unwrap().run_until(later).await.unwrap();
-    let job = queue.jobs().list().next().await.unwrap().unwrap();
     let page = on(&queue, Access::by(|_| Right::Change)).see("").await;
-    says(&page, "charges is held up");
-    says(&page, &job.id().to_string());
+    for text in ["charges", "is held up", "declined"] {
+        says(&page, text);
+    }
 }

@@ -1,7 +1,8 @@
 //! A schedule whose runs are compared with a plain list of its times, after all other jobs have ended.
 //!
 //! It starts late, is edited, and lives through outages and failing jobs. Its worker is the only one,
-//! so the list says exactly which times its rule for catching up keeps.
+//! so the list says exactly which times its rule for catching up keeps. Behind a failing job,
+//! `Overlap::Skip` may skip those too, except for the latest.
 //!
 //! | rule | demands |
 //! | --- | --- |
@@ -200,6 +201,7 @@ impl World {
         let mut plan = Plan::draw(&mut random, now(), is_sqs);
         let books = Arc::new(Mutex::new(Books::default()));
         let mut has_same_times = true;
+        let mut failing_since = u64::MAX;
         plan.set(queue).await?;
 
         for _ in 0..STEPS {
@@ -214,11 +216,16 @@ impl World {
             plan.decide(now());
 
             // SQS cannot tell a job that waits for a retry from one that runs.
-            books.lock().is_failing = !is_sqs && random.u8(..3) == 0;
+            let is_failing = !is_sqs && random.u8(..3) == 0;
+            books.lock().is_failing = is_failing;
             match random.u8(..6) {
                 0 => plan.end += HOUR,
                 1 => (plan.every, has_same_times) = (3 * HOUR - plan.every, false),
                 _ => {
+                    if is_failing {
+                        let last = books.lock().done.last().copied();
+                        failing_since = failing_since.min(last.unwrap_or_default());
+                    }
                     work(queue, &books).await?;
                     continue;
                 }
@@ -240,6 +247,15 @@ impl World {
         let done = std::mem::take(&mut books.lock().done);
         let mut sorted = done.clone();
         sorted.sort_unstable();
+
+        if plan.overlap == Overlap::Skip && !matches!(plan.catch_up, CatchUp::All(_)) {
+            let latest = plan.kept.last().copied();
+            let is_skipped = |time: &mut u64| {
+                *time > failing_since && Some(*time) != latest && !done.contains(time)
+            };
+            plan.skipped.extend(plan.kept.extract_if(.., is_skipped));
+            plan.skipped.sort_unstable();
+        }
 
         let demand = |holds: bool, rule, found: String| {
             if !holds {

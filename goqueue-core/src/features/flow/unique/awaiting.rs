@@ -64,6 +64,10 @@ async fn take_key(shared: &Shared, cx: &JobContext, keys: AwaitedKeys) -> Result
     let queue = &shared.queue;
     let name = &cx.running().lease().queue;
     let follows = keys.follows;
+    if let (None, Some((caller, _))) = (&keys.unique_key, follows) {
+        return wait_for_caller(queue, cx, caller).await;
+    }
+
     let mut job = cx.envelope().with_awaited_keys(keys);
     let waited = Duration::from_millis(queue.now_millis().saturating_sub(job.first_due_at()));
     (job.queue, job.enqueued_at) = (name.clone(), queue.now_millis());
@@ -110,6 +114,29 @@ async fn take_key(shared: &Shared, cx: &JobContext, keys: AwaitedKeys) -> Result
         };
         return Ok(Err(refusal));
     }
+}
+
+/// Admits a job that has taken its key over from `caller` once that has ended.
+async fn wait_for_caller(queue: &Queue, cx: &JobContext, caller: JobId) -> Result<Admission> {
+    if !queue.can_look_up()
+        || queue
+            .look_up(&cx.running().lease().queue, caller)
+            .await?
+            .is_none()
+    {
+        return Ok(Ok(()));
+    }
+
+    let waited = Duration::from_millis(
+        queue
+            .now_millis()
+            .saturating_sub(cx.envelope().first_due_at()),
+    );
+    Ok(Err(Refusal::for_other_job(
+        waited,
+        (waited / 10).clamp(PAUSE.0, PAUSE.1),
+    )
+    .await))
 }
 
 /// Returns whether `holder` cannot end before this job: it is a parent or a packed job around it, or

@@ -29,7 +29,7 @@ use crate::{
     driver::{Feature, KeyHolder, is_extra},
     error::Result,
     queue::{Queue, hurry::note_failure},
-    store::{Combiner, Write},
+    store::Combiner,
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Settings, Shared,
@@ -147,13 +147,13 @@ async fn end_hold(queue: &Queue, job: &KeyHolder) {
     }
 }
 
-/// Returns the record by which a new job finds one with `unique_until_started` that waits for a retry.
-fn failure_note(job: &RunningJob, decision: &Decision) -> Option<Write> {
+/// Returns a job with `unique_until_started` that has failed, and the delay of its retry.
+fn failure(job: &RunningJob, decision: &Decision) -> Option<(KeyHolder, Duration)> {
     let JobOutcome::Retried(delay) = decision.outcome else {
         return None;
     };
     let job = holder(job).filter(|job| job.frees_key && delay >= PATIENCE)?;
-    Some(note_failure(&job.queue, &job.key, job.id, delay))
+    Some((job, delay))
 }
 
 impl BeforeRun for KeyStarts {
@@ -204,7 +204,7 @@ impl BeforeRun for KeyStarts {
 
 impl Recorder for KeyStarts {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool {
-        if failure_note(job, decision).is_some() {
+        if failure(job, decision).is_some() {
             return true;
         }
 
@@ -224,7 +224,9 @@ impl Recorder for KeyStarts {
         Box::pin(async move {
             let queue = &shared.queue;
             let pass_on = |run: Run| async move {
-                if let Some(note) = failure_note(&run.running, &run.decision) {
+                if let Some((job, delay)) = failure(&run.running, &run.decision) {
+                    let note =
+                        note_failure(&job.queue, &job.key, job.id, delay, queue.now_millis());
                     if let Some(store) = queue.optional_store()
                         && let Err(error) = store.write_one(note).await
                     {

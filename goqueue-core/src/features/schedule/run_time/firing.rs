@@ -208,11 +208,9 @@ fn with_run(current: Record, before: &Record, after: &Record, now: u64) -> Recor
         ..after.clone()
     };
 
-    // The same changes again, now that the times up to `after.last` are decided. A pause may have
-    // come and gone.
-    let changed_at = now.max(current.last);
+    // Apply the edit or the resumption of another process again, to the worker's record.
     if current.schedule != before.schedule {
-        merged = merged.changed_to(current.schedule.clone(), changed_at);
+        merged = merged.changed_to(current.schedule.clone(), now);
     } else if before.is_paused
         && let Ok(timetable) = merged.schedule.timetable()
     {
