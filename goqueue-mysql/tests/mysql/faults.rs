@@ -51,9 +51,12 @@ async fn an_exhausted_pool_is_named_as_such() {
     let driver = MysqlDriver::connect(&database.config_with(settings))
         .await
         .unwrap();
-    // A call that is not polled keeps the driver's only connection.
+    // A call that is not polled keeps the driver's only connection. On a busy machine, the server may
+    // answer within the first poll.
     let mut first = driver.ping();
-    assert!((&mut first).now_or_never().is_none());
+    while (&mut first).now_or_never().is_some() {
+        first = driver.ping();
+    }
     // Skips the wait for the timeout.
     tokio::time::pause();
     let error = driver.push(vec![job("q", "x")]).await.unwrap_err();

@@ -125,6 +125,20 @@ impl Model<'_> {
         }
     }
 
+    /// Returns whether a newer job with `unique_until_started` may have brought the retry of this one
+    /// forward to `start`.
+    pub(super) fn may_be_hurried(&self, life: &Life<'_>, start: Time) -> bool {
+        let Some(failed) = life.runs().filter(|run| run.start < start).last() else {
+            return false;
+        };
+        let is_change = |other: &Life<'_>| other.spec.until_started && other.offered.0 <= start;
+        let is_since = |other: &Life<'_>| self.sending(other).1 + NEXT_TRY > failed.start;
+        life.spec.until_started
+            && self
+                .rivals(life)
+                .any(|other| is_change(other) && is_since(other))
+    }
+
     /// Returns whether a job has met a holder of its unique key, and is of a kind that then waits.
     pub(super) fn may_await_key(&self, life: &Life<'_>) -> bool {
         let mut pushes = self.lives_of(life.key).flat_map(|one| &one.pushes);

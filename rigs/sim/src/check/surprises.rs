@@ -86,6 +86,7 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         let is_stale = model.is_disturbed(run.pid, (run.start, run.start));
         if run.start + tick < due
             && !model.may_run_now(life)
+            && !model.may_be_hurried(life, run.start)
             && !model.excuses(DelayUnconfirmed, is_unsure)
             && !model.excuses(RunsWithoutLease, is_stale)
             && !model.excuses_copy(life)
