@@ -148,9 +148,12 @@ impl Model<'_> {
 
     /// Returns the periods in which a job may wait for its unique key.
     pub(super) fn waits_for_key(&self, life: &Life<'_>) -> Vec<Period> {
-        let holders = self
-            .rivals(life)
-            .filter(|other| other.duplicate().is_none());
+        // A job that is pushed again after a fault meets itself as the holder.
+        let is_stored = |other: &&Life<'_>| {
+            let holder = other.duplicate().map(|(_, holder)| self.keys.get(&holder));
+            holder.is_none_or(|holder| holder == Some(&other.key))
+        };
+        let holders = self.rivals(life).filter(is_stored);
         let holders = holders.filter(|_| self.may_await_key(life));
         Vec::from_iter(holders.map(|holder| {
             let gone = self.gone(holder).unwrap_or(self.end);
