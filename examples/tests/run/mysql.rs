@@ -39,9 +39,7 @@ impl Database {
 
     /// Returns the output of an example with the URL of the database, and drops the database.
     async fn output_of(self, example: &str) -> String {
-        let test = std::env::current_exe().unwrap();
-        let built = test.parent().unwrap().parent().unwrap();
-        let output = Command::new(built.join("examples").join(example))
+        let output = Command::new(crate::process::program(example))
             .arg(format!("{}/{}", self.server, self.name))
             .env_remove("GOQUEUE_DRIVER")
             .output()

@@ -18,19 +18,23 @@ use tokio::{
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Returns the command of an example, in a directory without a `goqueue.toml`.
-pub(super) fn example(name: &str) -> Command {
+/// Returns the program of an example.
+pub(super) fn program(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
-    let built = test.parent().unwrap().parent().unwrap().join("examples");
-    let program = built
+    let file = Path::new("examples")
         .join(name)
         .with_extension(std::env::consts::EXE_EXTENSION);
-    assert!(
-        program.exists(),
-        "{} does not exist: `cargo test` builds it, `cargo test --test run` does not",
-        program.display()
-    );
-    let mut command = Command::new(program);
+
+    // Cargo puts a test several directories below that of its profile.
+    let mut candidates = test.ancestors().map(|directory| directory.join(&file));
+    candidates.find(|program| program.exists()).unwrap_or_else(|| {
+        panic!("example `{name}` is not built: `cargo test` builds it, `cargo test --test run` does not")
+    })
+}
+
+/// Returns the command of an example, in a directory without a `goqueue.toml`.
+pub(super) fn example(name: &str) -> Command {
+    let mut command = Command::new(program(name));
     command
         .current_dir(env!("CARGO_TARGET_TMPDIR"))
         .env("NO_COLOR", "1")

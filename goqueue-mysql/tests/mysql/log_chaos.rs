@@ -149,7 +149,9 @@ fn deliveries(ledger: &Path) -> Vec<[u32; 3]> {
     // A line truncated by a kill belongs to a delivery that was not acked.
     let number = |bytes: &[u8]| u32::from_le_bytes(bytes.try_into().unwrap());
     bytes
-        .chunks_exact(12)
+        .as_chunks::<12>()
+        .0
+        .iter()
         .map(|line| [&line[..4], &line[4..8], &line[8..]].map(number))
         .collect()
 }

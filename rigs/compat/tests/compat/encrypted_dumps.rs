@@ -47,7 +47,9 @@ impl Handler for Marked {
             "dying member" => Err(JobError::permanent(marker("inner"))),
             "careful" => {
                 let fails = async || Err::<(), _>(JobError::from(marker("handled")));
-                let error = cx.step("fails", fails).await.unwrap_err();
+                let Err(error) = cx.step("fails", fails).await else {
+                    panic!("the step has succeeded");
+                };
                 assert_eq!(error.message(), marker("handled"));
                 let child = cx.call::<()>("dies", marked("dying child")).await;
                 if let Err(error) = &child {

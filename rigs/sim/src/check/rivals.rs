@@ -128,7 +128,7 @@ impl Model<'_> {
     /// Returns whether a newer job with `unique_until_started` may have brought the retry of this one
     /// forward to `start`.
     pub(super) fn may_be_hurried(&self, life: &Life<'_>, start: Time) -> bool {
-        let Some(failed) = life.runs().filter(|run| run.start < start).last() else {
+        let Some(failed) = life.runs().rfind(|run| run.start < start) else {
             return false;
         };
         let is_change = |other: &Life<'_>| other.spec.until_started && other.offered.0 <= start;
