@@ -173,11 +173,18 @@ impl Handler for Booking {
         let done = async || JobResult::Ok(());
         cx.step("hold", done).await?;
         let declined = async || JobResult::Err(JobError::permanent("declined"));
+        // The failure of a step beside another is not final, so the operator is asked about it.
+        let has_failed = tokio::sync::Notify::new();
         let mail = async || {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            has_failed.notified().await;
             done().await
         };
-        let (_, charged) = tokio::join!(cx.step("mail", mail), cx.step("charge", declined));
+        let charge = async {
+            let charged = cx.step("charge", declined).await;
+            has_failed.notify_one();
+            charged
+        };
+        let (_, charged) = tokio::join!(cx.step("mail", mail), charge);
         if self.releases {
             cx.step("release", done).await?;
         }

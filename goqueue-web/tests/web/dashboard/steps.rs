@@ -151,7 +151,18 @@ impl Handler for Booking {
         let done = async || JobResult::Ok(());
         cx.step("<hold>", done).await?;
         let declined = async || JobResult::Err(JobError::permanent("declined"));
-        let charged = cx.step("charge", declined).await;
+        // The failure of a step beside another is not final, so the operator is asked about it.
+        let has_failed = tokio::sync::Notify::new();
+        let mail = async || {
+            has_failed.notified().await;
+            done().await
+        };
+        let charge = async {
+            let charged = cx.step("charge", declined).await;
+            has_failed.notify_one();
+            charged
+        };
+        let (_, charged) = tokio::join!(cx.step("mail", mail), charge);
         if self.0 {
             cx.step("release", done).await?;
         }
