@@ -3,9 +3,10 @@
 use super::{
     at,
     exceptions::Exception::*,
+    fates::BATCH_NOTICE,
     model::{Life, Model, Pass, Place},
 };
-use crate::history::{Time, Told};
+use crate::history::{Key, Pid, Time, Told};
 
 impl Model<'_> {
     /// Returns why it is wrong that a job was dropped as a duplicate.
@@ -22,6 +23,12 @@ impl Model<'_> {
         {
             return None;
         }
+        // A later member has taken the place of the holder, and has done the work.
+        let takes_over = |other: &Life<'_>| {
+            let has_met =
+                |(at, told): &(Time, Told)| *at >= time && *told == Told::Duplicate(holder);
+            other.pushes.iter().any(has_met) && other.runs().next().is_some()
+        };
         let holder = self
             .life_at(holder, time)
             .filter(|holder| holder.key != life.key)?;
@@ -45,6 +52,14 @@ impl Model<'_> {
         } else {
             time.saturating_sub(self.notice())
         };
+        // The key of a batch whose creation has failed is free when its cancellation is done.
+        let since = asked.saturating_sub(BATCH_NOTICE);
+        let has_failed = |batch: Key| matches!(&self.batches[&batch].told, Some((at, Told::Failed(_))) if *at < since);
+        // Workers finish a cancellation that has failed, so their faults delay it.
+        let is_delayed = |pid: &Pid| self.is_disturbed(*pid, (since, time));
+        let is_abandoned = life.batch.is_none()
+            && holder.batch.is_some_and(has_failed)
+            && !self.rivals(life).any(takes_over);
         let waits_for_it = match life.place {
             Place::OnSuccess | Place::OnEnd => life.batch == holder.batch && !holder.is_callback(),
             Place::Node => life
@@ -63,6 +78,14 @@ impl Model<'_> {
             !self.excuses_copy(holder) && !self.excuses(RemovalDelayed, !self.is_calm((gone, time)))
         }) {
             "which was gone"
+        } else if is_abandoned
+            && holder.passes.iter().all(|pass| pass.ending.is_none())
+            && !holder.is_dead()
+            && self.removals(holder).next().is_none()
+            && holder.spec.expires.is_none()
+            && !self.excuses(WorkersAway, self.workers.keys().any(is_delayed))
+        {
+            "which never ran, since the creation of its batch had failed"
         } else if waits_for_it
             && self.removals(holder).next().is_none()
             && holder.until == Time::MAX
