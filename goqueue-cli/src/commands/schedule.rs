@@ -104,7 +104,8 @@ async fn set(backend: &Backend, args: Set) -> Result {
 }
 
 async fn backfill(backend: &Backend, args: Backfill) -> Result {
-    let (queue, name) = (backend.queue(), &args.name);
+    let queue = backend.queue();
+    let name = &args.name;
     let until = args.until.unwrap_or_else(std::time::SystemTime::now);
     let backfill = queue.backfill_schedule(name, args.from, until);
 

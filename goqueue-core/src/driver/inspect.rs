@@ -257,6 +257,13 @@ pub struct JobInfo {
     pub body: Bytes,
 }
 
+impl JobInfo {
+    /// Returns whether the job has failed, and its retry is not due yet.
+    pub(crate) fn waits_for_retry(&self) -> bool {
+        self.state == JobState::Scheduled && self.last_error.is_some()
+    }
+}
+
 /// A dead letter, as returned by [`Inspect::dead_letters`].
 #[derive(Clone, Debug)]
 pub struct DeadLetterInfo {

@@ -90,6 +90,11 @@ pub(crate) fn parse_group_rate(text: &str) -> Result<Rate> {
     })
 }
 
+/// Hashes a unique or ordering key together with its queue, since keys apply within one queue.
+pub(crate) fn hash_key_in(queue: &super::QueueName, key: &str) -> u128 {
+    hash_key(&format!("{queue} {key}"))
+}
+
 /// Returns the 128-bit FNV-1a hash of a key. It is stored, and must never change.
 pub(crate) fn hash_key(key: &str) -> u128 {
     const START: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;

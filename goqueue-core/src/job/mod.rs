@@ -70,7 +70,7 @@ pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARE
 pub use error::{JobError, JobErrorKind, JobResult};
 pub(crate) use foreign::into_job_error;
 pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};
-pub(crate) use group::{hash_key, parse_group_rate};
+pub(crate) use group::{hash_key, hash_key_in, parse_group_rate};
 pub use id::JobId;
 pub use instances::JoinedName;
 pub(crate) use instances::note_instance;

@@ -11,13 +11,13 @@ use tokio::time::sleep;
 
 use super::Queue;
 use crate::{
-    driver::{JobState, NewJob, RecordKey},
+    driver::{NewJob, RecordKey},
     error::Result,
-    job::{JobId, QueueName, hash_key},
+    job::{JobId, QueueName, hash_key_in},
     store::{Labels, OnMove, Owner, RecordKind, Store, Write, decode, millis},
 };
 
-/// The pauses, in seconds, after which to look whether a transaction has committed.
+/// The pauses, in seconds, after which to check whether a transaction has committed.
 const UNTIL_COMMIT: [u64; 4] = [1, 2, 4, 8];
 
 /// The [`Failed`] job of a unique key, until its retry is due.
@@ -37,10 +37,7 @@ struct Failed {
 }
 
 fn failed_key(queue: &QueueName, unique_key: &str) -> RecordKey {
-    FAILED.key(format!(
-        "{:032x}",
-        hash_key(&format!("{queue} {unique_key}"))
-    ))
+    FAILED.key(format!("{:032x}", hash_key_in(queue, unique_key)))
 }
 
 /// Returns the write for a job that has failed, and is retried after `delay`.
@@ -124,8 +121,7 @@ impl Queue {
         for (name, id, _) in failed {
             let job = self.job(name, id);
             let info = job.info().await?;
-            if info.is_some_and(|job| job.state == JobState::Scheduled && job.last_error.is_some())
-            {
+            if info.is_some_and(|job| job.waits_for_retry()) {
                 job.run_now().await?;
             }
         }

@@ -5,7 +5,7 @@ use std::{cell::Cell, future::poll_fn, pin::pin};
 
 use crate::{
     dispatch::Overdraft,
-    job::{Envelope, JobId, QueueName, hash_key},
+    job::{Envelope, JobId, QueueName, hash_key_in},
 };
 
 thread_local! {
@@ -37,10 +37,6 @@ pub(crate) struct JobScope {
     key: Option<(JobId, u128)>,
 }
 
-fn hash_of(queue: &QueueName, key: &str) -> u128 {
-    hash_key(&format!("{queue} {key}"))
-}
-
 /// A guard for a call that waits for another job. It has no effect outside a handler.
 pub(crate) struct WaitForJob(());
 
@@ -63,7 +59,7 @@ impl JobScope {
         let is_freed_at_end = job.unique_for.is_none() && !job.is_unique_until_started();
         let key = job.unique_key.as_ref().filter(|_| is_freed_at_end);
         Self {
-            key: key.map(|key| (job.id, hash_of(queue, key))),
+            key: key.map(|key| (job.id, hash_key_in(queue, key))),
             ..Self::default()
         }
     }
@@ -71,7 +67,7 @@ impl JobScope {
     /// Returns the running job, if it holds this unique key.
     pub(super) fn holder_of_key(queue: &QueueName, key: &str) -> Option<JobId> {
         let (holder, held) = SCOPE.get()?.key?;
-        (held == hash_of(queue, key)).then_some(holder)
+        (held == hash_key_in(queue, key)).then_some(holder)
     }
 
     /// Calls `poll`. Jobs that it enqueues through any handle count as successors of this run.

@@ -53,7 +53,8 @@ impl Enqueue {
     pub(crate) fn with_options_of(self, template: &Envelope) -> Self {
         let (_, of_call) = template.options_by_origin();
         let until_started = template.is_unique_until_started();
-        let (mut job, template) = (self, template.clone());
+        let mut job = self;
+        let template = template.clone();
 
         job.over.options = of_call;
         job.over.queue = Some(template.queue.into());

@@ -97,15 +97,7 @@ impl Write {
         self
     }
 
-    /// Keeps programs of the last release from reading the record, if they would misread it.
-    pub(crate) fn in_newest_format_if(mut self, is_needed: bool) -> Self {
-        if let Some(record) = self.write.record.as_mut().filter(|_| is_needed) {
-            use_format(record, true);
-        }
-        self
-    }
-
-    /// Like `in_newest_format_if`, but lets those programs read the record again if they can.
+    /// Sets whether the record has the newest format, which programs of the last release cannot read.
     pub(crate) fn in_format(mut self, is_newest: bool) -> Self {
         if let Some(record) = &mut self.write.record {
             use_format(record, is_newest);

@@ -20,13 +20,12 @@ use super::{
     timetable::Timetable,
 };
 use crate::{
-    driver::{JobInfo, JobState},
+    driver::JobInfo,
     error::{Error, Result},
-    job::{Envelope, JobId, QueueName},
+    job::{Envelope, JobId, QueueName, hash_key_in},
     outcome::JobStatus,
     queue::{Enqueue, Prepared, Queue, push},
     store::{Store, Versioned, millis},
-    system::hash,
     worker::panic_message,
 };
 
@@ -36,8 +35,8 @@ pub(super) const SINGLE_CALLS: usize = 8;
 /// If a schedule is this many milliseconds late, another worker may have held it before. Less than
 /// [`HOLD`], since times are rounded.
 const TAKEOVER: u64 = HOLD.as_millis() as u64 - 1_000;
-/// The bounds of the pause between two looks at a job for which owed times wait, in milliseconds.
-const LOOKS: (u64, u64) = (100, 300_000);
+/// The bounds of the pause between two polls of a job that blocks owed times, in milliseconds.
+const POLL_PAUSE: (u64, u64) = (100, 300_000);
 /// The shortest time between two retries that a schedule brings forward, in milliseconds. One of every
 /// second would otherwise spend all attempts of its job at once.
 const BETWEEN_RETRIES: u64 = 30_000;
@@ -201,9 +200,9 @@ impl<'a> Firing<'a> {
         {
             let is_free = std::mem::take(&mut is_last_over);
             match self.enqueue_owed(&mut turn, time, is_free).await? {
-                Some(true) => {}
-                Some(false) => break,
-                None => return Ok(false),
+                Owed::Done => {}
+                Owed::Blocked => break,
+                Owed::HoldLost => return Ok(false),
             }
         }
 
@@ -234,26 +233,8 @@ impl<'a> Firing<'a> {
             state = last_job::state(self, last, turn.source.form).await?;
             // A backfill must not cost the schedule its present times.
             is_skipped = state == State::Busy && !record.backfilled.contain(last.slot);
-
-            let failed = match state {
-                State::Retrying { is_due: false } => Some(last.id),
-                State::Busy => {
-                    let first =
-                        last_job::first_ahead(self, turn.source.name, last, turn.timetable).await?;
-                    let is_retrying = |job: &JobInfo| {
-                        job.state == JobState::Scheduled && job.last_error.is_some()
-                    };
-                    first.filter(is_retrying).map(|job| job.id)
-                }
-                _ => None,
-            };
-
-            // After a long outage, the next retry would be hours away.
-            if let Some(id) = failed.filter(|_| last.since + BETWEEN_RETRIES <= self.now) {
-                let _permit = self.single_calls.acquire().await;
-                self.queue.job(last.queue.as_str(), id).run_now().await?;
-                last.since = self.now;
-            }
+            self.retry_early(turn.source.name, turn.timetable, last, state)
+                .await?;
         }
 
         if record.schedule.skips_overlaps() {
@@ -278,15 +259,37 @@ impl<'a> Firing<'a> {
         Ok(state == State::Over)
     }
 
-    /// Enqueues the job of the first owed time, unless it has to wait for another job. `is_free` says
-    /// that the last job is known to have ended. Returns whether the time is done with, or `None` if
-    /// the hold is lost.
-    async fn enqueue_owed(
+    /// Makes the retry of the last job due now, or that of the job that blocks it. After a long outage,
+    /// that retry would be hours away.
+    async fn retry_early(
         &self,
-        turn: &mut Turn<'_>,
-        time: u64,
-        is_free: bool,
-    ) -> Result<Option<bool>> {
+        name: &str,
+        timetable: &Timetable,
+        last: &mut LastJob,
+        state: State,
+    ) -> Result<()> {
+        let failed = match state {
+            State::Retrying { is_due: false } => Some(last.id),
+            State::Busy => {
+                let first = last_job::first_ahead(self, name, last, timetable).await?;
+                first.filter(JobInfo::waits_for_retry).map(|job| job.id)
+            }
+            _ => None,
+        };
+
+        if let Some(id) = failed
+            && last.since + BETWEEN_RETRIES <= self.now
+        {
+            let _permit = self.single_calls.acquire().await;
+            self.queue.job(last.queue.as_str(), id).run_now().await?;
+            last.since = self.now;
+        }
+        Ok(())
+    }
+
+    /// Enqueues the job of the first owed time, unless it has to wait for another job. `is_free` says
+    /// that the last job is known to have ended.
+    async fn enqueue_owed(&self, turn: &mut Turn<'_>, time: u64, is_free: bool) -> Result<Owed> {
         let schedule = &turn.record.schedule;
         let must_run = schedule.runs_each_time() || turn.record.backfilled.contain(time);
         let is_in_turn = turn.record.takes_turns(time);
@@ -304,13 +307,13 @@ impl<'a> Firing<'a> {
         {
             let is_behind = must_run && last.order.is_some() && last.order == order_of(&job);
             if !is_behind && last_job::state(self, last, turn.source.form).await? != State::Over {
-                turn.record.look_at = Some(self.next_look(last.since));
-                return Ok(Some(false));
+                turn.record.look_at = Some(self.next_poll(last.since));
+                return Ok(Owed::Blocked);
             }
         }
 
         let Some(mut job) = self.store(turn, job, time).await? else {
-            return Ok(None);
+            return Ok(Owed::HoldLost);
         };
         let record = &mut *turn.record;
         let before = record
@@ -323,20 +326,20 @@ impl<'a> Firing<'a> {
             record.owed.remove(0);
         } else if must_run {
             let since = record.job.as_ref().map_or(time, |last| last.since);
-            record.look_at = Some(self.next_look(since));
-            return Ok(Some(false));
+            record.look_at = Some(self.next_poll(since));
+            return Ok(Owed::Blocked);
         } else {
             note_duplicate(turn.source.name, job.id);
             record.skip(0..1);
         }
 
         record.job = Some(job);
-        Ok(Some(true))
+        Ok(Owed::Done)
     }
 
-    /// Returns when to look again for the end of a job that has been in the way since `since`.
-    fn next_look(&self, since: u64) -> u64 {
-        self.now + (self.now.saturating_sub(since) / 4).clamp(LOOKS.0, LOOKS.1)
+    /// Returns when to poll again for the end of a job that has blocked the schedule since `since`.
+    fn next_poll(&self, since: u64) -> u64 {
+        self.now + (self.now.saturating_sub(since) / 4).clamp(POLL_PAUSE.0, POLL_PAUSE.1)
     }
 
     /// Makes the job for a time. With `is_ordered`, it gets the ordering key of the schedule if it can.
@@ -364,7 +367,9 @@ impl<'a> Firing<'a> {
         job: Prepared,
         time: u64,
     ) -> Result<Option<LastJob>> {
-        let (queue, own, order) = (job.job.queue.clone(), job.job.id, order_of(&job));
+        let queue = job.job.queue.clone();
+        let own = job.job.id;
+        let order = order_of(&job);
 
         let id = if turn.is_repeated && is_known(self, &queue, own).await? {
             Some(own)
@@ -411,8 +416,7 @@ impl<'a> Firing<'a> {
 
 /// Returns the hash of a job's queue and ordering key. The key may be personal data.
 fn order_of(Prepared { job, .. }: &Prepared) -> Option<u64> {
-    let key = format!("{} {}", job.queue, job.ordering_key.as_ref()?);
-    Some(hash(key.bytes().map(u64::from)))
+    Some(hash_key_in(&job.queue, job.ordering_key.as_ref()?) as u64)
 }
 
 fn note_duplicate(schedule: &str, holder: JobId) {
@@ -420,6 +424,15 @@ fn note_duplicate(schedule: &str, holder: JobId) {
         schedule, job = %holder,
         "the job of the schedule was not enqueued, since another one has its unique key"
     );
+}
+
+/// What has become of the first owed time.
+enum Owed {
+    /// It has its job, or was skipped.
+    Done,
+    /// It stays owed until another job has ended.
+    Blocked,
+    HoldLost,
 }
 
 /// A schedule that is being fired.
@@ -437,7 +450,8 @@ impl Turn<'_> {
     /// Decides the times that have passed, and logs those that are missed. Returns how many are newly
     /// owed.
     fn decide(&mut self, now: u64) -> usize {
-        let (name, before) = (self.source.name, self.record.skipped);
+        let name = self.source.name;
+        let before = self.record.skipped;
         let new = self.record.decide(self.timetable, now);
 
         match self.record.skipped - before {

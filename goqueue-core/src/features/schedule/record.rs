@@ -42,7 +42,7 @@ pub(crate) struct Record {
     /// The times that are still to get their jobs, in the order in which they will.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) owed: Vec<u64>,
-    /// When to look again whether the first of them may have its job.
+    /// When to poll whether the first of them may have its job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) look_at: Option<u64>,
     /// The periods in which no time was skipped, as far as they are known.

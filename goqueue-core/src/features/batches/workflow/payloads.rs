@@ -66,7 +66,8 @@ impl Rerun {
     /// Returns a dependent as its dead letter or its finished job has it.
     async fn recover(&self, at: usize) -> Result<StoredJob> {
         let Self { ledger, head, .. } = self;
-        let (queue, role) = (&ledger.queue, Role::Dependent(at));
+        let queue = &ledger.queue;
+        let role = Role::Dependent(at);
 
         for (name, id) in ledger.letters_of(head, vec![role]).await? {
             if let Some(letter) = queue.inspect()?.dead_letter(&name, id).await?

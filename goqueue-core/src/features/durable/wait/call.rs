@@ -111,7 +111,7 @@ impl NewChild {
     /// Runs the hooks and validates the child.
     pub(crate) fn prepare(parent: &JobContext, step: &str, job: Enqueue) -> Result<Self> {
         let queue = job.handle().clone();
-        // A child is no successor: it cannot wait for the end of its parent.
+        // Leave the job's scope, or a child with its parent's unique key would wait for the parent to end.
         let job = JobScope::default().enter(|| job.prepare())?.job;
         if let Some(key) = job.ordering_key
             && parent.envelope().ordering_key.as_ref() == Some(&key)
@@ -154,7 +154,8 @@ impl NewChild {
         let mut bytes = hash.to_be_bytes();
         bytes[..6].copy_from_slice(&parent.id.as_uuid().as_bytes()[..6]);
         let id = uuid::Builder::from_random_bytes(bytes).with_version(uuid::Version::SortRand);
-        let (queue, id) = (&self.envelope.queue, JobId::from(id.into_uuid()));
+        let queue = &self.envelope.queue;
+        let id = JobId::from(id.into_uuid());
 
         match self.queue.job(queue.as_str(), id).status().await? {
             JobStatus::Gone => {}

@@ -198,7 +198,7 @@ async fn end_like(
             .then_some("has not succeeded"),
     };
 
-    // Whoever waits for this job would take the missing output for `null`.
+    // A parent or a later job would read the missing output as `null`.
     let job = cx.envelope();
     let is_node = |of: &Membership| matches!(of.role, Role::Dependent(_)) && !of.role.is_callback();
     let is_read = job.parent.is_some() || job.batch.as_deref().is_some_and(is_node);

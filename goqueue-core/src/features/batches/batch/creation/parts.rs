@@ -87,7 +87,8 @@ impl Member {
     }
 
     fn note(&self, job: &Envelope, step: &str, attempt: Uuid, nth: Option<u32>) -> Addition {
-        let (adder, restarts) = (self.adder(), job.own_restarts());
+        let adder = self.adder();
+        let restarts = job.own_restarts();
         Addition {
             adder,
             scope: format!("{}{restarts:x}-{:016x}", prefix_of(adder), hash_of(step)),

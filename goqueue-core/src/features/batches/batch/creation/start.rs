@@ -112,7 +112,8 @@ impl BatchStart {
     /// Decodes a packed job that is in `queue`, and passes its options on to the jobs inside it.
     pub(crate) fn of(packed: &Envelope, queue: &QueueName) -> serde_json::Result<Self> {
         let mut start: Self = serde_json::from_str(packed.payload.get())?;
-        let (first, priority) = (start.first_queue().cloned(), start.first_priority());
+        let first = start.first_queue().cloned();
+        let priority = start.first_priority();
         let Definition {
             head,
             graph,

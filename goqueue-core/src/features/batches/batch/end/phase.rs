@@ -193,8 +193,8 @@ impl Situation<'_> {
         // A retried dead letter needs its batch. Backends delete old ones a little late.
         let letters_end = self.progress + self.retention.min(KEEP_CANCELLED) + 60 * MINUTE;
         if counts.dead > 0 && !self.is_erased && now < letters_end {
-            // Look again after as long as the batch has been idle. A retry starts its deadline anew,
-            // and a timer at the very end would come too late for that.
+            // Poll with a doubling pause. A retried dead letter restarts the deadline, which may then
+            // pass long before `letters_end`.
             return Ok(Some(
                 letters_end.min(self.soon().max(now + (now - self.progress))),
             ));

@@ -84,7 +84,8 @@ impl End {
     }
 
     pub(crate) fn of(job: &Membership, mark: Mark) -> Self {
-        let (role, run) = (job.role, Some(job.run));
+        let role = job.role;
+        let run = Some(job.run);
         Self { role, mark, run }
     }
 
@@ -376,7 +377,10 @@ impl Ledger {
         // Workers of 0.1.8 would take the jobs of one run for those of another.
         let is_first_rerun = head.rerun.is_some() && before.rerun.is_none();
         entry.value = head;
-        let write = is_changed.then(|| entry.write().in_newest_format_if(is_first_rerun));
+        let mut write = is_changed.then(|| entry.write());
+        if is_first_rerun {
+            write = write.map(|write| write.in_format(true));
+        }
         let stored = write.as_ref().map_or(entry.stored(), Write::record);
 
         let decided = Decided {

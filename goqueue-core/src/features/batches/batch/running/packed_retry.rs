@@ -2,7 +2,7 @@
 //! `records/mod.rs` explains the terms.
 //!
 //! After a retry or a rerun, the packed job has to hold its keys again, and be there to be cancelled.
-//! It usually leaves no dead letter, so the caller builds it anew from the head.
+//! It usually has no dead letter to requeue, so it is rebuilt from the head of its batch.
 //!
 //! A packed job for which a parent or a workflow waits does leave a dead letter, as any job in its
 //! place would. So the retry of a parent reaches it, and through it the jobs that have failed.
@@ -143,7 +143,8 @@ impl Ledger {
     /// Returns the packed job without its payload. The head exists for as long as that job does, so
     /// it is never unpacked again.
     fn packed_job(&self, head: &Head, queue: &QueueName, id: JobId) -> Envelope {
-        let (now, payload) = (self.queue.now_millis(), RawValue::NULL.to_owned());
+        let now = self.queue.now_millis();
+        let payload = RawValue::NULL.to_owned();
         let mut job = Envelope::at(now, id, BATCH_START.into(), queue.clone(), payload);
 
         job.batch = Some(Box::new(Membership::new(self.id, Role::Start)));
