@@ -163,7 +163,7 @@ async fn rows_stay_unique_while_a_cancelled_member_keeps_their_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_repeated_unpacking_does_not_push_a_member_that_was_a_duplicate() {
+async fn a_member_that_waits_for_its_key_runs_once_after_a_repeated_unpacking() {
     let mut outcomes = BTreeSet::new();
     for point in 1..40 {
         let app = App::succeeding();
@@ -181,7 +181,7 @@ async fn a_repeated_unpacking_does_not_push_a_member_that_was_a_duplicate() {
         // The cut may lose the report of the callback.
         outcomes.insert(app.notes().replace("end end", "end"));
     }
-    assert_eq!(Vec::from_iter(outcomes), ["end", "row end"]);
+    assert_eq!(Vec::from_iter(outcomes), ["row end"]);
 }
 
 #[tokio::test(start_paused = true)]

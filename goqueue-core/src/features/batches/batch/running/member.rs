@@ -164,10 +164,13 @@ impl Batches {
             }
         }
 
+        // A stand-in gives way to any copy that has the job's key, so it must not be chosen over that
+        // one. The job that it stores is proposed when it starts.
+        let is_stand_in = context.envelope().awaits_key.is_some();
         let ask = Ask {
             job: context.id(),
             role: of.role,
-            copy: of.copy.clone(),
+            copy: (of.copy.clone()).filter(|copy| copy.is_added() || !is_stand_in),
             attempt: running.attempt(),
             run: of.run,
         };
