@@ -215,6 +215,26 @@ async fn an_overdue_run_survives_an_edit_and_a_pause() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_overdue_run_keeps_the_payload_of_its_time() {
+    let (shop, year) = Shop::open();
+    let queue = shop.test.queue();
+    let set = async |price| {
+        let all = monthly().catch_up(CatchUp::All(12));
+        queue.set_schedule("bill", all, Bill(price)).await.unwrap();
+    };
+
+    set(1).await;
+    for (month, price) in [(2, 2), (2, 3), (3, 4)] {
+        shop.skip_to(utc(year + 1, month, price as u32, 0));
+        set(price).await;
+    }
+    shop.work(DAY * 30).await;
+
+    let prices = Vec::from_iter(shop.bills.lock().iter().map(|(price, _)| *price));
+    assert_eq!(prices, [1, 1, 3, 4]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_deploy_that_changes_a_declared_schedule_keeps_its_overdue_run() {
     let (shop, year) = Shop::open();
     for (expression, pause) in [("0 0 1 * *", DAY * 18), ("0 0 1 6 *", DAY)] {
@@ -532,6 +552,34 @@ async fn a_signal_reaches_a_job_that_looks_for_it_after_a_month_and_no_later_one
     assert!(!test.queue().signal("cancelled", 3).await.unwrap());
     work(30).await;
     assert_eq!(*seen.lock(), [(Some(1), None), (None, Some(2))]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_starts_afresh_gets_an_old_signal_once() {
+    let test = TestQueue::new();
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let own = Arc::clone(&seen);
+    let period = async move |Bill(number), cx: JobContext| -> JobResult {
+        if number > 0 {
+            let signal = cx.wait_for::<u8>("cancelled", DAY).await?;
+            cx.step("note", async || {
+                own.lock().push(signal);
+                JobResult::Ok(())
+            })
+            .await?;
+        }
+        cx.sleep("period", DAY * 45).await?;
+        match number {
+            2 => Ok(()),
+            _ => cx.restart_with(Bill(number + 1)),
+        }
+    };
+
+    test.queue().enqueue(Bill(0)).await.unwrap();
+    test.queue().signal("cancelled", 1).await.unwrap();
+    let worker = test.worker().only_registered().handle(period);
+    test.run_for_with(DAY * 150, worker).await.unwrap();
+    assert_eq!(*seen.lock(), [Some(1), None]);
 }
 
 #[tokio::test(start_paused = true)]

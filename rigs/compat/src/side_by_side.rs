@@ -11,9 +11,9 @@ use goqueue::{
     BatchState, BatchStatus, JobId, Priority, Queue, QueueName, Schedule,
     driver::{Feature, PageRequest},
     limit::Limit,
-    schedule::Overlap,
+    schedule::{CatchUp, Overlap},
 };
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::scenario::{
     PATIENCE, Result, config,
@@ -30,6 +30,7 @@ use crate::scenario::{
 const LIMIT: u32 = SLOTS as u32 + 1;
 const PLACES: u32 = 2;
 const TICKS: &str = "ticks";
+const EDITED: &str = "edited";
 /// The number of jobs of each kind.
 const JOBS: usize = 12;
 
@@ -70,6 +71,7 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     queue.set_schedule("twice", twice, tick).await?;
 
     let deploy = async {
+        edit_schedule(&queue).await?;
         let mut jobs = meet(&queue, &ledger).await?;
         if queue.capabilities().release_without_attempt {
             enqueue_parents(&queue).await?;
@@ -137,6 +139,49 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     }
     fs::remove_file(ledger.path)?;
     Ok(queue.close().await?)
+}
+
+/// Starts a schedule late, and keeps editing it while both workers fire it. Expects one
+/// job for each of its times. No worker serves their queue.
+async fn edit_schedule(queue: &Queue) -> Result {
+    const TIMES: u32 = 10;
+
+    let second = Duration::from_secs(1);
+    let start = queue.now() - second * 3;
+    let end = start + second * (TIMES - 1);
+    let schedule = Schedule::every(second).starting(start).until(end);
+    let schedule = schedule
+        .overlap(Overlap::Allow)
+        .catch_up(CatchUp::All(TIMES));
+
+    let mut edition = 0_u32;
+    while queue.now() <= end {
+        edition += 1;
+        let tick = queue.enqueue_raw("tick", edition.to_string()).queue(EDITED);
+        queue.set_schedule(EDITED, schedule.clone(), tick).await?;
+        sleep(second / 3).await;
+    }
+
+    let has_ended = async || {
+        Ok(queue
+            .schedule(EDITED)
+            .await?
+            .is_some_and(|info| info.next.is_none()))
+    };
+    until("the end of the schedule", has_ended).await?;
+
+    let name = QueueName::new(EDITED)?;
+    let jobs = async || Result::Ok(queue.inspect()?.stats(&name).await?.ready);
+    until("the jobs of the schedule", async || {
+        Ok(jobs().await? >= TIMES.into())
+    })
+    .await?;
+    assert_eq!(
+        jobs().await?,
+        TIMES.into(),
+        "jobs of a schedule that was edited"
+    );
+    Ok(queue.delete_schedule(EDITED).await?)
 }
 
 /// Lets both workers run jobs of one kind at the same time, for each kind that the backend

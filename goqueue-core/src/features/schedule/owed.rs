@@ -6,11 +6,13 @@
 //!
 //! Times are in milliseconds since the Unix epoch.
 
+use std::collections::BTreeSet;
+
 use super::{
     CatchUp, MAX_CATCH_UP, Overlap, Record, Schedule,
     timetable::{ON_TIME, Timetable},
 };
-use crate::retry::whole_millis;
+use crate::{job::Envelope, retry::whole_millis};
 
 /// The most times that one decision counts, so that a schedule of every second does not take long
 /// after years.
@@ -75,6 +77,42 @@ impl Record {
         }
     }
 
+    /// Replaces the job of a schedule that was set at run time. The times up to `now` keep the former
+    /// job, as they would if a worker had been running.
+    pub(super) fn replace_template(&mut self, timetable: &Timetable, new: Envelope, now: u64) {
+        self.decide(timetable, now);
+
+        // After a change of the zone, an owed time may still be ahead.
+        let until = self.owed.iter().fold(now, |until, time| until.max(*time));
+        let former = self.template.replace(Box::new(new));
+        self.former_templates
+            .extend(former.map(|job| (until, *job)));
+        self.forget_former_templates();
+    }
+
+    /// Returns the job for a time of a schedule that was set at run time.
+    pub(super) fn template_at(&self, time: u64) -> Option<&Envelope> {
+        let former = self
+            .former_index(time)
+            .map(|at| &self.former_templates[at].1);
+        former.or(self.template.as_deref())
+    }
+
+    /// Forgets the former jobs that no owed time needs.
+    pub(super) fn forget_former_templates(&mut self) {
+        let needed =
+            BTreeSet::from_iter(self.owed.iter().filter_map(|time| self.former_index(*time)));
+        let mut positions = 0..;
+        self.former_templates
+            .retain(|_| positions.next().is_some_and(|at| needed.contains(&at)));
+    }
+
+    fn former_index(&self, time: u64) -> Option<usize> {
+        let is_overdue = self.owed.contains(&time) && !self.backfilled.contain(time);
+        let mut former = self.former_templates.iter();
+        former.position(|(until, _)| is_overdue && time <= *until)
+    }
+
     /// Changes the schedule. The former one applies to the times up to `now`.
     pub(super) fn changed_to(mut self, new: Schedule, now: u64) -> Self {
         let former = self.schedule.timetable().ok();
@@ -89,6 +127,9 @@ impl Record {
         if let Some(moved) = self.schedule.moved_to(&new) {
             self.last = moved(self.last);
             self.owed.iter_mut().for_each(|time| *time = moved(*time));
+            for (until, _) in &mut self.former_templates {
+                *until = moved(*until);
+            }
             self.served.map(&moved);
             self.backfilled.map(&moved);
         }

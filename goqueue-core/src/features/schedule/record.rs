@@ -74,6 +74,10 @@ pub(crate) struct Record {
     /// The job of a schedule that was set at run time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) template: Option<Box<Envelope>>,
+    /// Its earlier jobs that owed times still need, the oldest first. Each comes with the time at which
+    /// it was replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_templates: Vec<(u64, Envelope)>,
     /// The id of the timer of such a schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) timer: Option<String>,
@@ -120,6 +124,7 @@ impl Record {
             outstanding: None,
             is_changed: false,
             template: None,
+            former_templates: Vec::new(),
             timer: None,
             renamed_to: None,
             former_name: None,

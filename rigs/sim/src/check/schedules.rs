@@ -1,5 +1,5 @@
 //! A schedule that was set at run time has one job for each of its times, with the payload that was
-//! set last.
+//! set last before that time, or since.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -195,7 +195,7 @@ impl Story {
         if tick.pushed + ROUNDING < tick.time {
             Some("enqueued early")
         } else if !self
-            .in_force(decides_job, read, tick.pushed)
+            .in_force(decides_job, read.min(around.0), tick.pushed)
             .iter()
             .any(has_edition)
         {

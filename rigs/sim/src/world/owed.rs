@@ -10,6 +10,7 @@
 //! | skipped runs | The other times are counted. |
 //! | order of runs | Unless the schedule allows overlaps, the times succeed in their order. |
 //! | time of run | Each run knows its time. |
+//! | payload of run | Each run has the payload that was set at its time. |
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -37,7 +38,10 @@ const STEPS: usize = 8;
 const SHIFT: Duration = Duration::from_secs(40);
 
 #[derive(Serialize, Deserialize)]
-struct Instalment;
+struct Instalment {
+    /// When the schedule was set with this payload.
+    since: u64,
+}
 
 impl Job for Instalment {
     const NAME: &'static str = "sim.instalment";
@@ -57,6 +61,8 @@ struct Books {
     is_failing: bool,
     /// The times whose jobs have succeeded, in that order.
     done: Vec<u64>,
+    /// The payload with which each of them has run.
+    prices: Vec<(u64, u64)>,
     has_wrong_time: bool,
 }
 
@@ -69,6 +75,8 @@ struct Plan {
     start: u64,
     every: u64,
     end: u64,
+    /// When the payload was last changed, or zero.
+    priced_at: u64,
     /// The times up to here are in one of the two lists.
     decided: u64,
     kept: Vec<u64>,
@@ -112,6 +120,7 @@ impl Plan {
             start,
             every: HOUR,
             end: start + 1_000 * HOUR,
+            priced_at: 0,
             decided: start - 1,
             kept: Vec::new(),
             skipped: Vec::new(),
@@ -139,7 +148,12 @@ impl Plan {
         let schedule = schedule.starting(time(self.start)).until(time(self.end));
 
         let retry = RetryPolicy::constant(Duration::from_secs(5 * HOUR));
-        let job = queue.enqueue(Instalment).retry(retry).max_attempts(1_000);
+        let job = queue
+            .enqueue(Instalment {
+                since: self.priced_at,
+            })
+            .retry(retry)
+            .max_attempts(1_000);
         let job = match self.key {
             JobKey::None => job,
             JobKey::Ordering => job.ordering_key(NAME),
@@ -154,7 +168,7 @@ impl Plan {
 /// Runs the only worker for a while.
 async fn work(queue: &Queue, books: &Arc<Mutex<Books>>) -> Result<()> {
     let books = Arc::clone(books);
-    let handle = async move |_: Instalment, cx: JobContext| -> JobResult {
+    let handle = async move |job: Instalment, cx: JobContext| -> JobResult {
         let of_id = cx
             .id()
             .as_uuid()
@@ -166,6 +180,7 @@ async fn work(queue: &Queue, books: &Arc<Mutex<Books>>) -> Result<()> {
             return Err(std::io::Error::other("the bank is closed").into());
         }
         books.done.extend(of_id);
+        books.prices.extend(of_id.map(|time| (time, job.since)));
         Ok(())
     };
 
@@ -202,6 +217,7 @@ impl World {
         let books = Arc::new(Mutex::new(Books::default()));
         let mut has_same_times = true;
         let mut failing_since = u64::MAX;
+        let mut changes = vec![0];
         plan.set(queue).await?;
 
         for _ in 0..STEPS {
@@ -219,7 +235,11 @@ impl World {
             let is_failing = !is_sqs && random.u8(..3) == 0;
             books.lock().is_failing = is_failing;
             match random.u8(..6) {
-                0 => plan.end += HOUR,
+                0 => {
+                    plan.end += HOUR;
+                    plan.priced_at = now();
+                    changes.push(plan.priced_at);
+                }
                 1 => (plan.every, has_same_times) = (3 * HOUR - plan.every, false),
                 _ => {
                     if is_failing {
@@ -278,6 +298,15 @@ impl World {
             "order of runs",
             format!("they ran as {done:?}"),
         );
+
+        for (time, since) in std::mem::take(&mut books.lock().prices) {
+            let in_force = changes.iter().rfind(|at| **at < time);
+            demand(
+                in_force == Some(&since),
+                "payload of run",
+                format!("{time} has that of {since}"),
+            );
+        }
 
         if has_same_times {
             for expected in [&plan.skipped[..], &[]] {

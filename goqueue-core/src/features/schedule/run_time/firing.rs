@@ -9,15 +9,17 @@ use crate::{
     batch::BatchStart,
     driver::RecordKey,
     error::Result,
-    queue::Queue,
+    job::Envelope,
+    queue::{Enqueue, Queue},
     retry::TransientBackoff,
     schedule::{
-        HOLD, Hold, Record,
+        HOLD, Hold, Record, Slot,
         fire::{Firing, Form, Source, Turn},
         schedule_key,
         scheduler::CHUNK,
     },
     store::{Pages, Reading, Store, Versioned, decode, encode},
+    system::unix_millis,
     worker::Shared,
 };
 
@@ -152,14 +154,9 @@ async fn fire(
         timer.is_taken = true;
         hold.stored.value = encode(&timer).value;
 
-        let queue = &firing.queue;
-        let packed = template.is_packed().then(|| template.payload.get());
-        let make = |_| match packed.map(serde_json::from_str::<BatchStart>) {
-            // Each time has a batch or workflow of its own.
-            Some(Ok(start)) => queue
-                .enqueue(start.renewed(queue.now_millis()))
-                .with_options_of(template),
-            _ => queue.enqueue_like(template),
+        let make = |slot: Slot| {
+            let own = before.template_at(unix_millis(slot.time()));
+            job_like(firing.queue, own.unwrap_or(template))
         };
         let source = Source {
             name,
@@ -199,6 +196,18 @@ async fn fire(
     Ok(())
 }
 
+/// Returns a new job like a template. Each time has a batch or workflow of its own.
+fn job_like(queue: &Queue, template: &Envelope) -> Enqueue {
+    let packed = template.is_packed().then(|| template.payload.get());
+    match packed.map(serde_json::from_str::<BatchStart>) {
+        Some(Ok(start)) => {
+            let job = queue.enqueue(start.renewed(queue.now_millis()));
+            job.with_options_of(template)
+        }
+        _ => queue.enqueue_like(template),
+    }
+}
+
 /// Returns the record that the worker has made of `before`, with what others have changed since, and
 /// without a timer.
 fn with_run(current: Record, before: &Record, after: &Record, now: u64) -> Record {
@@ -225,10 +234,10 @@ fn with_run(current: Record, before: &Record, after: &Record, now: u64) -> Recor
         merged.backfilled = current.backfilled;
     }
 
-    Record {
-        is_paused: current.is_paused,
-        paused_at: current.paused_at,
-        template: current.template,
-        ..merged
-    }
+    merged.is_paused = current.is_paused;
+    merged.paused_at = current.paused_at;
+    merged.template = current.template;
+    merged.former_templates = current.former_templates;
+    merged.forget_former_templates();
+    merged
 }

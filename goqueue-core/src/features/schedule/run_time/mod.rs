@@ -37,7 +37,8 @@ pub(crate) const SCHEDULE: RecordKind = RecordKind {
     on_move: OnMove::Schedule,
     labels: Labels::In(|json| {
         let record: super::Record = serde_json::from_slice(json)?;
-        let labels = record.template.iter().flat_map(|job| labels_of(job));
+        let former = record.former_templates.iter().map(|(_, job)| job);
+        let labels = former.chain(record.template.as_deref()).flat_map(labels_of);
         Ok(Vec::from_iter(BTreeSet::from_iter(labels)).join(","))
     }),
 };

@@ -19,8 +19,8 @@ impl Queue {
     /// its times, even a worker that has no handler for it. `job` is a [`Job`](crate::Job), or one
     /// with options as [`enqueue`](Queue::enqueue) returns it.
     ///
-    /// Setting the same again changes nothing. A new rule applies from now on, so a run that is overdue
-    /// still takes place, with the new job. A paused schedule stays paused. Each job passes the [hooks](Queue::with_hook) of the worker
+    /// Setting the same again changes nothing. A new rule or job applies from now on, so a run that is
+    /// overdue still takes place, with the former job. A paused schedule stays paused. Each job passes the [hooks](Queue::with_hook) of the worker
     /// that enqueues it, not those of this handle.
     ///
     /// A name has 1 to 128 ASCII letters, digits, `_`, `-`, `.`, `:` or `/`. If a worker declares
@@ -126,14 +126,23 @@ impl Queue {
                 return Ok(Some(new_record(schedule, template, now)));
             };
 
+            // The job comes first, since a new start may add times that are to get the new job.
+            let is_same = |stored: &Envelope| self.codecs().is_same_job(stored, template);
+            if !record.template.as_deref().is_some_and(is_same) {
+                match record.schedule.timetable() {
+                    Ok(times) => record.replace_template(&times, template.clone(), now),
+                    Err(_) => record.template = Some(Box::new(template.clone())),
+                }
+            }
             if record.schedule != *schedule {
                 record = record.changed_to(schedule.clone(), now);
             }
-            let is_same = |stored: &Envelope| self.codecs().is_same_job(stored, template);
-            if !record.template.as_deref().is_some_and(is_same) {
-                record.template = Some(Box::new(template.clone()));
-            }
 
+            if !record.former_templates.is_empty() && encode(&record).value.len() > MAX_SIZE {
+                let allowed = "at most 60 KiB together with the jobs of its overdue runs; repeat the \
+                               call when a worker has enqueued those";
+                return Err(invalid(name, "a new job", allowed));
+            }
             Ok(Some(record))
         };
 
