@@ -119,6 +119,9 @@ pub struct Envelope {
     /// How often the job has started afresh.
     #[serde(rename = "times_restarted", default, skip_serializing_if = "is_zero")]
     pub(crate) restarts: u32,
+    /// When the latest signal was sent that the job has received before it started afresh.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_signal: Option<u64>,
     /// The keys of a job that waits until its unique key is free. It does not have them yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) awaits_key: Option<Box<AwaitedKeys>>,
@@ -291,6 +294,7 @@ impl Envelope {
             is_debounced: false,
             from_type: FromType::default(),
             restarts: 0,
+            last_signal: None,
             awaits_key: None,
         }
     }

@@ -382,7 +382,8 @@ async fn a_batch_whose_deletion_is_interrupted_does_not_run_again() {
         let batch = app.queue.batch("b").keep(SECOND);
         let batch = batch.enqueue_all([tag("bad"), tag("good")]).await.unwrap();
         app.drain().await;
-        app.test.advance(2 * MINUTE);
+        // The batch is kept as long as its dead letter.
+        app.test.advance(15 * DAY);
         let (queue, faults) = app.faulty();
         faults.cut_after(calls);
         let drain = app.worker(&queue).build().unwrap().drain();

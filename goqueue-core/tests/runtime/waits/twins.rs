@@ -337,8 +337,9 @@ async fn a_retry_after_a_random_winner_stops_only_if_it_comes_to_another_step() 
                 } else {
                     winner
                 };
+                // A step that succeeds after the failure would make it final.
                 let tried = run.fails(name, 60).await;
-                run.step("clean up").await?;
+                _ = run.fails("clean up", 99).await;
                 tried.map_err(|error| JobError::retry_in(HOUR, error.message().to_owned()))
             };
             match run.role.ends_with("inside a step") {

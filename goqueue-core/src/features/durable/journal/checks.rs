@@ -272,18 +272,15 @@ impl Work<'_> {
     /// Returns whether a stored signal counts for a wait. One that was stale when the wait began counts
     /// only for a job that existed before, and only once.
     fn is_for_job(&self, signal: &Ending, wait: &Pending) -> bool {
+        let job = self.cx.envelope();
+        let sent = signal.at.map(|at| at.0);
         let has_had_it = || {
             let state = self.journal.lock();
-            let mut endings = state
-                .known
-                .values()
-                .filter_map(|known| known.ending.as_ref());
-            endings.any(|ending| ending.goes_stale && ending.at == signal.at)
+            sent <= job.last_signal || state.received_signals().any(|at| Some(at) == sent)
         };
-        // A job that has started afresh has forgotten whether it has had the signal.
-        let job = self.cx.envelope();
+
         !signal.is_stale_at(wait.start.since)
-            || !(signal.is_stale_at(job.enqueued_at) || job.own_restarts() > 0 || has_had_it())
+            || !(signal.is_stale_at(job.enqueued_at) || has_had_it())
     }
 
     fn longest_snooze(&self) -> Duration {

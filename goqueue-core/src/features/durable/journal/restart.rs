@@ -100,6 +100,10 @@ impl JobContext {
         // Wraps to 1, since 0 stands for a job that has never started afresh.
         envelope.restarts = envelope.restarts.checked_add(1).unwrap_or(1);
 
+        // The new run must not take a signal for new that it has had in this one.
+        let received = Journal::of(self).lock().received_signals().max();
+        envelope.last_signal = envelope.last_signal.max(received);
+
         // `seal` adds `CODEC` again if it encodes the new payload.
         envelope.requires.retain(|word| word != CODEC);
         queue.codecs().seal(&mut envelope)?;

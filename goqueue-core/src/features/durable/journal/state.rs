@@ -141,6 +141,17 @@ pub(super) struct State {
 }
 
 impl State {
+    /// Returns when the signals with the default lifetime were sent that the job has received.
+    pub(super) fn received_signals(&self) -> impl Iterator<Item = u64> {
+        let endings = self
+            .known
+            .values()
+            .filter_map(|known| known.ending.as_ref());
+        endings
+            .filter(|ending| ending.goes_stale)
+            .filter_map(|ending| Some(ending.at?.0))
+    }
+
     /// Opens a leaf, and returns its number.
     pub(super) fn begin(
         &mut self,

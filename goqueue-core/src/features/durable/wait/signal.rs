@@ -225,7 +225,7 @@ impl Signal {
     /// then, further signals with this key change nothing.
     ///
     /// Without this call, that is 30 days. A job that was enqueued by then gets the value for 400 days,
-    /// unless it has had it before or has started afresh, or the key has a new one.
+    /// unless it has had it before, or the key has a new one.
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = Some(keep);
         self
