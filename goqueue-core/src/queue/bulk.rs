@@ -200,7 +200,7 @@ impl<'a> Line<'a> {
         for draft in self.drafts.by_ref() {
             let place = self.answers.len();
             match draft.prepare(self.queue, &self.over) {
-                Ok(Prepared { job, noted }) => {
+                Ok(Prepared { job, noted, .. }) => {
                     self.noted.extend(noted.map(|note| (place, note)));
                     self.answers.push(None);
                     return Some((place, job));

@@ -8,7 +8,7 @@ use std::{
 use futures_util::{FutureExt, future::BoxFuture};
 
 use super::{
-    JobScope, Queue, RawPayload,
+    Queue, RawPayload,
     request::{Draft, Due, Overrides, Prepared, prepare},
 };
 use crate::{
@@ -250,18 +250,15 @@ impl IntoFuture for Enqueue {
             draft,
             mut over,
         } = self;
-        over.takes_key_over = true;
+        over.is_single_call = true;
         let prepared = prepare(&queue, draft, &over);
 
         if over.replaces {
             return Box::pin(queue.push_replacing(prepared));
         }
 
-        let caller = |Prepared { job, .. }: &Prepared| {
-            let caller = JobScope::holder_of_key(&job.queue, &job.unique.as_ref()?.key)?;
-            (!job.is_unique_until_started()).then_some(caller)
-        };
-        match (prepared.as_ref().ok().and_then(caller), prepared) {
+        let caller = prepared.as_ref().ok().and_then(|job| job.takes_key_from);
+        match (caller, prepared) {
             (Some(caller), Ok(job)) => Box::pin(queue.push_after_caller(job, caller)),
             (_, prepared) => push(queue, prepared),
         }
@@ -274,7 +271,7 @@ pub(crate) fn push(
     prepared: Result<Prepared>,
 ) -> BoxFuture<'static, Result<Enqueued>> {
     Box::pin(async move {
-        let Prepared { job, noted } = prepared?;
+        let (job, noted) = prepared?.into_parts();
         let answer = store(&queue, job).await;
         queue.hooks().after(noted.as_ref(), &answer);
         answer

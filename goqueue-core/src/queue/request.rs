@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::value::RawValue;
 
-use super::{EnqueuedJob, IncomingJob, Queue, form::fields_of};
+use super::{EnqueuedJob, IncomingJob, Queue, form::fields_of, successors};
 use crate::{
     driver::{NewJob, UniqueCapability, UniqueKey},
     error::{Error, Result, capability},
@@ -64,8 +64,8 @@ pub(crate) struct Overrides {
     pub(crate) headers: Headers,
     pub(crate) options: JobOptions,
     pub(crate) replaces: bool,
-    /// Whether the call takes the unique key from the running job that makes it, if that has the key.
-    pub(super) takes_key_over: bool,
+    /// Whether the job is stored by itself, outside of a transaction.
+    pub(super) is_single_call: bool,
     /// The ordering key for a job that gets none otherwise, and has no group.
     pub(crate) spare_ordering_key: Option<String>,
     pub(super) origin: Origin,
@@ -137,6 +137,8 @@ impl Due {
 pub(crate) struct Prepared {
     pub(crate) job: NewJob,
     pub(super) noted: Option<EnqueuedJob>,
+    /// The running job that has to give up its unique key for this one.
+    pub(super) takes_key_from: Option<JobId>,
 }
 
 impl Prepared {
@@ -204,7 +206,7 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
         shorten_key(key);
     }
 
-    super::successors::prepare(queue, &mut job.options, over.replaces)?;
+    successors::prepare(queue, &mut job.options, over.replaces)?;
     if job.options.unique_until_started && batch.is_some() {
         return Err(Error::InvalidSetting {
             setting: "unique_until_started",
@@ -283,13 +285,12 @@ fn encode(
         queue.codecs().seal(&mut envelope)?;
     }
 
-    let is_direct = over.id.is_none() && !over.replaces;
-    if is_direct
-        && super::successors::follow_caller(queue, &mut envelope, job.delay, over.takes_key_over)
-    {
-        return wrap(queue, envelope, Duration::ZERO);
+    match successors::caller_with_key(&envelope) {
+        Some(caller) if over.id.is_none() && !over.replaces => {
+            successors::wrap_successor(queue, envelope, job.delay, caller, over.is_single_call)
+        }
+        _ => wrap(queue, envelope, job.delay),
     }
-    wrap(queue, envelope, job.delay)
 }
 
 /// Encodes a complete envelope as a job for the driver.
@@ -324,7 +325,11 @@ pub(super) fn wrap(queue: &Queue, mut envelope: Envelope, delay: Duration) -> Re
         }),
     };
 
-    Ok(Prepared { job, noted })
+    Ok(Prepared {
+        job,
+        noted,
+        takes_key_from: None,
+    })
 }
 
 fn check_options(queue: &Queue, options: &JobOptions, delay: Duration) -> Result<()> {

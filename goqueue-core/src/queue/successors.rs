@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{Enqueue, JobScope, Prepared, Queue, push};
+use super::{Enqueue, JobScope, Prepared, Queue, push, request::wrap};
 use crate::{
     driver::{Feature, UniqueCapability},
     error::{Error, Result},
@@ -110,48 +110,57 @@ pub(super) fn prepare(queue: &Queue, options: &mut JobOptions, replaces: bool) -
     Ok(())
 }
 
-/// Lets a job wait for the running job that enqueues it, if that has its unique key, as for the next
-/// page of an import. It would otherwise be dropped as a duplicate of its caller.
-///
-/// A single call [takes the key over](Queue::push_after_caller). A transaction or a call with many jobs
-/// cannot, and stores a stand-in. Returns whether the job is now one, which has to be stored without a
-/// delay.
-pub(super) fn follow_caller(
-    queue: &Queue,
-    job: &mut Envelope,
-    delay: Duration,
-    takes_key_over: bool,
-) -> bool {
-    let Some(caller) = job
-        .unique_key
-        .as_ref()
-        .and_then(|key| JobScope::holder_of_key(&job.queue, key))
-    else {
-        return false;
-    };
+/// Returns the running job that enqueues this one, if it holds its unique key.
+pub(super) fn caller_with_key(job: &Envelope) -> Option<JobId> {
     // The jobs of a batch wait for their keys anyway.
     let is_member = job.batch.as_ref().is_some_and(|of| of.role != Role::Start);
-    if is_member
-        || job.is_unique_until_started()
-        || queue.capabilities().unique != UniqueCapability::Exact
-    {
-        return false;
+    let key = job
+        .unique_key
+        .as_ref()
+        .filter(|_| !is_member && !job.is_unique_until_started())?;
+    JobScope::holder_of_key(&job.queue, key)
+}
+
+/// Encodes a job whose `caller` has its unique key, as for the next page of an import. It would
+/// otherwise be dropped as a duplicate of that job.
+///
+/// A single call [takes the key over](Queue::push_after_caller). A transaction or a call with many jobs
+/// cannot, and stores a stand-in.
+pub(super) fn wrap_successor(
+    queue: &Queue,
+    mut job: Envelope,
+    delay: Duration,
+    caller: JobId,
+    is_single_call: bool,
+) -> Result<Prepared> {
+    // A retry of the caller must not add a second successor.
+    let own_key = format!("{NEXT}{caller}");
+    let follows = Some((caller, job.enqueued_at.saturating_add(whole_millis(delay))));
+
+    // SQS keeps a key for five minutes, whatever becomes of its job. The envelope keeps the key, so
+    // that this job knows its own successor too.
+    if queue.capabilities().unique != UniqueCapability::Exact {
+        let mut prepared = wrap(queue, job, delay)?;
+        if let Some(unique) = &mut prepared.job.unique {
+            unique.key = own_key;
+        }
+        return Ok(prepared);
     }
 
-    let due_at = job.enqueued_at.saturating_add(whole_millis(delay));
-    if takes_key_over {
+    if is_single_call {
         job.requires.push(AWAITS_KEY.into());
         job.awaits_key = Some(Box::new(AwaitedKeys {
-            follows: Some((caller, due_at)),
+            follows,
             ..AwaitedKeys::default()
         }));
-        return false;
+        let mut prepared = wrap(queue, job, delay)?;
+        prepared.takes_key_from = Some(caller);
+        return Ok(prepared);
     }
 
-    job.await_key(Some((caller, due_at)));
-    // A retry of the caller must not add a second successor.
-    job.unique_key = Some(format!("{NEXT}{caller}"));
-    true
+    job.await_key(follows);
+    job.unique_key = Some(own_key);
+    wrap(queue, job, Duration::ZERO)
 }
 
 impl Queue {
