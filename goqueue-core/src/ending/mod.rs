@@ -80,8 +80,7 @@ pub enum Cause {
     Purged,
     /// By a job with the option `replace`.
     Replaced,
-    /// A member of a batch that was never completed has left its work to a member of another one,
-    /// or a mover has found the job's unique key taken.
+    /// A mover has found the job's unique key taken.
     Duplicate,
     /// Their dead letters were deleted. They have had their outcomes before.
     Deleted,

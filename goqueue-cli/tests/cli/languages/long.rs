@@ -44,7 +44,7 @@ async fn results_count_although_the_rate_is_used_up(kind: Kind) {
     }
     assert_eq!(
         jobs[2].status().await.unwrap().to_string(),
-        "dead: no such file"
+        "dead: endpoint answered with an error: no such file"
     );
     assert_eq!(
         inspect.requeue_dead(&name, Selection::All).await.unwrap(),

@@ -30,7 +30,7 @@ use crate::{
         parts::{Part, Parts},
         queue_name,
     },
-    wrap::{FaultyDriver, Op},
+    wrap::FaultyDriver,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,7 +53,8 @@ fn row(cause: EndCause) -> Row {
         Cancelled => (&[Member, Child], false, Some(BatchCancelled)),
         BatchCancelled => (&[Member], false, Some(Replaced)),
         Replaced => (&[Member, Child], true, Some(Duplicate)),
-        Duplicate => (&[Member], true, Some(Deleted)),
+        // Only a move has this cause, and needs a second backend.
+        Duplicate => (&[], true, Some(Deleted)),
         Deleted => (&[Member, Child], true, Some(ByName)),
         ByName => (&[Member, Child], false, Some(Purged)),
         Purged => (&[Member, Child], true, None),
@@ -109,7 +110,7 @@ impl Cell {
     async fn new(p: &Parts<'_>, worker: &TestWorker, (cause, tie): (EndCause, Tie)) -> Self {
         let key = format!("{cause:?} {tie:?}");
         let is_named = cause == EndCause::ByName;
-        let has_key = matches!(cause, EndCause::Replaced | EndCause::Duplicate);
+        let has_key = cause == EndCause::Replaced;
 
         let create = async |queue: &Queue| {
             let end = queue
@@ -122,8 +123,8 @@ impl Cell {
                 .await
         };
 
-        let batch = match (tie, cause) {
-            (Tie::Child, _) => {
+        let batch = match tie {
+            Tie::Child => {
                 let parent = Relative::Parent {
                     key: key.clone(),
                     is_named,
@@ -132,33 +133,7 @@ impl Cell {
                 p.queue.enqueue(parent).await.expect("the job is stored");
                 None
             }
-            (Tie::Member, EndCause::Duplicate) => {
-                // The creator of the batch is lost just after it has pushed the member.
-                for calls in 1.. {
-                    let driver = FaultyDriver::new(Arc::clone(&p.b.driver));
-                    let faults = driver.faults();
-                    faults.cut_after(calls);
-
-                    let created = create(&p.b.queue_on(Arc::new(driver))).await;
-                    promise!(created.is_err(), "the creator is lost"; "{created:?}");
-                    if faults.calls(Op::Push) > 0 {
-                        break;
-                    }
-                }
-
-                let batches = p
-                    .queue
-                    .search_batches(&key, 100)
-                    .await
-                    .expect("the batches are listed")
-                    .batches;
-                batches
-                    .iter()
-                    .map(|status| status.id)
-                    .max()
-                    .map(|id| p.queue.batch_by_id(id))
-            }
-            (Tie::Member, _) => Some(create(&p.queue).await.expect("the batch is stored")),
+            Tie::Member => Some(create(&p.queue).await.expect("the batch is stored")),
         };
 
         let (id, child) = until_waiting(p, worker, &key).await;
@@ -199,7 +174,7 @@ impl Cell {
             }
             EndCause::Purged => queue.inspect()?.purge(&name).await.map(drop),
             EndCause::Replaced => rival().replace().await.map(drop),
-            EndCause::Duplicate => queue.batch("again").enqueue_all([rival()]).await.map(drop),
+            EndCause::Duplicate => unreachable!("this cause has no cell"),
             EndCause::Deleted => queue
                 .inspect()?
                 .delete_dead(&name, Selection::Ids(vec![self.id]))
@@ -233,13 +208,6 @@ impl Cell {
             .await;
 
         match &self.batch {
-            // The batch was never fully created, so it does not end.
-            Some(batch) if self.cause == EndCause::Duplicate => {
-                let is_counted =
-                    async || batch.status().await.is_ok_and(|status| status.pending == 0);
-                p.b.until("the batch no longer waits for a duplicate", is_counted)
-                    .await;
-            }
             Some(_) => p.until_noted(&format!("{key}: ended")).await,
             None if is_dead => {
                 p.until_noted(&format!("{key}: is dead: {}", jobs::SECRET))

@@ -144,7 +144,14 @@ impl Shop {
         let worker = Worker::builder(&self.queue)
             .only_registered()
             .state(self.clone())
-            .on_job_complete(move |run| runs.lock().extend(run.name.as_deref().map(String::from)))
+            .on_job_complete(move |run| {
+                // A repair may push a second copy of a job, which is dropped without a run.
+                let is_copy =
+                    (run.error.as_deref()).is_some_and(|error| error.contains("another copy"));
+                if !is_copy {
+                    runs.lock().extend(run.name.as_deref().map(String::from));
+                }
+            })
             .handle_with_output(split)
             .handle_with_output(async |Part(number), _| Ok::<_, JobError>(number))
             .handle_with_output(factor)

@@ -161,11 +161,12 @@ async fn found(
         );
     }
     if !backend.is_sqs() {
+        // Only the dying child was enqueued with the new key, by the worker.
         let usage = new.key_usage(DAY).await?;
         let letters = Vec::from_iter(usage.labels.values().map(|uses| uses.dead_letters));
         assert_eq!(
             (letters, usage.is_complete),
-            (if is_encrypted { vec![0, 4] } else { vec![] }, true)
+            (if is_encrypted { vec![1, 3] } else { vec![] }, true)
         );
     }
     plain.close().await?;

@@ -90,7 +90,7 @@ table! {
         others::a_declared_schedule_panics: "schedules", 180, "the workers do not fire it", "fix the cause";
         others::an_endpoint_answers_only_429: "failing", 180, "answers 429", "fix the cause";
         others::a_cron_job_hangs: "schedules", 180, "1 job may hang", "if they do hang, fix the cause";
-        others::a_cron_job_waits_for_its_retry: "schedules", 180, "has failed after 1 attempt", "fix the cause";
+        others::a_cron_job_waits_for_its_retry: "failing", 180, "schedule `often` is held up", "fix the cause";
         others::the_last_worker_dies_before_a_schedule: "schedules", 180, "no worker is running", "start a worker";
         others::a_consumer_fails_on_every_message: "failing", 180, "card declined", "fix the cause";
         others::a_consumer_hangs: "stalled", 180, "has not advanced", "fix what makes";

@@ -135,13 +135,19 @@ async fn cancel_by_tag_of_builder(cell: &mut Cell, moment: Moment) -> Check {
     cancel_tagged(cell, cell.plan("a").tagged_on_builder(), moment).await
 }
 
-/// `cancel_in` returns true, and the work is cancelled after the commit.
+/// `cancel_in` returns true, and the work is cancelled after the commit. For a packed job that is
+/// unpacked, it returns false, and the work goes on.
 async fn cancel_in(cell: &mut Cell, moment: Moment) -> Check {
     only_if(cell.row.has_call() && cell.backend.database.is_some())?;
     let work = waiting(cell, cell.plan("a"), moment).await?;
 
     let database = cell.backend.database.as_ref().unwrap();
     let is_removed = database.cancel(work.job.as_ref().unwrap()).await?;
+    if cell.row.is_packed() && moment == HalfDone {
+        ensure!(!is_removed, "`cancel_in` returns true");
+        cell.start()?;
+        return cell.finish(&work).await;
+    }
     ensure!(is_removed, "`cancel_in` returns false");
 
     // The batch and the children learn of it within a second, and may go on until then.
