@@ -178,7 +178,7 @@ async fn edit_schedule(queue: &Queue) -> Result {
     .await?;
     assert_eq!(
         jobs().await?,
-        TIMES.into(),
+        u64::from(TIMES),
         "jobs of a schedule that was edited"
     );
     Ok(queue.delete_schedule(EDITED).await?)
