@@ -29,11 +29,17 @@ pub(crate) fn group(job: &NewJob) -> String {
     }
 }
 
-/// Returns the deduplication id of a job: its unique key, or the job's id.
+/// Returns the deduplication id of a job: its unique key, or the job's id. A job keeps both in a
+/// rerun, where SQS would drop it as a duplicate of its own earlier run.
 pub(crate) fn dedup(job: &NewJob) -> String {
-    match &job.unique {
-        Some(unique) => fitted(&unique.key),
+    let key = match &job.unique {
+        Some(unique) => unique.key.clone(),
         None => job.id.to_string(),
+    };
+
+    match job.generation() {
+        0 => fitted(&key),
+        generation => fitted(&format!("{key}~{generation}")),
     }
 }
 
@@ -46,6 +52,10 @@ pub(crate) fn copy_of(id: JobId, message_id: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use goqueue_core::{QueueName, driver::UniqueKey};
+
     use super::*;
 
     #[test]
@@ -78,6 +88,29 @@ mod tests {
 
         // FIPS 180-4, appendix of examples: SHA-256 of the empty text.
         assert!(fitted("").ends_with("27ae41e4649b934ca495991b7852b855"));
+    }
+
+    #[test]
+    fn a_job_is_a_duplicate_only_within_one_run_of_its_workflow() {
+        let id = JobId::new();
+        let job = |key: Option<&str>, restarts: u32| {
+            NewJob {
+            id,
+            queue: QueueName::new("q").unwrap(),
+            body: format!(
+                r#"{{"v":1,"id":"{id}","name":"a","queue":"q","payload":0,"enqueued_at":0,"restarts":{restarts}}}"#
+            )
+            .into(),
+            delay: Duration::ZERO,
+            ordering_key: None,
+            unique: key.map(|key| UniqueKey { key: key.into(), hold: Duration::ZERO }),
+        }
+        };
+
+        assert_eq!(dedup(&job(None, 0)), id.to_string());
+        assert_eq!(dedup(&job(Some("k"), 0)), "k");
+        assert_eq!(dedup(&job(None, 7)), format!("{id}~7"));
+        assert_eq!(dedup(&job(Some("k"), 7)), "k~7");
     }
 
     #[test]

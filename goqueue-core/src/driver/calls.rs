@@ -53,6 +53,13 @@ impl NewJob {
             && Envelope::decode(&self.body).is_ok_and(|job| job.is_unique_until_started())
     }
 
+    /// Returns a number that differs each time a job with this id starts afresh, as in a rerun of its
+    /// workflow. It is 0 at first. This decodes the body.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        Envelope::decode(&self.body).map_or(0, |job| job.restarts)
+    }
+
     /// Returns a job that [is unique until started](Self::is_unique_until_started) as an *extra
     /// job*, which takes no unique key. A transaction stores that if it cannot get the key at once.
     /// Workers merge such jobs.
