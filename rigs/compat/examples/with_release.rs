@@ -74,7 +74,10 @@ impl Release {
     }
 
     async fn run(&self, step: &str, part: &str, settings: &str) -> Result {
-        let mut command = Command::new(&self.program);
+        Self::run_as(Command::new(&self.program), step, part, settings).await
+    }
+
+    async fn run_as(mut command: Command, step: &str, part: &str, settings: &str) -> Result {
         command.args([step, part, settings]);
         let status = spawn_blocking(move || command.status()).await??;
         if !status.success() {
@@ -108,7 +111,9 @@ impl Release {
         } else {
             scenario::write_part(part, &written.settings()).await?;
         }
-        self.run("read", part, &written.settings()).await?;
+        let mut reader = Command::new(&self.program);
+        reader.env(scenario::NEWER_WRITER, "1");
+        Self::run_as(reader, "read", part, &written.settings()).await?;
 
         let migrated = Store::restore(backend, &self.dir(part)).await?;
         let config = scenario::config(&migrated.settings())?;

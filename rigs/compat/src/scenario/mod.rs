@@ -44,6 +44,9 @@ const DECADES: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// How long to wait for something that must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
+/// Set for the release while it reads data of this version, whose errors it cannot decrypt.
+pub const NEWER_WRITER: &str = "GOQUEUE_COMPAT_NEWER_WRITER";
+
 /// Runs the step that the first argument names. This is the `main` of the release's program.
 ///
 /// # Errors

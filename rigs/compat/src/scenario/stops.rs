@@ -123,11 +123,12 @@ async fn write_jobs(side: &Side) -> Result {
 async fn read_jobs(side: &Side) -> Result {
     let name = side.name("stops");
     let deaths = side.results(&name).await?;
-    assert_eq!(deaths["dying"], "dead: out of stock");
-    assert_eq!(
-        deaths["hanging"],
-        "dead: the run was stopped by an operator"
-    );
+    for (job, error) in [
+        ("dying", "out of stock"),
+        ("hanging", "the run was stopped by an operator"),
+    ] {
+        assert_eq!(deaths[job], format!("dead: {}", side.shown(error)));
+    }
 
     let queue = QueueName::new(&name)?;
     let inspect = side.queue.inspect()?;

@@ -23,11 +23,14 @@ use goqueue::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Output, PATIENCE, Result, callbacks, config, until};
+use super::{NEWER_WRITER, Output, PATIENCE, Result, callbacks, config, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A time that has not passed when the reader runs.
 pub(super) const WEEKS: Duration = Duration::from_secs(20 * 86_400);
+
+/// How an encrypted error begins.
+const ENCRYPTED: &str = "encrypted:key.compat.";
 
 /// The jobs that the writer leaves in a wait, and what that returns to the reader.
 const WAITS: [(&str, &str); 6] = [
@@ -114,16 +117,29 @@ impl Side {
             .ok_or("a note is lost")?)
     }
 
-    /// Returns the output or the error of the finished jobs with a tag, by their payload.
+    /// Returns what this side sees of an error that the writer has stored.
+    pub(super) fn shown<'a>(&self, error: &'a str) -> &'a str {
+        if self.form == "encrypted" && std::env::var_os(NEWER_WRITER).is_some() {
+            return ENCRYPTED;
+        }
+        error
+    }
+
+    /// Returns the output or the error of the finished jobs with a tag, by their payload. Errors
+    /// that are still encrypted are cut to [`ENCRYPTED`].
     pub(super) async fn results(&self, tag: &str) -> Result<BTreeMap<String, String>> {
         let mut results = BTreeMap::new();
         for job in self.queue.finished().tag(tag).await?.items {
             let kind = serde_json::from_str(&job.payload.ok_or("a payload is unreadable")?)?;
-            let result = match job.output {
+            let result: String = match job.output {
                 Some(output) => serde_json::from_str(output.get())?,
                 None => format!("{}: {}", job.outcome, job.error.unwrap_or_default()),
             };
-            results.insert(kind, result);
+            let cut = |part: &str| match part.split_once(ENCRYPTED) {
+                Some((before, _)) => format!("{before}{ENCRYPTED}"),
+                None => part.to_owned(),
+            };
+            results.insert(kind, Vec::from_iter(result.split(", ").map(cut)).join(", "));
         }
         Ok(results)
     }
@@ -188,7 +204,7 @@ impl Side {
     async fn read_jobs(&self) -> Result {
         let mut expected = BTreeMap::from([
             ("done".to_owned(), "writer, done, writer".to_owned()),
-            ("dead".into(), "dead: as planned".into()),
+            ("dead".into(), format!("dead: {}", self.shown("as planned"))),
         ]);
         assert_eq!(self.results(self.form).await?, expected);
         if self.has_receipts() {

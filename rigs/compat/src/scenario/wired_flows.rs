@@ -30,6 +30,8 @@ use super::{
 const SECOND: Duration = Duration::from_secs(1);
 /// The result of a workflow whose job `fail` has failed for the writer.
 const REPEATED: &str = "last by reader (fail by reader (first by writer))";
+/// Noted in place of the id of a rerun that is not left to the reader.
+const ENDED: &str = "ended";
 
 /// A job of a workflow, which acts as its name says.
 #[derive(Serialize, Deserialize, Job)]
@@ -58,9 +60,6 @@ impl OutputHandler for Node {
                 if role == "writer" {
                     return Err(JobError::snooze(SECOND));
                 }
-            }
-            ("displace", _) => {
-                cx.batch()?.enqueue(holder(side)).await?;
             }
             _ => {}
         }
@@ -117,13 +116,6 @@ async fn split(side: &Side, cx: &JobContext) -> JobResult {
     Ok(())
 }
 
-/// Returns a job whose unique key stays taken.
-fn holder(side: &Side) -> goqueue::queue::Enqueue {
-    let job = side.queue.enqueue(Part { number: 9 });
-    let job = job.queue(side.name("unserved"));
-    job.unique_key("held").unique_for(WEEKS)
-}
-
 /// Calls a packed workflow, and ends with it.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "compat.caller", output = String)]
@@ -154,7 +146,7 @@ fn chain(side: &Side, name: &str, (middle, queue): (&str, &str)) -> WorkflowBuil
     flow.wire("last", |w| {
         w.options().queue(side.name("late"));
         let mut last = Node::new("last", w.output(&second));
-        if ["split", "displace"].contains(&middle) {
+        if middle == "split" {
             last.parts = w.outputs(&second);
         }
         last
@@ -257,7 +249,7 @@ pub(super) async fn write(side: &Side) -> Result {
     .await
 }
 
-/// Stores two packed workflows that have failed, and a fan-out whose part was dropped.
+/// Stores two packed workflows that have failed.
 async fn write_failures(side: &Side) -> Result {
     let failed = chain(side, "failed", ("fail", "failing")).into_job()?;
     let failed = side.queue.enqueue(failed).unique_key("failed");
@@ -267,12 +259,10 @@ async fn write_failures(side: &Side) -> Result {
     let inner = chain(side, "failed inner", ("fail", "failing")).into_job()?;
     around(side, "failed outer", inner).enqueue().await?;
 
-    holder(side).await?;
-    let displaced = chain(side, "displaced", ("displace", "early"));
-    displaced.enqueue().await?;
+    side.leave_note("parts wait", "for their keys".into())
+        .await?;
 
     reach(side, "failed outer", BatchState::Failed, 0).await?;
-    reach(side, "displaced", BatchState::Running, 2).await?;
 
     // Both jobs `fail`, and the packed job for which a workflow waits.
     let (failing, packed) = (
@@ -362,8 +352,11 @@ async fn read_running(side: &Side) -> Result {
 }
 
 async fn read_failures(side: &Side) -> Result {
-    let displaced = workflow(side, "displaced").await?.wait(PATIENCE).await?;
-    assert_eq!(displaced.state, BatchState::Failed, "outputs are missing");
+    // The fixtures of 0.1.8 also have a fan-out whose part was dropped as a duplicate.
+    if side.queue.paused(side.name("parts wait")).await?.is_none() {
+        let displaced = workflow(side, "displaced").await?.wait(PATIENCE).await?;
+        assert_eq!(displaced.state, BatchState::Failed, "outputs are missing");
+    }
 
     let packed = noted(side, "failed", "failing").await?;
     let status = packed.status().await?;
@@ -400,10 +393,12 @@ pub(super) async fn write_reruns(side: &Side) -> Result {
         return side.leave_note("rerun", rerun.id().to_string()).await;
     }
 
-    // 0.1.8 cannot read a workflow that was rerun in place.
-    let both = worker(side, &["early", "late"], &Effects::default());
+    // 0.1.8 cannot read a workflow that was rerun in place, so the writer ends it.
+    let mut reader = side.clone();
+    reader.role = "reader";
+    let both = worker(&reader, &["early", "late"], &Effects::default());
     work(both, check(&rerun, REPEATED)).await?;
-    side.leave_note("rerun", failed.id().to_string()).await
+    side.leave_note("rerun", ENDED.into()).await
 }
 
 pub(super) async fn read_reruns(side: &Side) -> Result {
@@ -412,17 +407,18 @@ pub(super) async fn read_reruns(side: &Side) -> Result {
         return Err("the workflow has not failed".into());
     };
     let error = status.error.unwrap_or_default();
-    assert!(error.contains("out of stock"), "{error}");
+    assert!(error.contains(side.shown("out of stock")), "{error}");
 
     let of_reader = failed.rerun_from("middle").await?;
-    let of_writer = side
-        .queue
-        .workflow_by_id(side.note("rerun").await?.parse()?);
+    let of_writer = side.note("rerun").await?;
     work(
         worker(side, &["early", "late"], &Effects::default()),
         async {
             check(&of_reader, REPEATED).await?;
-            check(&of_writer, REPEATED).await
+            if of_writer != ENDED {
+                check(&side.queue.workflow_by_id(of_writer.parse()?), REPEATED).await?;
+            }
+            Ok(())
         },
     )
     .await
