@@ -98,7 +98,7 @@ mod tests {
             id,
             queue: QueueName::new("q").unwrap(),
             body: format!(
-                r#"{{"v":1,"id":"{id}","name":"a","queue":"q","payload":0,"enqueued_at":0,"restarts":{restarts}}}"#
+                r#"{{"v":1,"id":"{id}","name":"a","queue":"q","payload":0,"enqueued_at":0,"times_restarted":{restarts}}}"#
             )
             .into(),
             delay: Duration::ZERO,
