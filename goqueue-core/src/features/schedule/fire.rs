@@ -352,8 +352,8 @@ impl<'a> Firing<'a> {
         let slot = turn.timetable.slot(time);
 
         let mut job = (turn.source.make)(slot).with_id(id).tracked_at_least(keep);
-        // On SQS, an ordering key needs a FIFO queue.
-        if is_ordered && self.queue.capabilities().ordering && self.queue.can_look_up() {
+        // Only a key also keeps a retried dead letter apart from the jobs of later times.
+        if is_ordered && self.queue.capabilities().ordering {
             job.over.spare_ordering_key = Some(format!("schedule {}", turn.source.name));
         }
         job.header(SCHEDULED_FOR, slot.to_string()).prepare()
