@@ -206,19 +206,20 @@ impl Fault {
         match self {
             Self::ConnectTimeout { .. } => true,
             Self::Sql(sqlx::Error::Io(error)) => is_transient_io(error.kind()),
-            _ if self.lacks_backend() => true,
+            _ if self.lacks_backend() || self.is_full() => true,
             _ => matches!(
                 self.number(),
-                Some(
-                    code::TOO_MANY_CONNECTIONS
-                        | code::TOO_MANY_USER_CONNECTIONS
-                        | code::USER_LIMIT
-                        | code::NO_THREAD
-                        | code::OUT_OF_RESOURCES
-                        | code::SHUTDOWN
-                )
+                Some(code::NO_THREAD | code::OUT_OF_RESOURCES | code::SHUTDOWN)
             ),
         }
+    }
+
+    /// Returns whether the server has refused a connection because it, or the user, has too many.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(
+            self.number(),
+            Some(code::TOO_MANY_CONNECTIONS | code::TOO_MANY_USER_CONNECTIONS | code::USER_LIMIT)
+        )
     }
 
     /// Returns whether the connection still works after this error.

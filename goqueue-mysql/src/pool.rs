@@ -24,6 +24,10 @@ impl Connector for Dialer {
         self.target.dial_with(self.limit, &self.timeouts).await
     }
 
+    fn is_full(fault: &Fault) -> bool {
+        fault.is_full()
+    }
+
     async fn ping(connection: &mut MySqlConnection) -> bool {
         connection.ping().await.is_ok()
     }

@@ -55,6 +55,10 @@ impl Connector for Dialer {
         Ok(connection)
     }
 
+    fn is_full(fault: &Fault) -> bool {
+        fault.is_full()
+    }
+
     async fn ping(connection: &mut PgConnection) -> bool {
         connection.ping().await.is_ok()
     }

@@ -8,11 +8,10 @@ use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
 use crate::{driver::NAME, sequences};
 
-/// Parts of the internal errors with which Supavisor and Neon's proxy report that they are full, or
-/// have no server.
-const NO_BACKEND: [&str; 6] = [
-    "max client",
-    "too many clients",
+/// Parts of the errors with which Supavisor, Neon's proxy and PgBouncer report that they are full.
+const FULL: [&str; 3] = ["max client", "too many clients", "no more connections"];
+/// Parts of the internal errors with which the first two report that they have no server.
+const NO_BACKEND: [&str; 4] = [
     "unable to check out",
     "db_termination",
     "connect to compute node",
@@ -99,6 +98,12 @@ impl Fault {
         matches!(self.code(), Some("40001" | "40P01" | "23505"))
     }
 
+    /// Returns whether a server or a pooler has refused a connection because it has too many.
+    pub(crate) fn is_full(&self) -> bool {
+        let text = self.to_string().to_lowercase();
+        self.code() == Some("53300") || FULL.iter().any(|part| text.contains(part))
+    }
+
     pub(crate) fn is_lock_timeout(&self) -> bool {
         self.code() == Some("55P03")
     }
@@ -147,7 +152,9 @@ impl Fault {
                 sqlx::Error::Protocol(_) => true,
                 _ if code_of(error) == Some("XX000") => {
                     let text = error.to_string().to_lowercase();
-                    NO_BACKEND.iter().any(|part| text.contains(part))
+                    FULL.iter()
+                        .chain(&NO_BACKEND)
+                        .any(|part| text.contains(part))
                 }
                 _ => code_of(error).is_some_and(is_transient_code),
             },

@@ -10,6 +10,9 @@
 //! second wait briefly for a free connection before they open another. Real load exceeds that rate
 //! at once, and the pool grows.
 //!
+//! The server, a role or a pooler may allow fewer connections than the pool does. After it has refused
+//! one, calls take turns at the connections that the pool has, and only one per second asks for more.
+//!
 //! A connection only works while the runtime that has opened it runs. Tests and some web servers
 //! share a pool among several runtimes, any of which may end. Such a pool opens its connections on
 //! a background runtime, which lasts as long as the process.
@@ -51,6 +54,8 @@ const FEW: usize = 2;
 const PATIENCE: Duration = Duration::from_millis(100);
 /// The maximum number of calls per second that wait for `PATIENCE`.
 const MAX_PATIENT: u32 = 8;
+/// How long no connection is opened after a full server has refused one.
+const AFTER_REFUSAL: Duration = Duration::from_secs(1);
 /// The rate limit for replacing the connections because of missing privileges: a count, and its
 /// time window.
 const RENEWALS: (u32, Duration) = (5, Duration::from_secs(5));
@@ -80,6 +85,9 @@ pub trait Connector: Send + Sync + 'static {
 
     /// Opens a connection, within a time limit.
     fn connect(&self) -> impl Future<Output = Result<Self::Connection, Self::Error>> + Send;
+
+    /// Returns whether the server has refused a connection because it has too many.
+    fn is_full(error: &Self::Error) -> bool;
 
     /// Returns whether the server responds.
     fn ping(connection: &mut Self::Connection) -> impl Future<Output = bool> + Send;
@@ -117,6 +125,8 @@ impl Default for PoolLimits {
 pub struct Pool<C: Connector> {
     inner: managed::Pool<Manager<C>>,
     released: Notify,
+    /// Held by the call that gets the next connection while the server is full.
+    turn: tokio::sync::Mutex<()>,
     lock_waits: Semaphore,
     /// When the present second began, and how many calls have waited in it.
     patient: Mutex<(Instant, u32)>,
@@ -134,6 +144,8 @@ struct Manager<C> {
     home: Mutex<Option<Handle>>,
     /// Shared by all connections since the last `discard_all`.
     discarded: Mutex<CancellationToken>,
+    /// When the last connection was refused, if the server was full then.
+    refused_at: Mutex<Option<Instant>>,
 }
 
 struct Entry<C: Connector> {
@@ -174,11 +186,12 @@ impl<C: Connector> managed::Manager for Manager<C> {
 
         // Boxed: connecting needs a large future, which would otherwise be part of every call.
         // Hiding its type also saves the compiler from proving for each caller that it is `Send`.
-        let connection = TokioContext::new(self.connector.connect().boxed(), home).await?;
+        let connection = TokioContext::new(self.connector.connect().boxed(), home).await;
 
         let now = Instant::now();
+        *self.refused_at.lock() = connection.as_ref().is_err_and(C::is_full).then_some(now);
         Ok(Entry {
-            connection,
+            connection: connection?,
             opened: now,
             used: now,
             discarded,
@@ -206,6 +219,7 @@ impl<C: Connector> Pool<C> {
             limits,
             home: Mutex::default(),
             discarded: Mutex::default(),
+            refused_at: Mutex::default(),
         };
 
         let inner = managed::Pool::builder(manager)
@@ -219,6 +233,7 @@ impl<C: Connector> Pool<C> {
         Self {
             inner,
             released: Notify::new(),
+            turn: tokio::sync::Mutex::default(),
             lock_waits: Semaphore::new((limits.max_connections as usize * 3 / 4).max(1)),
             patient: Mutex::new((Instant::now(), 0)),
             renewals: Mutex::new((Instant::now(), 0)),
@@ -229,9 +244,14 @@ impl<C: Connector> Pool<C> {
     /// Returns a connection; `None` if all of them were in use for `wait`, or the pool is closed.
     ///
     /// # Errors
-    /// If a new connection cannot be opened.
+    /// If a new connection cannot be opened. If the server is full, only after `wait`, or if the pool
+    /// has no connection at all.
     pub async fn acquire(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
         self.choose_home();
+
+        if self.refused_at().is_some() {
+            return Box::pin(self.get_in_turn(wait)).await;
+        }
 
         if !wait.is_zero() && self.would_grow() && self.is_patient() {
             let free = async {
@@ -243,6 +263,56 @@ impl<C: Connector> Pool<C> {
             let _ = Box::pin(timeout(PATIENCE, free)).await;
         }
 
+        match self.get(wait).await {
+            Err(error) if self.may_get_other(&error) && !wait.is_zero() => {}
+            got => return got,
+        }
+        Box::pin(self.get_in_turn(wait)).await
+    }
+
+    /// Waits for a connection of the pool while the server is full. After `wait` it asks the server once
+    /// more, so that the caller gets the reason.
+    async fn get_in_turn(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
+        let began = Instant::now();
+        let left = || wait.saturating_sub(began.elapsed());
+        let _turn = timeout(wait, self.turn.lock()).await;
+
+        loop {
+            // Without any connection, there is none to wait for.
+            let free = async {
+                while self.is_all_in_use() {
+                    self.released.notified().await;
+                }
+            };
+            let since_refusal = self.refused_at().map_or(AFTER_REFUSAL, |at| at.elapsed());
+            let pause = AFTER_REFUSAL.saturating_sub(since_refusal).min(left());
+            let _ = timeout(pause, free).await;
+
+            match self.get(left()).await {
+                Err(error) if self.may_get_other(&error) && !left().is_zero() => {}
+                got => return got,
+            }
+        }
+    }
+
+    fn refused_at(&self) -> Option<Instant> {
+        *self.inner.manager().refused_at.lock()
+    }
+
+    /// Returns whether the pool has connections or is opening some, and none is free.
+    fn is_all_in_use(&self) -> bool {
+        let status = self.inner.status();
+        status.available == 0 && status.size + status.waiting > 0
+    }
+
+    /// Returns whether a call that could not open a connection may still get one of the pool's.
+    fn may_get_other(&self, error: &C::Error) -> bool {
+        let status = self.inner.status();
+        C::is_full(error) && status.size + status.waiting > 0
+    }
+
+    /// Takes a free connection, or opens one.
+    async fn get(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
         let mut timeouts = Timeouts::new();
         timeouts.wait = Some(wait);
         match self.inner.timeout_get(&timeouts).await {
@@ -285,7 +355,9 @@ impl<C: Connector> Pool<C> {
     /// Returns whether a call would have to wait until another one releases its connection.
     pub fn is_exhausted(&self) -> bool {
         let status = self.inner.status();
-        status.available == 0 && status.size + status.waiting >= status.max_size
+        let is_full =
+            status.size + status.waiting >= status.max_size || self.refused_at().is_some();
+        status.available == 0 && is_full
     }
 
     /// Returns whether another call would open a connection beyond the first few.

@@ -222,3 +222,25 @@ async fn a_user_that_is_revoked_under_open_connections_is_replaced() {
     *user.lock().unwrap() = "three";
     works(&driver).await;
 }
+
+#[tokio::test]
+async fn calls_share_the_connections_that_the_limit_of_a_user_allows() {
+    let server = Server::start().await;
+    let database = Database::on(&server.url()).await;
+    database.driver().await;
+    database
+        .run("CREATE USER few IDENTIFIED BY 'hunter2' WITH MAX_USER_CONNECTIONS 3")
+        .await;
+    database
+        .run(&format!("GRANT ALL ON {}.* TO few", database.name))
+        .await;
+
+    let login = || std::future::ready(Ok(Login::new("hunter2").with_user("few")));
+    let driver = MysqlDriver::connect(&database.config().with_password(login))
+        .await
+        .unwrap();
+
+    let pushes = (0..200).map(|_| driver.push(vec![job("q", "1")]));
+    let pushed = futures_util::future::try_join_all(pushes).await;
+    assert_eq!(pushed.unwrap().len(), 200);
+}

@@ -88,3 +88,33 @@ async fn the_privileges_that_the_diagnosis_asks_for_prevent_deadlocks() {
     database.drop().await;
     database.run(&format!("DROP ROLE {role}")).await;
 }
+
+#[tokio::test]
+async fn calls_share_the_connections_that_the_limit_of_a_role_allows() {
+    let database = Database::new().await;
+    database.driver().await;
+    let role = database.schema.as_ref().unwrap();
+    for statement in [
+        format!("CREATE ROLE {role} LOGIN CONNECTION LIMIT 3"),
+        format!("GRANT USAGE ON SCHEMA {role} TO {role}"),
+        format!("GRANT ALL ON ALL TABLES IN SCHEMA {role} TO {role}"),
+        format!("GRANT ALL ON ALL SEQUENCES IN SCHEMA {role} TO {role}"),
+    ] {
+        database.run(&statement).await;
+    }
+
+    let url = database.url().replace("postgres@", &format!("{role}@"));
+    let settings = format!("[postgres]\nschema = '{role}'\nacquire_timeout = '60s'");
+    let driver = PostgresDriver::connect(&config_of(&url, &settings))
+        .await
+        .unwrap();
+
+    let pushes = (0..200).map(|_| driver.push(vec![job("1")]));
+    let pushed = futures_util::future::try_join_all(pushes).await;
+    assert_eq!(pushed.unwrap().len(), 200);
+
+    driver.close().await.unwrap();
+    database
+        .run(&format!("DROP OWNED BY {role}; DROP ROLE {role}"))
+        .await;
+}

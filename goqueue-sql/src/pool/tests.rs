@@ -1,6 +1,6 @@
 //! Tests of the pool, with a fake server that numbers its connections from 1.
 
-use std::{convert::Infallible, future::pending, sync::Arc};
+use std::{future::pending, sync::Arc};
 
 use super::*;
 
@@ -12,21 +12,36 @@ struct Server {
     pings: u32,
     closed: Vec<u32>,
     is_silent: bool,
+    /// How many connections it accepts, if it has a limit.
+    most: Option<u32>,
+    refused: u32,
     /// The runtime that has opened the last connection.
     runtime: Option<runtime::Id>,
 }
 
 type Shared = Arc<Mutex<Server>>;
 
+#[derive(Debug, PartialEq)]
+struct TooMany;
+
 impl Connector for Shared {
     type Connection = (u32, Self);
-    type Error = Infallible;
+    type Error = TooMany;
 
-    async fn connect(&self) -> Result<Self::Connection, Infallible> {
+    async fn connect(&self) -> Result<Self::Connection, TooMany> {
         let mut server = self.lock();
+        if server.most.is_some_and(|most| server.opened >= most) {
+            server.refused += 1;
+            return Err(TooMany);
+        }
+
         server.opened += 1;
         server.runtime = Some(Handle::current().id());
         Ok((server.opened, Arc::clone(self)))
+    }
+
+    fn is_full(_: &TooMany) -> bool {
+        true
     }
 
     async fn ping((_, server): &mut Self::Connection) -> bool {
@@ -204,4 +219,54 @@ fn a_runtime_that_follows_one_that_has_ended_opens_its_own_connections() {
     let next = new_runtime();
     assert_eq!(next.block_on(call(&pool)), 4);
     assert_eq!(server.lock().runtime, Some(next.handle().id()));
+}
+
+/// Returns an empty pool of ten, whose server accepts this many connections.
+fn limited(most: u32) -> (Pool<Shared>, Shared) {
+    let server = Shared::default();
+    server.lock().most = Some(most);
+    (
+        Pool::new(Arc::clone(&server), PoolLimits::default()),
+        server,
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_take_turns_at_the_connections_that_a_full_server_allows() {
+    let (pool, server) = limited(2);
+    let caller = async |_| {
+        for _ in 0..20 {
+            let pooled = get(&pool).await;
+            sleep(Duration::from_millis(10)).await;
+            pool.release(pooled);
+        }
+    };
+
+    // Together they take five times as long as any of them may wait.
+    let began = Instant::now();
+    join_all((0..50).map(caller)).await;
+    assert!(
+        u64::from(server.lock().refused) <= began.elapsed().as_secs() + u64::from(MAX_PATIENT) + 1
+    );
+
+    server.lock().most = None;
+    sleep(AFTER_REFUSAL).await;
+    let held = join_all((0..10).map(|_| get(&pool))).await;
+    assert_eq!((held.len(), server.lock().opened), (10, 10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_refusal_is_returned_if_no_connection_comes_free() {
+    let (pool, _) = limited(0);
+    for _ in 0..2 {
+        let began = Instant::now();
+        assert_eq!(pool.acquire(SECOND).await.unwrap_err(), TooMany);
+        assert_eq!(began.elapsed(), Duration::ZERO, "it has none to wait for");
+    }
+
+    let (pool, _) = limited(1);
+    let _held = get(&pool).await;
+    let began = Instant::now();
+    assert_eq!(pool.acquire(3 * SECOND).await.unwrap_err(), TooMany);
+    assert!(began.elapsed() >= 3 * SECOND);
 }
