@@ -132,7 +132,7 @@ impl Attributes {
             "aliases" => put(&mut self.aliases, key, value.job_names()),
             "queue" => put(&mut self.queue, key, value.queue()),
             "max_attempts" => put(&mut self.max_attempts, key, value.attempts()),
-            "timeout" => put(&mut self.timeout, key, value.positive_duration()),
+            "timeout" => put(&mut self.timeout, key, value.timeout()),
             "backoff" => put(&mut self.retry.backoff, key, value.backoff()),
             "initial_delay" => put(&mut self.retry.initial_delay, key, value.duration()),
             "multiplier" => put(&mut self.retry.multiplier, key, value.number(1.0, None)),

@@ -26,7 +26,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `aliases = ["mail.hello"]` | former names of the type, whose stored jobs, schedule and unique keys it keeps | none |
 /// | `queue = "mail"` | the default queue of the jobs: 1 to 64 ASCII letters, digits, `_`, `-` or `.`. May be a constant | `default` |
 /// | `max_attempts = 5` | the maximum number of attempts, at least 1 | the worker's setting |
-/// | `timeout = "30s"` | the timeout of one run | the worker's setting |
+/// | `timeout = "30s"` | the timeout of one run, or `"none"` for no limit | the worker's setting, or else 30 minutes without progress |
 /// | `backoff = "exponential"` | `"exponential"`, or `"constant"` for the same delay every time | `"exponential"` |
 /// | `initial_delay = "2s"` | the delay after the first failure | `"2s"` |
 /// | `multiplier = 2.0` | the factor between consecutive delays, at least 1 | `2.0` |

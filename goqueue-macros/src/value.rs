@@ -163,6 +163,20 @@ impl Value {
         Err(self.out_of_range("zero", "at least 1ms (omit it for none)"))
     }
 
+    /// Like [`positive_duration`](Self::positive_duration), but `"none"` stands for no limit.
+    pub(crate) fn timeout(&self) -> Result<Duration> {
+        if self.text()?.value() == "none" {
+            return Ok(Duration::MAX);
+        }
+
+        match self.duration()? {
+            Duration::ZERO => {
+                Err(self.out_of_range("zero", "at least 1ms, or \"none\" for no limit"))
+            }
+            timeout => Ok(timeout),
+        }
+    }
+
     pub(crate) fn backoff(&self) -> Result<Backoff> {
         match self.text()?.value().as_str() {
             "exponential" => Ok(Backoff::Exponential),

@@ -149,7 +149,7 @@ pub struct WorkerConfig {
     pub lease: Duration,
     /// How long running jobs may continue after the shutdown signal.
     pub shutdown_grace: Duration,
-    /// The timeout of a run if the job sets none. `None` means no limit.
+    /// The timeout of a run if the job sets none. Without it, only a run that is silent is stopped.
     pub timeout: Option<Duration>,
     /// How many workers may be lost with a job before it becomes a dead letter.
     pub max_lost_workers: u32,

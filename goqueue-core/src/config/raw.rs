@@ -89,7 +89,8 @@ struct RawWorker {
     /// Serves a [priority](limits.md#priorities) only while the higher ones of its queue are empty,
     /// instead of in the ratio 16 : 4 : 1. Default: `false`.
     strict_priorities: bool,
-    /// The time limit of one run, for jobs without a `timeout` of their own. Default: no limit.
+    /// The time limit of one run, for jobs without a `timeout` of their own. Without it, a run is
+    /// stopped once it has been [silent](timeouts.md#runs-that-hang) for 30 minutes. Default: none.
     #[serde(deserialize_with = "duration::option")]
     timeout: Option<Duration>,
     /// How long the jobs of a killed worker wait until another worker gets them: 100 ms to 12 h. A

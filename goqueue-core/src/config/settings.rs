@@ -126,7 +126,7 @@ impl Config {
         list.put("worker.shutdown_grace", &written(worker.shutdown_grace));
         match worker.timeout {
             Some(timeout) => list.put("worker.timeout", &written(timeout)),
-            None => list.put("worker.timeout", &"no limit"),
+            None => list.put("worker.timeout", &"none"),
         }
 
         list.put("worker.max_lost_workers", &worker.max_lost_workers);

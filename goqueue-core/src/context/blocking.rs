@@ -46,11 +46,14 @@ impl JobContext {
         let span = tracing::Span::current();
         let mut scope = JobScope::of(&self.running().lease().queue, self.envelope());
 
-        match threads
-            .tracker
-            .spawn_blocking(move || span.in_scope(|| scope.enter(work)))
-            .await
-        {
+        let context = self.clone();
+        let work = move || {
+            let result = span.in_scope(|| scope.enter(work));
+            context.running().note_sign_of_life();
+            result
+        };
+
+        match threads.tracker.spawn_blocking(work).await {
             Ok(result) => result,
             Err(error) => match error.try_into_panic() {
                 Ok(panic) => resume_unwind(panic),
@@ -73,6 +76,11 @@ impl RunningJob {
 
         threads.abandoned.get_or_init(|| (Instant::now(), left));
         Some(threads.tracker.wait().boxed())
+    }
+
+    pub(super) fn has_threads(&self) -> bool {
+        let threads = self.attachments.get::<Threads>();
+        threads.is_some_and(|threads| !threads.tracker.is_empty())
     }
 
     pub(crate) fn has_abandoned_threads(&self) -> bool {

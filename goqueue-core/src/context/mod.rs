@@ -20,6 +20,7 @@
 mod attachment;
 mod blocking;
 mod running;
+mod silence;
 mod state;
 mod timeouts;
 
@@ -43,10 +44,13 @@ use crate::{
 };
 
 pub(crate) use attachment::{Attachment, Attachments, Conductor, HandlerFuture};
-pub(crate) use running::{Interruption, Polled, RunningJob, Slot, after};
+pub(crate) use running::{Interruption, Polled, RunningJob, Slot, SlotOwner, after};
+// For the consumer of the log; not part of the public API.
+#[doc(hidden)]
+pub use silence::longest_silence;
 pub use state::MissingState;
 pub(crate) use state::StateMap;
-pub(crate) use timeouts::timeout_for;
+pub(crate) use timeouts::{Overrun, Timeout};
 
 /// What a handler gets beside its job: facts about this run, the state of the application, and
 /// calls to report, wait and stop.
@@ -129,7 +133,7 @@ pub(crate) struct Plan {
     pub(crate) handler: Option<usize>,
     pub(crate) max_attempts: u32,
     pub(crate) retry: RetryPolicy,
-    pub(crate) timeout: Option<Duration>,
+    pub(crate) timeout: Timeout,
     /// The payload as JSON, if the stored one is encoded.
     pub(crate) decoded: Result<Option<String>, DecodeError>,
     /// Whether the job may wait for another worker if its type cannot read the payload.
@@ -233,7 +237,10 @@ impl JobContext {
     /// if there is none.
     #[must_use]
     pub fn timeout(&self) -> Option<Duration> {
-        self.0.plan.timeout
+        match self.0.plan.timeout {
+            Timeout::After(time) => Some(time),
+            Timeout::Silence | Timeout::Never => None,
+        }
     }
 
     /// Returns the headers that were enqueued with the payload.
@@ -304,8 +311,9 @@ impl JobContext {
     }
 
     /// Waits until this run should stop because its job was cancelled, an operator has stopped it,
-    /// its lease was lost, or the worker's shutdown grace is over. The handler's future is dropped
-    /// shortly afterwards. [`stopping`](Self::stopping) resolves earlier in a shutdown, and returns
+    /// its lease was lost, the worker's shutdown grace is over, or it has timed out. The handler's
+    /// future is dropped shortly afterwards, and after a timeout at once, so that only the tasks it has
+    /// spawned learn of that. [`stopping`](Self::stopping) resolves earlier in a shutdown, and returns
     /// the reason. A [step](Self::step) that begins afterwards does not run after a shutdown or the
     /// loss of the lease.
     pub fn cancelled(&self) -> WaitForCancellationFuture<'_> {
@@ -320,9 +328,7 @@ impl JobContext {
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         let running = &self.0.running;
-        running.interruption().is_some()
-            || running.is_run_stopped()
-            || running.has_abandoned_threads()
+        running.is_handler_cancelled() || running.has_abandoned_threads()
     }
 
     /// Returns the token behind [`cancelled`](JobContext::cancelled), to pass to other tasks.

@@ -2,11 +2,12 @@
 
 use std::{
     cell::Cell,
+    fmt,
     pin::Pin,
     ptr,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     task::{Context, Poll, Waker},
     time::Duration,
@@ -15,10 +16,10 @@ use std::{
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{Attachments, Conductor, ExtendError, LeaseLost};
+use super::{Attachments, Conductor, ExtendError, LeaseLost, silence::SignsOfLife};
 use crate::{
     driver::{Driver, Lease, LeaseOutcome, Reserved},
     job::{Envelope, EnvelopeError, JobError},
@@ -58,8 +59,8 @@ pub(crate) struct RunningJob {
     stopped: Mutex<Option<Interruption>>,
     /// Cancelled when the job is stopped. Created on first use, since most jobs never need it.
     token: OnceLock<CancellationToken>,
-    /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run), after which the job is
-    /// settled as usual.
+    /// Like `token`, but also cancelled by [`stop_run`](Self::stop_run) and by a timeout, after which
+    /// the job is settled as usual.
     handler_token: OnceLock<CancellationToken>,
     /// Set when the job gets a slot. Until then it is only reserved ahead, and has no run to stop.
     has_started: AtomicBool,
@@ -76,6 +77,9 @@ pub(crate) struct RunningJob {
     slots: Mutex<(Option<Slot>, Option<Slot>)>,
     /// Whether it is left to the handler to apply the timeout.
     has_own_timeout: AtomicBool,
+    pub(super) signs_of_life: SignsOfLife,
+    /// Rises before and after each poll of the handler, so it is odd during one.
+    pub(crate) polls: AtomicU32,
     /// Whether this is the one suspect that its worker may run now.
     pub(crate) has_turn: AtomicBool,
     /// How many deliveries it may have, if it is a suspect on a backend that counts only those.
@@ -115,6 +119,8 @@ impl RunningJob {
             attachments: Attachments::default(),
             slots: Mutex::default(),
             has_own_timeout: AtomicBool::new(false),
+            signs_of_life: SignsOfLife::default(),
+            polls: AtomicU32::new(0),
             has_turn: AtomicBool::new(false),
             delivery_limit: OnceLock::new(),
             handler: AtomicWaker::new(),
@@ -283,6 +289,12 @@ impl RunningJob {
         token
     }
 
+    /// Returns whether that token is cancelled, without creating it.
+    pub(super) fn is_handler_cancelled(&self) -> bool {
+        let token = self.handler_token.get();
+        self.interruption().is_some() || token.is_some_and(CancellationToken::is_cancelled)
+    }
+
     /// Cancels the handler, if the job has started. The job keeps its lease, and the run counts as
     /// a failure.
     pub(crate) fn stop_run(&self) {
@@ -364,10 +376,25 @@ pub(crate) fn after(time: Instant, duration: Duration) -> Instant {
 
 /// The slot of a running job, freed on drop.
 #[derive(Debug)]
-pub(crate) struct Slot(pub(crate) Arc<Semaphore>);
+pub(crate) struct Slot {
+    owner: Arc<dyn SlotOwner>,
+    /// The position of the job's queue, if the owner counts the slots of each queue.
+    queue: Option<usize>,
+}
+
+/// Takes slots back.
+pub(crate) trait SlotOwner: fmt::Debug + Send + Sync {
+    fn free(&self, queue: Option<usize>);
+}
+
+impl Slot {
+    pub(crate) fn new(owner: Arc<dyn SlotOwner>, queue: Option<usize>) -> Self {
+        Self { owner, queue }
+    }
+}
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.0.add_permits(1);
+        self.owner.free(self.queue);
     }
 }

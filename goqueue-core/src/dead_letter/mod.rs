@@ -104,15 +104,15 @@ impl DeadLetter {
 
 /// A custom destination for dead letters, in place of the driver's own.
 ///
-/// The job is acknowledged only after `store` returned `Ok`. Errors are logged and retried with
-/// backoff while the job's lease is extended. If a worker dies between the two steps, the same
+/// The job is acknowledged only after `store` returned `Ok`. If a worker dies between the two steps, the same
 /// letter is stored again, so implementations should use its id as a key.
 ///
 /// Each driver crate has an implementation that accepts jobs of any driver. [`sink_fn`] creates one
 /// from a function.
 ///
-/// A call that panics is repeated too. Until a call succeeds, the job keeps its slot. If the worker
-/// stops before that, the job goes back to its queue and runs once more.
+/// A call that fails or panics is repeated, and the job keeps its slot meanwhile. After three calls or 30
+/// seconds, the backend keeps the letter instead. If the worker stops before that, the job goes back to
+/// its queue and runs once more.
 #[async_trait]
 pub trait DeadLetters: Send + Sync + 'static {
     /// Stores one dead letter.

@@ -186,7 +186,8 @@ pub trait Driver: Any + fmt::Debug + Send + Sync {
     /// a fix if it refuses, for example because its disk is full or it has become read-only.
     ///
     /// The test of health calls it every few seconds. A user who may only read is no refusal, since
-    /// a dashboard may have such a user.
+    /// a dashboard may have such a user. A finding that is only a warning says why the check cannot be
+    /// made.
     ///
     /// # Errors
     /// If the server does not answer.

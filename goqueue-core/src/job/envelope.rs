@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
 use super::{
-    FromType, Group, JobId, Priority, QueueName, Route, membership::Membership, parent::Parent,
+    FromType, Group, JobId, Priority, QueueName, Route,
+    membership::{Membership, Role},
+    parent::Parent,
 };
 use crate::retry::RetryPolicy;
 
@@ -232,6 +234,18 @@ impl Envelope {
     pub fn holds_up_others(&self) -> bool {
         let keeps_key = self.unique_key.is_some() && !self.is_unique_until_started();
         keeps_key || self.batch.is_some() || self.parent.is_some()
+    }
+
+    /// Returns the id that stands for the jobs inside this one, and the id of what this job is inside
+    /// of: a parent, a batch or a workflow. For the test of health; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn nesting(&self) -> (JobId, Option<JobId>) {
+        let own = self.packed_id().map_or(self.id, |batch| batch.0.into());
+        let batch = self.batch.as_ref().filter(|of| of.role != Role::Start);
+        let batch = batch.map(|of| of.workflow.unwrap_or(of.id).0.into());
+        let parent = self.parent.as_ref().map(|parent| parent.id);
+        (own, parent.or(batch))
     }
 
     pub(crate) fn is_unique_until_started(&self) -> bool {

@@ -20,7 +20,8 @@ use crate::{
 pub struct JobOptions {
     /// The maximum number of attempts, including the first run.
     pub max_attempts: Option<u32>,
-    /// The timeout of one run, after which it is dropped and counts as a failure.
+    /// The timeout of one run, after which it is dropped and counts as a failure. `Duration::MAX` means
+    /// no limit, also for a run that is silent.
     pub timeout: Option<Duration>,
     /// The retry policy.
     pub retry: Option<RetryPolicy>,

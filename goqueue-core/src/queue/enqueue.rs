@@ -140,7 +140,7 @@ macro_rules! setters {
                 self
             }
 
-            /// Sets the timeout of one run.
+            /// Sets the timeout of one run. `Duration::MAX` means no limit, also for a run that is silent.
             pub fn timeout(mut self, timeout: Duration) -> Self {
                 self.over.options.timeout = Some(timeout);
                 self

@@ -6,14 +6,14 @@
 //! If it does not end the job, nothing has happened. Another worker may reserve the job meanwhile,
 //! as after a lost lease.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::{Ready, Run, Shared};
 use crate::{
-    context::{RunningJob, Slot},
+    context::RunningJob,
     driver::{JobInfo, Lease, LeaseToken, Removal, Reserved},
     job::{Envelope, QueueName},
     store::millis,
@@ -39,11 +39,7 @@ impl Shared {
             return true;
         }
 
-        let Ok(permit) = self.in_place.acquire().await else {
-            return false;
-        };
-        permit.forget();
-
+        let slot = self.in_place.take_one(queue).await;
         let reserved = Reserved {
             body: job.body,
             attempt: job.attempts.saturating_add(1),
@@ -57,7 +53,7 @@ impl Shared {
 
         self.start(vec![Ready {
             running: self.running.add(reserved, Instant::now()),
-            slot: Slot(Arc::clone(&self.in_place)),
+            slot,
             task: self.tasks.token(),
         }]);
         true

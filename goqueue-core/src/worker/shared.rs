@@ -9,10 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{
-    sync::{Notify, Semaphore},
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -55,7 +52,7 @@ pub(crate) struct Shared {
     /// Notified when a job that is reserved already waits for a slot.
     pub(super) slot_wanted: Notify,
     /// The slots for runs whose jobs stay in their queues.
-    pub(super) in_place: Arc<Semaphore>,
+    pub(super) in_place: Slots,
     /// Notified when the worker should store its report ahead of schedule.
     pub(crate) has_news: Notify,
     /// Work for single jobs, which a stopping worker waits for.
@@ -114,9 +111,9 @@ impl Shared {
             queue,
             running: RunningSet::new(settings.lease),
             blockers: Blockers::default(),
-            slots: Slots::new(settings.concurrency),
+            slots: Slots::of(&settings),
             queue_slots: QueueSlots::new(&settings),
-            in_place: Arc::new(Semaphore::new(in_place::AT_ONCE)),
+            in_place: Slots::new(in_place::AT_ONCE),
             has_news: Notify::new(),
             slot_wanted: Notify::new(),
             settings,
@@ -192,7 +189,10 @@ impl Shared {
     /// own.
     pub(super) async fn take_slots_for(&self, queue: &QueueName) -> (Slot, Option<Slot>) {
         let of_queue = self.ask_for_slot(self.queue_slots.take_one(queue)).await;
-        (self.ask_for_slot(self.slots.take_one()).await, of_queue)
+        (
+            self.ask_for_slot(self.slots.take_one(queue)).await,
+            of_queue,
+        )
     }
 
     /// Awaits a slot. If none is free, it also ends the current or the next reservation, which

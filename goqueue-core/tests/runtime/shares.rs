@@ -88,7 +88,8 @@ async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> 
         }
     }
     let worker = tokio::spawn(worker.build().unwrap().run());
-    let usable = slots.min(queues.iter().map(|one| one.most_running(slots)).sum());
+    let wanted: usize = queues.iter().map(|one| one.most_running(slots)).sum();
+    let most_kept = (slots / 8).min(queues.len() - 1);
     let mut counts = vec![0; queues.len()];
     let mut running = Vec::new();
     while counts.iter().sum::<usize>() < count {
@@ -98,6 +99,9 @@ async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> 
             counts[at] += 1;
             running.push((at, counts[at] % longest + 1, end));
         }
+        let is_idle = |at: &usize| running.iter().all(|(of, ..)| of != at);
+        let kept = (0..queues.len()).filter(is_idle).count().min(most_kept);
+        let usable = wanted.min(slots - kept);
         assert_eq!(running.len(), usable, "a slot is idle: {queues:?}");
         for (at, spec) in queues.iter().enumerate() {
             assert!(
@@ -125,7 +129,7 @@ async fn the_share_of_an_empty_queue_is_divided_by_weight() {
         concurrency: None,
     };
     let queues = [(1, Load::Busy), (3, Load::Busy), (6, Load::Empty)].map(spec);
-    for (slots, longest) in [(2, 1), (2, 2), (120, 1)] {
+    for (slots, longest) in [(2, 1), (2, 2), (121, 1)] {
         assert_eq!(starts(&queues, slots, 120, longest).await, [30, 90, 0]);
     }
 }

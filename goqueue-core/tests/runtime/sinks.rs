@@ -44,7 +44,7 @@ impl Calls {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_function_keeps_letters_and_is_called_again_until_it_does() {
+async fn a_function_keeps_letters_and_is_called_again_after_a_failure() {
     let queue = Queue::new(MemoryDriver::new());
     let id = queue.enqueue(Hopeless { row: 7 }).await.unwrap().id();
     let name = QueueName::new("default").unwrap();
@@ -81,6 +81,31 @@ async fn a_function_keeps_letters_and_is_called_again_until_it_does() {
     assert_eq!(letter.name.as_deref(), Some("hopeless"));
     let stats = queue.inspect().unwrap().stats(&name).await.unwrap();
     assert_eq!((stats.running, stats.dead), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_backend_keeps_a_letter_if_the_sink_is_down_or_hangs() {
+    for (hangs, tries) in [(false, 3), (true, 1)] {
+        let rig = Rig::new();
+        rig.queue.enqueue(Hopeless { row: 7 }).await.unwrap();
+        let calls = Calls::default();
+        let seen = calls.clone();
+        let sink = sink_fn(move |letter: DeadLetter| {
+            calls.note(letter);
+            async move {
+                if hangs {
+                    pending::<()>().await;
+                }
+                Err("connection refused".into())
+            }
+        });
+
+        let worker = rig.build(|worker| worker.register::<Hopeless>().dead_letters(sink));
+        worker.drain().await.unwrap();
+        let name = QueueName::new("default").unwrap();
+        let stats = rig.queue.inspect().unwrap().stats(&name).await.unwrap();
+        assert_eq!((seen.0.lock().unwrap().len(), stats.dead), (tries, 1));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -22,11 +22,8 @@ impl<S: Subscriber> Layer<S> for Warnings {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         if *event.metadata().level() <= Level::WARN {
             event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
-                // `Task` reports its progress even if it is not tracked. A process warns of that
-                // once, in whichever test comes first.
-                let text = format!("{value:?}");
-                if field.name() == "message" && !text.contains("`task` reports its progress") {
-                    self.0.lock().push(text);
+                if field.name() == "message" {
+                    self.0.lock().push(format!("{value:?}"));
                 }
             });
         }

@@ -97,7 +97,8 @@ impl ConsumerBuilder {
     }
 
     /// Sets how long the layers and the handler may take for a message. Then they are dropped, and
-    /// the attempt has failed. Default: no limit.
+    /// the attempt has failed. At most 365 days. By default the first attempt has 30 minutes, and each
+    /// further one twice as long, up to a day.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self

@@ -4,6 +4,7 @@ use std::{future::pending, time::Duration};
 
 use goqueue_core::{
     JobError, JobErrorKind, JobResult,
+    context::longest_silence,
     error::Error,
     worker::{panic_message, shortened},
 };
@@ -60,7 +61,7 @@ impl Consumer {
             let end = select! {
                 biased;
                 () = self.abort.cancelled() => End::Aborted,
-                error = self.time_out() => End::Returned(Err(error)),
+                error = self.time_out(&delivery) => End::Returned(Err(error)),
                 () = &mut visible => End::Lost,
             };
 
@@ -128,17 +129,26 @@ impl Consumer {
         (is_permanent || delivery.is_last_attempt()) && !self.checked.never_gives_up()
     }
 
-    async fn time_out(&self) -> JobError {
-        let Some(timeout) = self.timeout else {
-            return pending().await;
-        };
-        sleep(timeout).await;
-        format!("timed out after {timeout:?}").into()
+    /// Without a timeout, a handler has as long as a job that reports no progress.
+    async fn time_out(&self, delivery: &Delivery) -> JobError {
+        if let Some(timeout) = self.timeout {
+            sleep(timeout).await;
+            return format!("timed out after {timeout:?}").into();
+        }
+
+        let silence = longest_silence(delivery.attempt());
+        sleep(silence).await;
+        format!(
+            "stopped after {} minutes without a result; if the handler is only slow, set the `timeout` \
+             of its consumer",
+            silence.as_secs() / 60
+        )
+        .into()
     }
 
     /// Extends a delivery. Returns when the message may be delivered again.
     ///
-    /// A handler that hangs stops its key for good. So this warns once the handler has outlasted
+    /// A handler that hangs stops its key until it is dropped. So this warns once the handler has outlasted
     /// both its `timeout`, if any, and the visibility timeout. It warns again each time the
     /// handler's running time has doubled.
     async fn keep_invisible(&self, delivery: &Delivery, started: Instant) {

@@ -454,6 +454,21 @@ async fn a_handler_that_hangs_does_not_stop_other_keys() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silent_handler_is_stopped_and_its_retry_has_twice_as_long() {
+    let log = orders(&["a1"]).await;
+    let began = tokio::time::Instant::now();
+    let (sender, mut ends) = tokio::sync::mpsc::unbounded_channel();
+    let consumer = billing(&log).handle(async move |_: u32, cx| {
+        sleep(SECOND * 60 * 35).await;
+        sender.send((cx.attempt(), began.elapsed().as_secs() / 60))?;
+        JobResult::Ok(())
+    });
+
+    let check = async { assert_eq!(ends.recv().await, Some((2, 30 + 35))) };
+    consumer.build().unwrap().run_until(check).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_last_attempt_beside_an_old_handler_still_keeps_new_ones_waiting() {
     let (log, notes) = (orders(&["a1"]).await, Notes::new());
     let config = SubscriptionConfig::new("lost", "billing");

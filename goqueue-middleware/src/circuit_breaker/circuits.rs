@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue_core::JobContext;
+use goqueue_core::{JobContext, StopReason};
 use tokio::time::Instant;
 
 use super::circuit::{Admission, Change, Circuit, Rule, Sign};
@@ -110,9 +110,11 @@ impl Watch {
     }
 
     fn tell(&self, sign: Sign) {
-        // The error of a cancelled run says nothing about the dependency.
+        // The error of a cancelled run says nothing about the dependency, but a timeout does.
+        let job = &self.context;
+        let is_cancelled = job.is_cancelled() && job.stop_reason() != Some(StopReason::TimedOut);
         let sign = match sign {
-            Sign::Bad if self.context.is_cancelled() => Sign::None,
+            Sign::Bad if is_cancelled => Sign::None,
             sign => sign,
         };
 

@@ -53,3 +53,23 @@ async fn a_job_that_is_enqueued_by_name_has_the_derived_options() {
     let status = queue.job("default", id).status().await.unwrap();
     assert_eq!(status.to_string(), "dead: timed out after 100ms");
 }
+
+#[derive(Serialize, Deserialize, Job)]
+#[job(timeout = "none", max_attempts = 1, register = false)]
+struct Migration;
+
+#[tokio::test(start_paused = true)]
+async fn a_type_without_a_limit_may_be_silent_beyond_the_timeout_of_its_worker() {
+    let queue = Queue::new(MemoryDriver::new());
+    queue.enqueue(Migration).await.unwrap();
+
+    let migrate = async |_: Migration, cx: JobContext| {
+        assert_eq!(cx.timeout(), None);
+        tokio::time::sleep(std::time::Duration::from_mins(31)).await;
+        JobResult::Ok(())
+    };
+    let worker = Worker::builder(&queue).only_registered().handle(migrate);
+    let worker = worker.timeout(std::time::Duration::from_secs(1));
+    let report = worker.build().unwrap().drain().await.unwrap();
+    assert_eq!((report.finished, report.failed), (1, 0));
+}

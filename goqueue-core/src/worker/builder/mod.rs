@@ -138,6 +138,9 @@ impl WorkerBuilder {
     ///
     /// With 1, the jobs of one producer start in order, as long as no call fails and no worker is
     /// lost.
+    ///
+    /// With several queues, the worker keeps its last slots for the queues that have no running job: one
+    /// for each, and at most an eighth of all. So the jobs of one queue cannot stop the others.
     pub fn concurrency(mut self, jobs: usize) -> Self {
         self.settings.concurrency = jobs;
         self
@@ -207,7 +210,8 @@ impl WorkerBuilder {
     }
 
     /// Serves a queue only while all queues of higher weight are empty. Queues of equal weight are
-    /// served in the order they were added.
+    /// served in the order they were added. A queue without a running job still gets a slot that is
+    /// [kept](Self::concurrency) for it.
     pub fn strict(mut self) -> Self {
         self.settings.strict = true;
         self
@@ -236,7 +240,10 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets the default timeout of a run.
+    /// Sets the timeout of the jobs that have none of their own. `Duration::MAX` means no limit.
+    ///
+    /// Without any timeout, a run is stopped and retried after 30 minutes without progress, a step or a
+    /// wait. That time doubles with each attempt, up to a day.
     #[doc(alias("time_limit"))]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.settings.timeout = Some(timeout);
@@ -314,7 +321,8 @@ impl WorkerBuilder {
         self
     }
 
-    /// Sets a sink for dead letters, in place of the driver's own.
+    /// Sets a sink for dead letters, in place of the driver's own. The backend keeps a letter that the
+    /// sink has not taken after three tries or 30 seconds.
     #[doc(alias("sidekiq_retries_exhausted", "death_handlers"))]
     pub fn dead_letters(mut self, sink: impl DeadLetters) -> Self {
         self.sink = Some(Arc::new(sink));

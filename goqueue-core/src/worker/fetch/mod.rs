@@ -5,11 +5,13 @@
 //! schema, a closed driver.
 
 mod drain;
+pub(super) mod kept_slots;
 mod pace;
 pub(super) mod plan;
 mod prefetch;
 pub(super) mod queue_slots;
 mod reservation;
+mod room;
 pub(super) mod slots;
 mod start;
 
@@ -26,9 +28,10 @@ use self::{
     pace::Sample,
     plan::{Ahead, Last, Occupancy, Plan, Planner, Policy, Situation, Step},
     prefetch::Prefetch,
-    queue_slots::{FreeQueueSlots, FullQueues},
+    queue_slots::FullQueues,
     reservation::{reserve, reserve_last},
-    slots::FreeSlots,
+    room::Room,
+    slots::{FreeSlots, KeptRoom},
     start::{Started, start_all},
 };
 use super::{
@@ -48,6 +51,12 @@ const SLOW_CLAIM: Duration = Duration::from_millis(250);
 
 /// How long to wait for free slots to fill a billed call while there is a backlog.
 pub(crate) const GATHER: Duration = Duration::from_millis(100);
+
+/// How long no common slot has to come free before idle queues are asked for the kept ones. While
+/// jobs end more often, these queues get their turn by their weights, without further calls.
+const STUCK: Duration = Duration::from_millis(100);
+/// The pause after a drain has found no job for the kept slots. Its claims do not wait.
+const STUCK_IN_DRAIN: Duration = Duration::from_secs(1);
 
 /// When to stop reserving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,13 +80,14 @@ struct Fetcher<'a> {
     began: Instant,
     /// When a claim has last returned a job.
     last_job: Option<Instant>,
+    /// How long the next round waits for a common slot before it turns to the kept ones.
+    patience: Duration,
 }
 
-/// What one round has for its jobs. Unused slots are freed on drop.
-struct Room<'a> {
-    slots: FreeSlots,
-    queue_slots: FreeQueueSlots<'a>,
-    ahead: Ahead,
+/// The slots of the worker that a round gets.
+enum Taken {
+    Common(FreeSlots, Ahead),
+    Kept(KeptRoom),
 }
 
 /// The result of a claim.
@@ -114,6 +124,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
         backoff: TransientBackoff::new(),
         began: Instant::now(),
         last_job: None,
+        patience: STUCK,
     };
     let ended = fetcher.fetch().await;
 
@@ -137,10 +148,12 @@ impl<'a> Fetcher<'a> {
             };
 
             self.note(&claimed, plan, &room);
+            let has_asked_all = room.kept.is_none();
             let started = start_all(self.shared, claimed, room, &mut self.prefetch).await;
 
             if self.follow_up(started).await == Started::Nothing
                 && self.mode == Mode::Drain
+                && has_asked_all
                 && !drain::may_have_more(self.shared, &full_queues, plan.may_end_drain).await?
             {
                 if self.last_job.is_none() {
@@ -160,28 +173,34 @@ impl<'a> Fetcher<'a> {
             self.wait_until_open().await;
         }
 
-        let (mut slots, ahead) = self.take_slots().await?;
+        let (slots, ahead, kept) = match self.take_slots().await? {
+            Taken::Common(mut slots, ahead) => {
+                // A backend that bills each call should get full ones while there is a backlog.
+                let full_call = shared.queue.capabilities().batch.full_call;
+                if self.planner.last() == Last::Full && full_call > 1 {
+                    let enough = full_call.min(shared.slots.common());
+                    slots.gather(enough, GATHER).await;
+                }
 
-        // A backend that bills each call should get full ones while there is a backlog.
-        let full_call = shared.queue.capabilities().batch.full_call;
-        if self.planner.last() == Last::Full && full_call > 1 {
-            let enough = full_call.min(shared.slots.size());
-            slots.gather(enough, GATHER).await;
-        }
+                shared.stats.load.now(false);
+                (slots, ahead, None)
+            }
+            Taken::Kept(kept) => (shared.slots.take_none(), Ahead::default(), Some(kept)),
+        };
 
-        shared.stats.load.now(false);
         let (queue_slots, full_queues) = shared.queue_slots.take_free();
         let room = Room {
             slots,
             queue_slots,
             ahead,
+            kept,
         };
         Some((room, full_queues))
     }
 
     /// Follows the planner's steps until it has the slots for a claim. Returns `None` if the worker
     /// stops.
-    async fn take_slots(&mut self) -> Option<(FreeSlots, Ahead)> {
+    async fn take_slots(&mut self) -> Option<Taken> {
         let shared = self.shared;
 
         while !shared.stop.is_cancelled() {
@@ -198,6 +217,7 @@ impl<'a> Fetcher<'a> {
                     biased;
                     () = shared.stop.cancelled() => return None,
                     slots = shared.slots.take_free() => slots,
+                    kept = shared.slots.kept_room(self.patience) => return Some(Taken::Kept(kept)),
                 },
                 Step::TakeFreeSlots => shared.slots.take_free_now(),
                 Step::TakeNoSlots => shared.slots.take_none(),
@@ -208,7 +228,7 @@ impl<'a> Fetcher<'a> {
                     continue;
                 }
             };
-            return Some((slots, ahead));
+            return Some(Taken::Common(slots, ahead));
         }
 
         None
@@ -225,6 +245,10 @@ impl<'a> Fetcher<'a> {
     }
 
     fn plan(&self, room: &Room<'_>, full_queues: &FullQueues<'_>) -> Plan {
+        if let Some(kept) = &room.kept {
+            return self.planner.plan_for_kept(kept.jobs);
+        }
+
         self.planner.plan(Situation {
             free_slots: room.slots.len(),
             ahead: room.ahead,
@@ -239,7 +263,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// Reserves jobs. Meanwhile it starts the prefetched ones, and interrupts the claim if a job
-    /// needs one of its slots, or if a full queue has room again.
+    /// needs one of its slots, or if a queue that it leaves out has room again.
     async fn claim(
         &mut self,
         plan: Plan,
@@ -261,12 +285,11 @@ impl<'a> Fetcher<'a> {
         };
 
         let weights = &mut self.weights;
-        let queue_slots = &room.queue_slots;
         let reservation = async {
             if plan.may_end_drain {
-                reserve_last(shared, request, weights, options, queue_slots, &mut grants).await
+                reserve_last(shared, request, weights, options, room, &mut grants).await
             } else {
-                reserve(shared, request, weights, options, queue_slots, &mut grants).await
+                reserve(shared, request, weights, options, room, &mut grants).await
             }
         };
 
@@ -282,7 +305,7 @@ impl<'a> Fetcher<'a> {
         let mut jobs = tokio::select! {
             biased;
             jobs = reservation => jobs?,
-            never = interrupt_on_change(shared, full_queues) => never,
+            never = interrupt_on_change(shared, room, full_queues) => never,
             never = feed => never,
         };
 
@@ -300,7 +323,6 @@ impl<'a> Fetcher<'a> {
     /// Records what a successful claim says about the backend and the backlog.
     fn note(&mut self, Claimed { jobs, asked, .. }: &Claimed, plan: Plan, room: &Room<'_>) {
         let shared = self.shared;
-        record_load(shared, jobs.len(), room.slots.len(), *asked);
         shared.health.good();
         self.backoff.reset();
 
@@ -309,6 +331,22 @@ impl<'a> Fetcher<'a> {
         if self.planner.last() == Last::Failed {
             shared.settle.reached.notify_waiters();
         }
+
+        if !jobs.is_empty() {
+            self.last_job = Some(Instant::now());
+        }
+
+        if room.kept.is_some() {
+            self.planner.note_claim_for_kept();
+            self.patience = match self.mode {
+                Mode::Drain if jobs.is_empty() => STUCK_IN_DRAIN,
+                _ => Duration::ZERO,
+            };
+            return;
+        }
+
+        self.patience = STUCK;
+        record_load(shared, jobs.len(), room.slots.len(), *asked);
 
         let sizes = || jobs.iter().map(|job| job.body.len());
         let sample = Sample {
@@ -321,10 +359,6 @@ impl<'a> Fetcher<'a> {
             waiting_jobs: (self.prefetch.len() + jobs.len()).saturating_sub(room.slots.len()),
         };
         self.planner.note_claim(plan, sample);
-
-        if !jobs.is_empty() {
-            self.last_job = Some(sample.answered);
-        }
     }
 
     /// Does what has to come before the next claim. Returns [`Started::Nothing`] only if the queues
@@ -358,11 +392,23 @@ impl<'a> Fetcher<'a> {
 
 /// Ends the claim in progress when a job needs one of its slots, or when a queue that it leaves out
 /// has room again.
-async fn interrupt_on_change<Never>(shared: &Shared, full_queues: &FullQueues<'_>) -> Never {
+async fn interrupt_on_change<Never>(
+    shared: &Shared,
+    room: &Room<'_>,
+    full_queues: &FullQueues<'_>,
+) -> Never {
+    let has_more_slots = async {
+        match &room.kept {
+            Some(kept) => shared.slots.outgrow(kept).await,
+            None => pending().await,
+        }
+    };
+
     tokio::select! {
         biased;
         () = shared.slot_wanted.notified() => {}
         () = full_queues.any_has_room() => {}
+        () = has_more_slots => {}
     }
     shared.interrupt_claim();
     pending().await

@@ -253,20 +253,41 @@ impl Planner {
             for_slots.saturating_add(ahead).max(1)
         });
 
-        let wait = match (self.mode, self.last) {
-            // After a failure, find out quickly whether the backend is available again.
-            (Mode::Drain, _) | (_, Last::Failed) => Duration::ZERO,
-            _ if now.ahead.jobs > 0 => WAIT_AHEAD,
-            _ => longest_wait(self.lease),
-        };
-
         let has_short_jobs = now.ahead.short_until.is_some_and(|end| now.time < end);
         Plan {
             jobs,
             bytes,
-            wait,
+            wait: self.wait(now.ahead),
             is_rapid: now.ahead.jobs > 0 || has_short_jobs,
             may_end_drain: now.is_idle_drain,
+        }
+    }
+
+    /// Plans a claim for this many of the slots that are kept for idle queues.
+    pub(super) fn plan_for_kept(&self, jobs: usize) -> Plan {
+        Plan {
+            jobs,
+            bytes: None,
+            wait: self.wait(Ahead::default()),
+            is_rapid: false,
+            may_end_drain: false,
+        }
+    }
+
+    fn wait(&self, ahead: Ahead) -> Duration {
+        match (self.mode, self.last) {
+            // After a failure, find out quickly whether the backend is available again.
+            (Mode::Drain, _) | (_, Last::Failed) => Duration::ZERO,
+            _ if ahead.jobs > 0 => WAIT_AHEAD,
+            _ => longest_wait(self.lease),
+        }
+    }
+
+    /// Records a successful claim for kept slots. It says nothing about the backlog of the queues
+    /// that have the other slots.
+    pub(super) fn note_claim_for_kept(&mut self) {
+        if self.last == Last::Failed {
+            self.last = Last::Partial;
         }
     }
 

@@ -65,8 +65,8 @@ impl Prefetch {
             };
 
             let mut jobs = Vec::new();
-            while self.jobs.front().filter(may_start).is_some()
-                && let Some(slot) = free.fill_one()
+            while let Some(next) = self.jobs.front().filter(may_start)
+                && let Some(slot) = free.fill_one(&next.job.lease().queue)
             {
                 jobs.extend(self.jobs.pop_front().map(|waiting| Ready {
                     running: waiting.job,

@@ -32,7 +32,7 @@ impl QueueSlots {
     /// Waits for a slot of a queue. Returns `None` at once if the queue has no concurrency of its
     /// own.
     pub(crate) async fn take_one(&self, queue: &QueueName) -> Option<Slot> {
-        Some(self.0.get(queue)?.take_one().await)
+        Some(self.0.get(queue)?.take_one(queue).await)
     }
 
     /// Takes the slots that are free now. Also returns the queues that have none.
@@ -58,10 +58,11 @@ impl FreeQueueSlots<'_> {
 
     /// Gives a job a slot of its queue, if it needs one. Returns false if all are used.
     pub(super) fn admit(&mut self, job: &RunningJob) -> bool {
-        let Some(free) = self.0.get_mut(&job.lease().queue) else {
+        let queue = &job.lease().queue;
+        let Some(free) = self.0.get_mut(queue) else {
             return true;
         };
-        free.fill_one()
+        free.fill_one(queue)
             .map(|slot| job.occupy_in_queue(slot))
             .is_some()
     }
@@ -80,6 +81,6 @@ impl FullQueues<'_> {
         if self.is_empty() {
             return std::future::pending().await;
         }
-        select_all(self.0.iter().map(|slots| Box::pin(slots.take_one()))).await;
+        select_all(self.0.iter().map(|slots| Box::pin(slots.take_free()))).await;
     }
 }

@@ -4,7 +4,7 @@ use std::{mem, sync::Arc};
 
 use tokio::time::{Instant, timeout};
 
-use super::{queue_slots::FreeQueueSlots, rationing};
+use super::{Room, rationing};
 use crate::{
     dispatch::{ClaimOptions, Weights},
     driver::{ReserveRequest, Reserved},
@@ -18,7 +18,7 @@ pub(super) async fn reserve_last(
     request: ReserveRequest,
     weights: &mut Weights,
     options: ClaimOptions,
-    queue_slots: &FreeQueueSlots<'_>,
+    room: &Room<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
     let mut is_maintained = false;
@@ -31,15 +31,7 @@ pub(super) async fn reserve_last(
             is_exhaustive: is_maintained,
             ..options
         };
-        let jobs = reserve(
-            shared,
-            request.clone(),
-            weights,
-            options,
-            queue_slots,
-            grants,
-        )
-        .await?;
+        let jobs = reserve(shared, request.clone(), weights, options, room, grants).await?;
         if !jobs.is_empty()
             || shared.stop.is_cancelled()
             || (is_maintained && !change.is_cancelled())
@@ -62,7 +54,7 @@ pub(super) async fn reserve(
     mut request: ReserveRequest,
     weights: &mut Weights,
     options: ClaimOptions,
-    queue_slots: &FreeQueueSlots<'_>,
+    room: &Room<'_>,
     grants: &mut Grants,
 ) -> Result<Vec<Reserved>> {
     let change = shared.claim_token();
@@ -74,8 +66,8 @@ pub(super) async fn reserve(
     request.cancel = change.clone();
     request.queues = weights.shares(
         request.max,
-        |queue| shared.serves(queue),
-        |queue| queue_slots.room(queue),
+        |queue| room.is_for(queue) && shared.serves(queue),
+        |queue| room.of(queue),
     );
     if request.queues.is_empty() {
         // Ends early when a queue is resumed, or has a free slot again.

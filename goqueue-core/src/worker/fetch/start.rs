@@ -57,7 +57,7 @@ pub(super) async fn start_all(
             );
             let run = Run::new(running, Decision::succeeded());
             shared.settle.send(run).await;
-        } else if may_start && let Some(slot) = room.slots.fill_one() {
+        } else if may_start && let Some(slot) = room.take_slot(shared, &lease.queue) {
             ready.push(Ready {
                 running,
                 slot,

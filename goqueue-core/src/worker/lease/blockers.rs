@@ -80,7 +80,10 @@ impl TimedPolls {
         }
 
         let began = Instant::now();
+        let polls = &job.running().polls;
+        polls.fetch_add(1, Relaxed);
         let polled = poll(task);
+        polls.fetch_add(1, Relaxed);
         let took = began.elapsed();
 
         if took >= SLOW_POLL {

@@ -7,11 +7,13 @@
 // Files:
 // - `running.rs` has the jobs that the worker holds.
 // - `blockers.rs` pauses handlers when blocked threads delay a renewal.
+// - `watchdog.rs` names the handlers that never give their threads back.
 // - `isolation.rs` tracks which suspect runs alone.
 
 pub(super) mod blockers;
 mod isolation;
 pub(crate) mod running;
+mod watchdog;
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -25,6 +27,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
+use self::watchdog::Watchdog;
 use super::{pass_panic_on, shared::Shared};
 use crate::{
     context::{Interruption, RunningJob},
@@ -41,6 +44,8 @@ const LATE: Duration = Duration::from_millis(500);
 
 /// Extends the leases of running jobs and stops jobs whose lease is lost. Runs until aborted.
 pub(crate) async fn run(shared: Arc<Shared>) {
+    // A test may drain thousands of times, and each would start a thread.
+    let _watchdog = (!shared.is_draining()).then(|| Watchdog::start(&shared));
     tokio::join!(keep(&shared), watch(&shared));
 }
 

@@ -12,7 +12,7 @@ use crate::{
     queue::Queue,
     registry::{choose, endpoint::EndpointInfo},
     store::WORKER,
-    worker::Shared,
+    worker::{Shared, fetch::kept_slots::most_kept},
 };
 
 /// Workers report themselves at this interval.
@@ -111,6 +111,14 @@ fn deserialize_types<'de, D: Deserializer<'de>>(
 }
 
 impl WorkerInfo {
+    /// Returns whether it had a free slot, apart from those that it keeps for queues without a running
+    /// job.
+    #[must_use]
+    pub fn has_free_slot(&self) -> bool {
+        let kept = most_kept(self.concurrency as usize, self.queues.len());
+        self.slots_in_use + (kept as u64) < self.concurrency
+    }
+
     fn has_handler(&self, name: &str, queue: &QueueName) -> bool {
         self.queues.contains(queue)
             && choose(

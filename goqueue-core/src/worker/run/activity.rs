@@ -52,6 +52,9 @@ impl RunningJob {
     /// value beside a hanging call must not hide the hang.
     /// Test: `progress_that_only_repeats_itself_does_not_hide_a_hang`.
     pub(crate) fn note_progress(&self, done: u64, total: u64, text: &str) {
+        // A repeated value is still reported as a hang, but does not get the run stopped.
+        self.note_sign_of_life();
+
         let hash = FixedState::default().hash_one((done, total, text));
         self.note(|activity| {
             if activity.progress.replace(hash) != Some(hash) {
@@ -61,6 +64,7 @@ impl RunningJob {
     }
 
     pub(crate) fn note_stored_step(&self) {
+        self.note_sign_of_life();
         self.note(|activity| {
             activity.advanced_at = Some(Instant::now());
             activity.stored_steps = activity.stored_steps.saturating_add(1);
@@ -72,6 +76,7 @@ impl RunningJob {
     }
 
     pub(crate) fn note_advance(&self) {
+        self.note_sign_of_life();
         self.note(|activity| activity.advanced_at = Some(Instant::now()));
     }
 
@@ -86,19 +91,21 @@ impl RunningJob {
 
 /// Notes that a handler has begun or ceased to wait for another job.
 ///
-/// It also logs a warning, since enough such handlers take all slots. The jobs that they wait for
-/// then never start.
+/// It also logs a warning, since enough such handlers take all slots of their queue. Jobs of that queue
+/// that they wait for then never start.
 #[cold]
 pub(super) fn note_wait_for_job(job: &JobContext, awaits_job: bool) {
-    job.running()
-        .note(|activity| activity.awaits_job = awaits_job);
-
-    if awaits_job {
-        let message = format!(
-            "job `{}` keeps its slot while it awaits `result` or `wait`, so that many such jobs can \
-             stop their workers: use `cx.child`, which frees the slot",
-            job.name()
-        );
-        warn_once(&["result in a handler", job.name()], &message);
+    let running = job.running();
+    running.note(|activity| activity.awaits_job = awaits_job);
+    if !awaits_job {
+        return running.end_timed_await();
     }
+
+    running.begin_timed_await();
+    let message = format!(
+        "job `{}` keeps its slot while it awaits `result` or `wait`, so that many such jobs can \
+         stop their queue: use `cx.child`, which frees the slot",
+        job.name()
+    );
+    warn_once(&["result in a handler", job.name()], &message);
 }

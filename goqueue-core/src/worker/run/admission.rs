@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     decision::Decision,
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     codec::DecodeError,
-    context::{JobContext, RunningJob},
+    context::{JobContext, RunningJob, longest_silence},
     dead_letter::DeadReason,
     error::{Error, Result},
     job::{EnvelopeError, Remains},
@@ -145,6 +145,7 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
     let id = running.lease().id;
     let mut backoff = TransientBackoff::new();
     let mut failures = 0;
+    let give_up = Instant::now() + longest_silence(running.run_number());
 
     loop {
         // During an outage of the store, jobs that wait here would take all slots from the jobs
@@ -152,9 +153,10 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
         // Test: `a_backlog_is_not_cycled_while_the_state_store_is_away`.
         //
         // Where a release spends an attempt, a long outage would make dead letters of them. There
-        // they keep their slots.
+        // they keep their slots, for as long as a silent run would.
         // Test: `a_job_outwaits_the_state_store_in_its_slot_if_releases_spend_attempts`.
-        if (failures >= MAX_FAILURES || shared.is_store_away()) && !spends_attempt(shared) {
+        let is_away = failures >= MAX_FAILURES || shared.is_store_away();
+        if is_away && (!spends_attempt(shared) || Instant::now() >= give_up) {
             return Err(Refusal::Later(shared.without_store()));
         }
         if failures > 0 {

@@ -15,7 +15,7 @@ use super::{
     suspects::{is_suspect, run_in_turn},
 };
 use crate::{
-    context::{JobContext, Plan, RunningJob},
+    context::{JobContext, Plan, RunningJob, Timeout},
     job::Envelope,
     worker::{
         Decision, Run, Shared,
@@ -181,7 +181,7 @@ fn plan(
         handler: stage.handler_of(&job.name, &running.lease().queue),
         max_attempts,
         retry,
-        timeout: options.timeout.or(settings.timeout),
+        timeout: Timeout::of(options.timeout.or(settings.timeout)),
         decoded,
         may_leave_unreadable: leaving::may_leave_unreadable(shared),
     };

@@ -12,11 +12,12 @@ use std::{
     future::{pending, poll_fn},
     panic::AssertUnwindSafe,
     pin::pin,
+    slice,
     time::Duration,
 };
 
 use futures_util::FutureExt;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 use tower::Service;
 
 use super::{
@@ -28,7 +29,7 @@ use super::{
 };
 use crate::{
     codec::without_reply,
-    context::{Interruption, JobContext, RunningJob},
+    context::{Interruption, JobContext, Overrun, RunningJob},
     job::{JobError, JobErrorKind, JobResult},
     middleware::JobRequest,
     queue::JobScope,
@@ -219,7 +220,6 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
 /// did not stop in time, or the worker was aborted.
 async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     let running = context.running();
-    let limit = context.timeout();
     let mut service = shared.run.service.clone();
     let request = JobRequest::new(context.clone());
 
@@ -231,7 +231,7 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     // that awaits another job, and so keeps its slot without working.
     let mut polls = TimedPolls::default();
     let mut scope = JobScope::of(&running.lease().queue, context.envelope());
-    let mut guarded = poll_fn(move |task| {
+    let guarded = poll_fn(move |task| {
         polls.poll(shared, context, task, |task| {
             running.attachments.iter().for_each(|value| value.enter());
             let awaited_job = scope.awaits_job();
@@ -244,38 +244,34 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
             polled
         })
     });
+    let mut guarded = pin!(guarded);
 
-    let limited = async move {
-        let Some(limit) = limit else {
-            return answer_of(guarded.await);
-        };
-
-        let began = Instant::now();
-        let mut left = Some(limit);
-        while let Some(time) = left {
-            match timeout(time, &mut guarded).await {
-                Ok(ended) => return answer_of(ended),
-                // The timeout of a job with a bulk handler applies to each call of that handler,
-                // and not to the time in which the job waits for others to join it.
-                // Test: `a_call_begins_when_it_is_full_or_has_waited`.
-                Err(_) if running.has_own_timeout() => return answer_of(guarded.await),
-                // Not all time counts. A handler that has spent a minute in `cx.spend(..)`, waiting
-                // for a limit, gets that minute back.
-                // Test: `a_cancellation_and_a_shutdown_end_the_wait_and_give_up_the_place`.
-                Err(_) => left = running.more_time(limit, began),
+    let limited = async {
+        let timeout = context.plan().timeout;
+        match timeout
+            .apply(slice::from_ref(context), guarded.as_mut())
+            .await
+        {
+            Ok(ended) => answer_of(ended),
+            // The timeout of a job with a bulk handler applies to each call of that handler, and not to
+            // the time in which the job waits for others to join it.
+            Err(_) if running.has_own_timeout() => answer_of(guarded.await),
+            Err(overrun) => {
+                // A handler that watches `cx.stopping()` gets a moment to clean up. Its answer is ignored.
+                context.time_out(guarded).await;
+                Err(error_of(shared, context, overrun))
             }
         }
-
-        // A handler that watches `cx.stopping()` gets a moment to clean up. Its answer is ignored.
-        // Test: `only_a_handler_that_watches_for_a_stop_gets_time_after_its_timeout`.
-        context.time_out(&mut guarded).await;
-        Err(JobError::from(format!("timed out after {limit:?}")))
     };
 
     // A handler that is told to stop gets a moment to clean up before it is dropped.
     // Test: `only_a_cancellation_cleans_up`.
     let overdue = async {
         running.handler_token().cancelled().await;
+        // A timeout drops the handler itself. If it is that of a layer, the outer layers have to go on.
+        if has_timed_out(running) && !running.is_run_stopped() {
+            running.token().cancelled().await;
+        }
         sleep(CANCEL_GRACE).await;
     };
 
@@ -286,6 +282,21 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
         () = overdue => None,
         () = shared.abort.cancelled() => None,
     }
+}
+
+/// Returns the error of a run that has taken too long. An endpoint has other cures than a handler.
+#[cold]
+fn error_of(shared: &Shared, job: &JobContext, overrun: Overrun) -> JobError {
+    let queue = &job.running().lease().queue;
+    match overrun {
+        Overrun::Silence(time) if shared.registry().is_remote(job.name(), queue) => format!(
+            "stopped after {} without a reply; if the endpoint is only slow, let it answer 202 and \
+             report its progress, or set `worker.timeout`",
+            humantime::format_duration(time)
+        ),
+        _ => overrun.to_string(),
+    }
+    .into()
 }
 
 fn answer_of(ended: Result<Result<(), crate::error::BoxError>, Box<dyn Any + Send>>) -> JobResult {

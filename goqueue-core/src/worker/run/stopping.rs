@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 
 use crate::{
     context::{Attachment, Interruption, JobContext, RunningJob},
@@ -19,7 +18,7 @@ pub enum StopReason {
     Shutdown,
     /// The job was cancelled, and will not run again.
     Cancelled,
-    /// The run has reached its timeout. It counts as a failure, whatever the handler returns. A
+    /// The run has reached its timeout, or has been silent for too long. It counts as a failure, whatever the handler returns. A
     /// [thread](JobContext::blocking) also gets this reason if its handler has ended without
     /// waiting for it.
     TimedOut,
@@ -35,7 +34,7 @@ pub enum StopReason {
 /// Attached to a run when its handler first asks whether it should stop, or when it times out.
 #[derive(Debug, Default)]
 struct StopNotice {
-    timed_out: CancellationToken,
+    has_timed_out: AtomicBool,
     /// Set when `stop_reason` reports a shutdown during the grace period. The error of a handler
     /// that has never asked is a real failure, even during a shutdown.
     knows_of_shutdown: AtomicBool,
@@ -81,7 +80,6 @@ impl JobContext {
             tokio::select! {
                 biased;
                 () = self.cancelled() => {}
-                () = self.stop_notice().timed_out.cancelled() => {}
                 () = shutdown.cancelled() => {}
             }
         }
@@ -100,7 +98,7 @@ impl JobContext {
             Some(Interruption::Cancelled) => Some(StopReason::Cancelled),
             Some(Interruption::Shutdown | Interruption::Uncalled) => Some(StopReason::Shutdown),
             None if self.running().is_run_stopped() => Some(StopReason::Stopped),
-            None if notice.timed_out.is_cancelled() => Some(StopReason::TimedOut),
+            None if has_timed_out(self.running()) => Some(StopReason::TimedOut),
             None if Shared::of(self).is_none_or(|worker| worker.stop.is_cancelled()) => {
                 notice.knows_of_shutdown.store(true, Ordering::Release);
                 Some(StopReason::Shutdown)
@@ -119,7 +117,12 @@ impl JobContext {
         // would not react, and would only keep its slot for longer.
         // Test: `only_a_handler_that_watches_for_a_stop_gets_time_after_its_timeout`.
         let has_asked = self.running().attachments.get::<StopNotice>().is_some();
-        self.stop_notice().timed_out.cancel();
+        self.stop_notice()
+            .has_timed_out
+            .store(true, Ordering::Release);
+
+        // The tasks that the handler has spawned would otherwise run beside the retry.
+        self.running().handler_token().cancel();
         if has_asked {
             let _ = timeout(CANCEL_GRACE, handler).await;
         }
@@ -135,13 +138,13 @@ impl JobContext {
 /// Test: `a_timeout_during_a_shutdown_is_a_failure`.
 pub(super) fn has_yielded_to_shutdown(job: &RunningJob) -> bool {
     job.attachments.get::<StopNotice>().is_some_and(|notice| {
-        notice.knows_of_shutdown.load(Ordering::Acquire) && !notice.timed_out.is_cancelled()
+        notice.knows_of_shutdown.load(Ordering::Acquire) && !has_timed_out(job)
     })
 }
 
 pub(super) fn has_timed_out(job: &RunningJob) -> bool {
     let notice = job.attachments.get::<StopNotice>();
-    notice.is_some_and(|notice| notice.timed_out.is_cancelled())
+    notice.is_some_and(|notice| notice.has_timed_out.load(Ordering::Acquire))
 }
 
 /// Returns whether the handler may have learned that it should stop.

@@ -1,9 +1,9 @@
 //! Passes a dead letter to the worker's sink, leaves it to the driver, or discards it.
 
-use std::panic::AssertUnwindSafe;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     codec::without_reply,
@@ -12,8 +12,12 @@ use crate::{
     job::Remains,
     retry::TransientBackoff,
     system::unix_millis,
-    worker::Shared,
+    worker::{Shared, panic_message},
 };
+
+/// How often a sink is called for one letter, and for how long in all. The job keeps its slot meanwhile.
+const TRIES: u32 = 3;
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The result of dead-lettering a job.
 pub(crate) enum DeadLettered {
@@ -21,12 +25,12 @@ pub(crate) enum DeadLettered {
     ByDriver,
     /// The dead letter was stored or discarded. The job can be acknowledged.
     Done,
-    /// The job had to stop before the sink stored the dead letter.
+    /// The dead letter was not stored, and the job has to stay in its queue.
     Interrupted,
 }
 
-/// Dead-letters a job according to the settings of the worker. A failing sink is retried while the
-/// lease is extended, so the job cannot be lost in between.
+/// Dead-letters a job according to the settings of the worker. If its sink keeps failing, the
+/// backend keeps the letter.
 pub(crate) async fn dead_letter(
     shared: &Shared,
     running: &RunningJob,
@@ -56,9 +60,17 @@ pub(crate) async fn dead_letter(
     // sink.
     let transfer = shared.driver().transfer().filter(|_| running.is_in_place());
     let own = transfer.map(|transfer| transfer.sink());
-    let Some(sink) = shared.settle.sink.as_deref().or(own.as_deref()) else {
+    let sinks = Vec::from_iter(
+        shared
+            .settle
+            .sink
+            .as_deref()
+            .into_iter()
+            .chain(own.as_deref()),
+    );
+    if sinks.is_empty() {
         return DeadLettered::ByDriver;
-    };
+    }
 
     let letter = DeadLetter {
         id: lease.id,
@@ -71,28 +83,55 @@ pub(crate) async fn dead_letter(
         body: running.body().clone(),
     };
 
+    let stored = async {
+        for sink in sinks {
+            match timeout(PATIENCE, store(sink, &letter)).await {
+                Ok(Ok(())) => return DeadLettered::Done,
+                Ok(Err(error)) => warn_of_sink(&letter, &error),
+                Err(_) => warn_of_sink(&letter, &format!("timed out after {PATIENCE:?}")),
+            }
+        }
+
+        if running.is_in_place() {
+            DeadLettered::Interrupted
+        } else {
+            DeadLettered::ByDriver
+        }
+    };
+
     tokio::select! {
         biased;
-        () = store(sink, letter) => DeadLettered::Done,
+        stored = stored => stored,
         () = running.token().cancelled() => DeadLettered::Interrupted,
         () = shared.abort.cancelled() => DeadLettered::Interrupted,
     }
 }
 
-async fn store(sink: &dyn DeadLetters, letter: DeadLetter) {
+/// Returns the last error if no try has succeeded.
+async fn store(sink: &dyn DeadLetters, letter: &DeadLetter) -> Result<(), String> {
     let mut backoff = TransientBackoff::new();
+    let mut tries = 1;
+
     loop {
         let stored = AssertUnwindSafe(async { sink.store(letter.clone()).await });
-        match stored.catch_unwind().await {
-            Ok(Ok(())) => return,
-            Ok(Err(error)) => {
-                tracing::warn!(job = %letter.id, %error, "the dead-letter sink failed; retrying");
-            }
-            Err(_) => {
-                tracing::error!(job = %letter.id, "the dead-letter sink panicked; retrying");
-            }
+        let error = match stored.catch_unwind().await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(panic) => format!("panicked: {}", panic_message(&*panic)),
+        };
+        if tries == TRIES {
+            return Err(error);
         }
 
+        tracing::debug!(job = %letter.id, error, "the dead-letter sink failed; retrying");
+        tries += 1;
         sleep(backoff.next_pause()).await;
     }
+}
+
+fn warn_of_sink(letter: &DeadLetter, error: &str) {
+    tracing::warn!(
+        job = %letter.id, queue = %letter.queue, error,
+        "the dead-letter sink failed, so the job stays in the backend"
+    );
 }

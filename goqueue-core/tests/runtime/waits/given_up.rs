@@ -229,7 +229,7 @@ async fn the_first_of_several_steps_stays_first_after_a_kill() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pinned_step_that_has_lost_a_race_begins_once() {
-    for seconds in [8, 3_000] {
+    for seconds in [8, 1_500] {
         let stage = Stage::new(move |run: Run| async move {
             if run.role == "child" {
                 return run.slow("child", seconds).await;

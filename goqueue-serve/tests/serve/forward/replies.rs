@@ -298,6 +298,23 @@ async fn the_timeout_of_the_job_ends_its_request() {
 }
 
 #[tokio::test]
+async fn a_request_without_a_reply_ends_after_half_an_hour() {
+    let mut rig = Rig::new().await;
+    rig.start(rig.endpoint());
+    rig.enqueue(1).await;
+    let _unanswered = rig.call().await;
+
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_mins(30)).await;
+    let (outcome, error) = rig.run().await;
+    assert_eq!(outcome, EXHAUSTED);
+    assert!(
+        error.starts_with("stopped after 30m without a reply;"),
+        "{error}"
+    );
+}
+
+#[tokio::test]
 async fn a_reply_to_an_unread_request_does_not_hold_up_the_next_job() {
     let mut rig = Rig::new().await;
     // More than the buffers of both sockets hold.

@@ -1,6 +1,6 @@
 //! A step with a timeout and attempts of its own.
 
-use std::{collections::BTreeSet, iter, panic::AssertUnwindSafe, time::Duration};
+use std::{collections::BTreeSet, iter, panic::AssertUnwindSafe, pin::pin, time::Duration};
 
 use futures_util::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
@@ -228,12 +228,17 @@ async fn limited<T, E: Into<JobError>>(
         AssertUnwindSafe(code).catch_unwind(),
     );
 
-    let limit = limit.unwrap_or(Duration::MAX);
-    let error = match cx.within(limit, code).await {
-        Some(Ok(Ok(value))) => return Ok(value),
-        Some(Ok(Err(error))) => error.into(),
-        Some(Err(panic)) => JobError::from(format!("panicked: {}", panic_message(&*panic))),
-        None => JobError::from(format!("step `{name}` timed out after {limit:?}")),
+    let code = pin!(code);
+    let ended = match limit {
+        Some(limit) => cx.within(limit, code).await.ok_or(limit),
+        None => Ok(code.await),
+    };
+
+    let error = match ended {
+        Ok(Ok(Ok(value))) => return Ok(value),
+        Ok(Ok(Err(error))) => error.into(),
+        Ok(Err(panic)) => JobError::from(format!("panicked: {}", panic_message(&*panic))),
+        Err(limit) => JobError::from(format!("step `{name}` timed out after {limit:?}")),
     };
 
     Err(match error.kind() {

@@ -7,7 +7,6 @@ use std::{
     panic::AssertUnwindSafe,
     pin::pin,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -18,7 +17,7 @@ use super::{
     jobs::Members,
 };
 use crate::{
-    context::timeout_for,
+    context::Attachment,
     job::{JobError, JobErrorKind, JobResult},
     queue::on_behalf_of_job,
     worker::{Shared, TimedPolls, panic_message},
@@ -26,6 +25,12 @@ use crate::{
 
 /// The number of jobs from different parts that are tried alone before failures count as an outage.
 const PROBES: u32 = 3;
+
+/// Marks a job whose call has timed out. Its run goes on with a smaller call.
+#[derive(Debug, Default)]
+pub(super) struct TimedOutCall;
+
+impl Attachment for TimedOutCall {}
 
 pub(super) async fn run(kind: Kind, jobs: Vec<Waiting>, shared: &Shared) {
     // One bad job fails one call for each split. Twice that many failures in a row count as an
@@ -137,30 +142,32 @@ async fn call(
             .for_each(|value| value.restart());
     }
 
-    let limit = jobs
-        .iter()
-        .filter_map(|job| job.cx.timeout())
-        .min()
-        .unwrap_or(Duration::MAX);
+    let timeout = jobs.iter().map(|job| job.cx.plan().timeout).min()?;
 
     // The call has a task of its own, so it lacks what the worker puts around a handler.
     let contexts: Vec<_> = jobs.iter().map(|job| job.cx.clone()).collect();
     let first = contexts.first()?;
-    let mut handler = pin!(on_behalf_of_job((kind.handler)(members)));
+    let handler = on_behalf_of_job((kind.handler)(members));
+    let mut handler = pin!(AssertUnwindSafe(handler).catch_unwind());
     let mut polls = TimedPolls::default();
     let handler = poll_fn(|task| polls.poll(shared, first, task, |task| handler.poll_unpin(task)));
-    let handler = AssertUnwindSafe(handler).catch_unwind();
+    let handler = pin!(handler);
 
     let mut dropped: FuturesUnordered<_> = jobs.iter_mut().map(|job| job.reply.closed()).collect();
     let ended = tokio::select! {
         biased;
-        ended = timeout_for(&contexts, limit, handler) => ended,
+        ended = timeout.apply(&contexts, handler) => ended,
         _ = dropped.next() => return None,
     };
 
     Some(match ended {
-        Some(Ok(result)) => result,
-        Some(Err(panic)) => Err(format!("panicked: {}", panic_message(&*panic)).into()),
-        None => Err(format!("timed out after {limit:?}").into()),
+        Ok(Ok(result)) => result,
+        Ok(Err(panic)) => Err(format!("panicked: {}", panic_message(&*panic)).into()),
+        Err(overrun) => {
+            for job in &contexts {
+                job.running().attachments.get_or_default::<TimedOutCall>();
+            }
+            Err(overrun.to_string().into())
+        }
     })
 }

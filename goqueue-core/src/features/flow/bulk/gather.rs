@@ -1,7 +1,7 @@
 //! Gathers jobs for the calls of bulk handlers. A job keeps its slot until a call has room for it,
 //! so a worker never holds more jobs than its calls and slots can take.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -10,7 +10,10 @@ use tokio::{
     time::timeout,
 };
 
-use super::{call, jobs::Members};
+use super::{
+    call::{self, TimedOutCall},
+    jobs::Members,
+};
 use crate::{
     context::JobContext,
     job::{JobResult, QueueName},
@@ -63,9 +66,15 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         cx.running().take_over_timeout();
 
         let result = cx.state::<Gatherer>()?.add(&cx, kind);
+        let Ok(result) = result.await else {
+            return Err(cx.running().leave_uncalled());
+        };
+
+        // Tells the tasks that the handler has spawned for this job.
+        if result.is_err() && cx.running().attachments.get::<TimedOutCall>().is_some() {
+            cx.time_out(ready(())).await;
+        }
         result
-            .await
-            .unwrap_or_else(|_| Err(cx.running().leave_uncalled()))
     })
 }
 
@@ -73,7 +82,7 @@ impl Gatherer {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             collectors: Mutex::default(),
-            calls: Slots::new(settings.concurrency),
+            calls: Slots::of(settings),
             calls_of_queues: QueueSlots::new(settings),
         }
     }
@@ -121,15 +130,10 @@ async fn collect(
     mut arrivals: mpsc::UnboundedReceiver<Waiting>,
 ) {
     while let Some(first) = arrivals.recv().await {
-        let of_queue = calls_of_queues
-            .take_one(&first.cx.running().lease().queue)
-            .await;
-        let permit = loop {
-            calls.resize(shared.slots.size());
-            if let Some(slot) = calls.take_free().await.fill_one() {
-                break slot;
-            }
-        };
+        let queue = &first.cx.running().lease().queue;
+        let of_queue = calls_of_queues.take_one(queue).await;
+        calls.resize(shared.slots.size());
+        let permit = calls.take_one(queue).await;
 
         first.cx.running().free_slot();
         let mut jobs = vec![first];

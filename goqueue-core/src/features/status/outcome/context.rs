@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Progress;
-use crate::{codec::StoredValue, context::JobContext, job::JobError, telemetry::warn_once};
+use crate::{codec::StoredValue, context::JobContext, job::JobError};
 
 impl JobContext {
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT)
@@ -34,10 +34,11 @@ impl JobContext {
     }
 
     /// Reports how far the job has come: `done` of `total` steps, and what it is doing, in up to
-    /// 1,024 bytes. It is kept if the job is [`tracked`](crate::queue::Enqueue::tracked), and
-    /// otherwise the first call warns; see [`JobRef::progress`](crate::JobRef::progress).
+    /// 1,024 bytes. It is kept if the job is [`tracked`](crate::queue::Enqueue::tracked); see
+    /// [`JobRef::progress`](crate::JobRef::progress).
     ///
-    /// Tracked or not, a long run whose progress keeps changing is not reported as hanging.
+    /// Tracked or not, each call keeps a run without a timeout from being stopped as silent. A long run
+    /// whose progress keeps changing is not reported as hanging either.
     ///
     /// Cheap to call often: a worker stores the latest progress of all its jobs once a second, and
     /// that of one job when it begins to [wait](crate::wait).
@@ -50,12 +51,7 @@ impl JobContext {
         self.running().note_progress(done, total, &text);
 
         let Some(tracked) = self.running().tracked() else {
-            let message = format!(
-                "job `{}` reports its progress, which is not kept: add `tracked` to its type or to \
-                 the call that enqueues it",
-                self.name()
-            );
-            return warn_once(&["progress", self.name()], &message);
+            return;
         };
 
         let mut attachments = self.running().attachments.iter();

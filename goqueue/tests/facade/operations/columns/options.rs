@@ -21,6 +21,7 @@ columns![
     group,
     group_rate,
     timeout,
+    timeout_of_none,
     header,
     tag,
     expires_in,
@@ -168,6 +169,17 @@ async fn group_rate(cell: &mut Cell) -> Check {
 async fn timeout(cell: &mut Cell) -> Check {
     let set = |job: Enqueue| job.timeout(HOUR);
     applies(cell, "the timeout", set, |run| run.timeout == Some(HOUR)).await
+}
+
+/// No run has the timeout of the worker.
+async fn timeout_of_none(cell: &mut Cell) -> Check {
+    let plan = cell.plan("a").options(|job| job.timeout(Duration::MAX));
+    let work = cell.enqueue(&plan).await?;
+    cell.start_with(cell.worker().timeout(HOUR))?;
+    cell.succeeds(&work).await?;
+
+    let tasks = cell.row.tasks_with_options();
+    cell.each_run(&work, tasks, "no timeout", |run| run.timeout.is_none())
 }
 
 fn has_tenant(run: &Run, tenant: &str) -> bool {

@@ -24,7 +24,7 @@ use self::account::{Account, Answer, Claim, Request};
 use super::Limit;
 use crate::{
     config::limit::LONGEST_UNITS_WINDOW,
-    context::{Attachment, JobContext},
+    context::{Attachment, JobContext, longest_silence},
     job::JobError,
     retry::TransientBackoff,
     system::random_number,
@@ -195,8 +195,17 @@ impl Waiter {
     /// Asks until the units are granted. Returns `None` if the caller is gone or the worker stops.
     async fn wait(&self, reply: &mut Reply) -> Option<Result<u64, JobError>> {
         let mut backoff = TransientBackoff::new();
+        // The wait does not count towards a timeout, so it needs an end of its own in an outage.
+        let patience = longest_silence(self.cx.running().run_number());
+        let mut answered_at = Instant::now();
+
         loop {
-            let pause = match self.account.submit(Request::Spend(self.claim)).await {
+            let answer = self.account.submit(Request::Spend(self.claim)).await;
+            if answer.is_ok() {
+                answered_at = Instant::now();
+            }
+
+            let pause = match answer {
                 Ok(Answer::Granted { until, limit }) => {
                     self.warn_of_misuse(&limit);
                     return Some(Ok(until));
@@ -213,7 +222,7 @@ impl Waiter {
                     return Some(Err(self.account.error(refusal).into()));
                 }
                 Ok(Answer::Noted) => unreachable!("a claim is granted, put off or refused"),
-                Err(error) if error.is_transient() => {
+                Err(error) if error.is_transient() && answered_at.elapsed() < patience => {
                     if self.worker.may_warn_of_store() {
                         tracing::warn!(%error, limit = &*self.account.name, "failed to spend units; retrying");
                     }
