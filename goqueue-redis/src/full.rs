@@ -14,7 +14,7 @@ use goqueue_core::{
 };
 use redis::cmd;
 
-use crate::{driver::Inner, error::fix_for_refusal, scripts::key};
+use crate::{driver::Inner, error::fix_for_refusal, info::Info, scripts::key};
 
 /// How many slots are tried to learn whether all shards take writes.
 const PROBES: u8 = 64;
@@ -48,12 +48,25 @@ impl Inner {
 
     /// Returns why the server takes no writes at all. A full one does take some.
     pub(crate) async fn check_writes(&self) -> Option<Finding> {
+        // A dashboard may read a replica on purpose, and its refusal says nothing about the primary.
+        if self.connection.is_to_replica() && self.follows_primary().await {
+            let found = "a replica does not show whether its primary takes new jobs";
+            return Some(Finding::warning("writes", found, "connect to the primary"));
+        }
+
         // The same tags each time, so that a single shard that refuses is always reported.
         let count = if self.is_sharded() { PROBES } else { 1 };
         let tags = Vec::from_iter((0..count).map(|tag| tag.to_string()));
         let error = self.probe(&tags).await.err()?;
         let fix = fix_for_refusal(&error)?;
         Some(Finding::problem("writes", error.to_string(), fix))
+    }
+
+    /// Returns whether a replica is up to date. A server that only refuses `INFO` is taken to be.
+    async fn follows_primary(&self) -> bool {
+        let infos = Info::of(&self.connection).await.unwrap_or_default();
+        let is_cut_off = |info: &Info| info.field("master_link_status") == Some("down");
+        !infos.iter().any(is_cut_off)
     }
 
     /// Stores the promised jobs that a full server has refused, bypassing its limit.

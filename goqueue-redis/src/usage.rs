@@ -1,12 +1,23 @@
 //! Finds out which data takes the memory of a server that is full, or nearly so.
 
-use goqueue_core::{Result, driver::Inspect};
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::try_join_all;
+use goqueue_core::{
+    Result,
+    driver::{Inspect, RecordKey},
+};
 use redis::cmd;
+use tokio::time::Instant;
 
 use crate::{RedisDriver, info::Info, scripts::key};
 
 /// The most queues whose keys are measured.
 const QUEUES: usize = 200;
+/// For how long records are counted. Those that are not reached by then are unknown data.
+const COUNT_FOR: Duration = Duration::from_secs(5);
+/// How many keys one call looks at, and how many records of each kind are measured.
+const SAMPLE: usize = 1_000;
 
 /// Something that takes memory.
 struct Part {
@@ -18,6 +29,7 @@ struct Part {
 /// Returns the largest parts of the data, and how to shrink the first one.
 pub(crate) async fn largest(driver: &RedisDriver, infos: &[Info]) -> Result<(String, String)> {
     let mut parts = parts(driver).await?;
+    parts.extend(records(driver).await?);
 
     // The server can only add up the keys whose names are known.
     let masters = infos.iter().filter(|info| !info.is_replica());
@@ -26,11 +38,7 @@ pub(crate) async fn largest(driver: &RedisDriver, infos: &[Info]) -> Result<(Str
     parts.push(Part {
         what: "unknown data, which was not measured".into(),
         bytes: sizes.sum::<u64>().saturating_sub(measured),
-        fix: format!(
-            "find out what it is with `redis-cli --scan` and `MEMORY USAGE`; the steps, results and \
-             batches of jobs have keys like `{}:*:state:KIND`",
-            driver.0.prefix
-        ),
+        fix: "find out what it is with `redis-cli --scan` and `MEMORY USAGE`".into(),
     });
 
     parts.sort_by_key(|part| std::cmp::Reverse(part.bytes));
@@ -74,6 +82,79 @@ async fn parts(driver: &RedisDriver) -> Result<Vec<Part>> {
     }
 
     Ok(parts)
+}
+
+/// Returns what the records of a kind hold, and how to shrink them.
+fn purpose_of(kind: &str) -> (&'static str, &'static str) {
+    match kind {
+        "signal" => (
+            "signals",
+            "send smaller signals, or give them a shorter `keep`",
+        ),
+        "message" | "inbox" => (
+            "unread messages",
+            "let jobs receive their messages, or send smaller ones",
+        ),
+        "step" | "steps" | "waiter" | "caller" | "waketimer" => (
+            "the steps and waits of jobs",
+            "let these jobs end, or return smaller values from steps",
+        ),
+        "job" => (
+            "the results of tracked jobs",
+            "track jobs for a shorter time, or return smaller outputs",
+        ),
+        "attempts" => (
+            "the errors of earlier attempts",
+            "fix the failing jobs, or cancel them",
+        ),
+        _ if kind == "workflow" || kind.starts_with("batch") => (
+            "batches and workflows",
+            "give them a shorter `keep`, or smaller payloads and outputs",
+        ),
+        _ => (
+            "other records of goqueue",
+            "find the largest kind among the keys that end with `:state:KIND`",
+        ),
+    }
+}
+
+/// Estimates the memory of the records, from their number and a sample of each kind.
+async fn records(driver: &RedisDriver) -> Result<Vec<Part>> {
+    let mut kinds = BTreeMap::<_, (u64, Vec<RecordKey>)>::new();
+    let began = Instant::now();
+    let mut after = None;
+
+    loop {
+        let page = driver.0.record_keys(after.as_deref(), SAMPLE).await?;
+        for key in page.items {
+            let (count, sample) = kinds.entry(key.kind).or_default();
+            *count += 1;
+            if sample.len() < SAMPLE {
+                sample.push(key);
+            }
+        }
+
+        after = page.next;
+        if after.is_none() || began.elapsed() > COUNT_FOR {
+            break;
+        }
+    }
+
+    let mut purposes = BTreeMap::<_, u64>::new();
+    for (kind, (count, sample)) in kinds {
+        let name = format!("state:{kind}");
+        let names = [name.as_str()];
+        let sizes = try_join_all(sample.iter().map(|key| size(driver, &key.id, &names))).await?;
+        *purposes.entry(purpose_of(kind)).or_default() +=
+            sizes.iter().sum::<u64>() * count / sample.len() as u64;
+    }
+
+    let part = |((what, fix), bytes): ((&str, &str), u64)| Part {
+        what: what.into(),
+        bytes,
+        fix: fix.into(),
+    };
+    Ok(purposes.into_iter().map(part).collect())
 }
 
 /// Estimates the bytes of some keys with one hash tag, from a sample of their elements.

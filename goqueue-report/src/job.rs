@@ -48,9 +48,14 @@ impl Deployed {
         if let Ok(envelope) = Envelope::decode(body) {
             let options = self.fleet.options_of(&envelope);
             content.max_attempts = options.max_attempts;
-            content.timeout_ms = options.timeout.map(millis);
+            content.timeout_ms = limit_of(options.timeout).map(millis);
         }
     }
+}
+
+/// Returns the timeout of a job, unless it stands for no limit.
+pub(crate) fn limit_of(timeout: Option<Duration>) -> Option<Duration> {
+    timeout.filter(|time| millis(*time) < u64::MAX)
 }
 
 /// Decodes the stored bytes. If they are not an envelope, they are shown unchanged. An encoded
@@ -79,7 +84,7 @@ fn content_with(queue: Option<&Queue>, body: &[u8]) -> Content {
                 name: Some(envelope.name),
                 enqueued_at: Some(envelope.enqueued_at),
                 max_attempts: envelope.max_attempts,
-                timeout_ms: envelope.timeout.map(millis),
+                timeout_ms: limit_of(envelope.timeout).map(millis),
                 ordering_key: envelope.ordering_key,
                 unique_key: envelope.unique_key,
                 tags: envelope.tags,

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::support::{Cluster, Server, config, free_port, until};
-use goqueue_core::driver::{Finding, FindingStatus};
+use crate::support::{Cluster, Server, config, connect, free_port, until};
+use goqueue_core::{
+    Queue,
+    driver::{Finding, FindingStatus},
+};
 
 async fn diagnose(url: &str) -> Vec<Finding> {
     goqueue_redis::diagnose(config(url, "")).await
@@ -122,6 +125,26 @@ async fn a_replica_and_a_full_server_are_no_places_for_jobs() {
     let findings = diagnose(&master.url()).await;
     assert_eq!(of(&findings, "memory").status, FindingStatus::Problem);
     assert!(fix(&findings, "memory").starts_with("raise `maxmemory`"));
+}
+
+#[tokio::test]
+async fn the_kind_of_records_that_fills_a_server_is_named() {
+    let server = Server::start().await;
+    let queue = Queue::new(connect(&server.url()).await);
+    let large = "x".repeat(4_000);
+    for number in 0..1_500 {
+        queue
+            .signal(format!("paid:{number}"), &large)
+            .await
+            .unwrap();
+    }
+
+    server.ask("CONFIG SET maxmemory 2mb").await;
+    let findings = diagnose(&server.url()).await;
+    let memory = &of(&findings, "memory").found;
+    let largest = memory.split("MiB by ").nth(1).unwrap();
+    assert!(largest.starts_with("signals"), "{memory}");
+    assert!(fix(&findings, "memory").contains("send smaller signals"));
 }
 
 #[tokio::test]

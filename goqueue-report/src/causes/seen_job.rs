@@ -10,7 +10,7 @@ use goqueue_core::{
 };
 
 use super::constant_part;
-use crate::job::content;
+use crate::job::{content, limit_of};
 
 #[derive(Clone, Debug)]
 pub struct SeenJob {
@@ -29,6 +29,10 @@ pub struct SeenJob {
     pub group: Option<String>,
     /// Whether a parent, a batch or new jobs with its unique key depend on its end.
     pub holds_up_others: bool,
+    /// The id by which the jobs inside it know it: its own, or that of its batch if it is packed.
+    pub stands_for: JobId,
+    /// That id of its parent, batch or workflow.
+    pub inside: Option<JobId>,
     pub timeout: Option<Duration>,
     /// Its current run, if a worker has reported that.
     pub run: Option<JobRun>,
@@ -48,13 +52,16 @@ impl SeenJob {
             ordering_key: None,
             group: None,
             holds_up_others: false,
+            stands_for: info.id,
+            inside: None,
             timeout: None,
             run: fleet.run_of(info),
         };
 
         match Envelope::decode(&info.body) {
             Ok(envelope) => {
-                job.timeout = fleet.options_of(&envelope).timeout;
+                job.timeout = limit_of(fleet.options_of(&envelope).timeout);
+                (job.stands_for, job.inside) = envelope.nesting();
                 job.holds_up_others = envelope.holds_up_others();
                 job.name = envelope.name;
                 job.ordering_key = envelope.ordering_key;

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use goqueue_core::Queue;
+use goqueue_core::{Queue, driver::FindingStatus};
 
 use super::{Cure, Problem, Problems};
 use crate::{causes::constant_part, secrets::hide_text};
@@ -18,6 +18,11 @@ pub(super) async fn find(queue: &Queue, found: &mut Problems) -> ControlFlow<()>
         return ControlFlow::Continue(());
     };
     if let Some(refusal) = checked {
+        if refusal.status != FindingStatus::Problem {
+            found.blind_spots.push(refusal.found);
+            return ControlFlow::Continue(());
+        }
+
         found.problems.push(Problem::new(
             REFUSES,
             "the backend refuses writes".into(),

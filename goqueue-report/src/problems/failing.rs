@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The number of failures that make a single job suspicious. Two failures may be bad luck.
-const FAILURES_OF_ONE_JOB: u64 = 3;
+pub(super) const FAILURES_OF_ONE_JOB: u64 = 3;
 
 /// The reasons that all names share whose runs are cut short, since a worker takes all its runs with it.
 const LOST: &str = "workers are lost";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goqueue_core::driver::QuickStats;
+use goqueue_core::{Result, driver::QuickStats, limit::LimitInfo};
 
 use super::{
     Cure, MINUTE, Problem, Problems,
@@ -10,7 +10,7 @@ use super::{
     waiting::ready_jobs,
 };
 use crate::{
-    human::{age, count},
+    human::{age, count, counted},
     json::QueueLine,
 };
 
@@ -70,16 +70,22 @@ impl Growth {
 
 /// Reports growing backlogs. Skips a queue that has another problem, since that problem causes the
 /// growth.
-pub(super) fn find(evidence: &Evidence<'_>, found: &mut Problems) {
+pub(super) async fn find(evidence: &Evidence<'_>, found: &mut Problems) {
     for line in evidence.active() {
         let stops_jobs = |one: &Problem| one.kind != "schedules" && one.concerns(&line.queue);
-        if has_waited(line) && !found.problems.iter().any(stops_jobs) {
-            found.problems.extend(check(evidence, line));
+        if !has_waited(line) || found.problems.iter().any(stops_jobs) {
+            continue;
+        }
+
+        if let Some(growth) = growth_of(evidence, line) {
+            let problem = explain(evidence, line, &growth).await;
+            let problem = found.unless_failed("read the limits", problem);
+            found.problems.extend(problem.flatten());
         }
     }
 }
 
-fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Problem> {
+fn growth_of(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Growth> {
     let queue = &line.queue;
     let counts = evidence.history()?.ready.get(queue)?;
 
@@ -90,15 +96,27 @@ fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Problem> {
     if line.ready >= QuickStats::LIMIT {
         least = least.max(line.ready / 10);
     }
-    let growth = Growth::of(counts, line.ready, evidence.now(), least)?;
+    Growth::of(counts, line.ready, evidence.now(), least)
+}
 
-    // Jobs that a limit, a group or a key holds back wait on purpose.
-    let added = line.ready - growth.from;
-    if evidence.backlog(line)?.startable < added.div_ceil(2) {
-        return None;
+/// Returns `None` if the jobs wait on purpose.
+async fn explain(
+    evidence: &Evidence<'_>,
+    line: &QueueLine,
+    growth: &Growth,
+) -> Result<Option<Problem>> {
+    let queue = &line.queue;
+    let Some(backlog) = evidence.backlog(line) else {
+        return Ok(None);
+    };
+
+    // A group or a key only holds back its own jobs.
+    let half = (line.ready - growth.from).div_ceil(2);
+    if backlog.startable + backlog.waiting.limit < half {
+        return Ok(None);
     }
 
-    let problem = Problem::new(
+    let mut problem = Problem::new(
         "growing",
         format!("the backlog of queue `{queue}` keeps growing"),
         format!("{}; {}", ready_jobs(line), growth.text()),
@@ -107,7 +125,47 @@ fn check(evidence: &Evidence<'_>, line: &QueueLine) -> Option<Problem> {
         ),
         Cure::Workers,
     );
-    Some(problem.in_queue(queue))
+
+    let limits = evidence.limits_of(line).await?;
+    if limits.iter().any(|info| info.held_until.is_some()) {
+        return Ok(None);
+    }
+
+    let tightest = limits
+        .iter()
+        .find_map(|info| Some((&info.name, bound_of(info, line.ready)?)));
+    match tightest {
+        Some((name, bound)) => {
+            problem.cause += &format!("; limit `{name}` allows {bound}");
+            problem.fix = format!(
+                "raise the limit `{name}`, or enqueue fewer jobs; more workers do not help"
+            );
+            problem.cure = Cure::ReadyJobs;
+        }
+        None if backlog.startable < half => return Ok(None),
+        None => {}
+    }
+    Ok(Some(problem.in_queue(queue)))
+}
+
+/// Returns the part of a limit that is used up, and that cannot keep up with this many jobs.
+fn bound_of(info: &LimitInfo, ready: u64) -> Option<String> {
+    let limit = &info.limit;
+
+    // A few starts may be free at any moment. A quota that has room for all jobs in its next window will
+    // catch up.
+    if let Some(rate) = limit.rate
+        && u64::from(info.starts) * 4 >= u64::from(rate.count()) * 3
+        && ready > u64::from(rate.count())
+    {
+        return Some(format!("{rate} starts"));
+    }
+    if let Some(units) = limit.units.filter(|_| info.units_waiters > 0) {
+        return Some(format!("{units} units"));
+    }
+
+    let most = limit.concurrency.filter(|most| info.permits >= *most)?;
+    Some(format!("{} at once", counted(most.into(), "job")))
 }
 
 #[cfg(test)]

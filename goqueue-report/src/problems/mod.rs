@@ -288,7 +288,7 @@ async fn search(queue: &Queue, seen: &Observed<'_>, found: &mut Problems) {
     found
         .problems
         .extend(hangs.into_problems(&evidence.running_so_far()));
-    growth::find(&evidence, found);
+    growth::find(&evidence, found).await;
 }
 
 fn blind_spots(queue: &Queue, causes: &Causes) -> Vec<String> {

@@ -10,3 +10,4 @@ mod prometheus;
 mod random;
 mod scene;
 mod service;
+mod stalls;

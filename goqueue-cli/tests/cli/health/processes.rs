@@ -72,11 +72,9 @@ impl Handler for Work {
     }
 }
 
-/// Serves as the worker if this is the process of one. Returns whether it was.
-async fn was_worker() -> bool {
-    let Some(path) = env::var_os(WORKER).map(PathBuf::from) else {
-        return false;
-    };
+/// Connects if this is the process of a worker. Also returns the folder of its configuration.
+pub(super) async fn queue_of_worker() -> Option<(Queue, PathBuf)> {
+    let path = PathBuf::from(env::var_os(WORKER)?);
 
     // The input ends if the test is killed.
     std::thread::spawn(|| {
@@ -85,12 +83,21 @@ async fn was_worker() -> bool {
     });
 
     let queue = Queue::connect(&Config::from_file(&path).unwrap()).await;
-    let worker = Worker::builder(&queue.unwrap()).only_registered();
+    Some((queue.unwrap(), path.parent().unwrap().to_owned()))
+}
+
+/// Serves as the worker if this is the process of one. Returns whether it was.
+async fn was_worker() -> bool {
+    let Some((queue, folder)) = queue_of_worker().await else {
+        return false;
+    };
+
+    let worker = Worker::builder(&queue).only_registered();
     let worker = worker
         .register::<Work>()
         .handle(async |_: Report, _| JobResult::Ok(()))
         .schedule("often", Schedule::every(Duration::from_secs(1)), |_| Report)
-        .state(path.parent().unwrap().to_owned())
+        .state(folder)
         .lease(Duration::from_secs(3))
         .shutdown_grace(Duration::from_millis(100))
         .max_lost_workers(100);
@@ -100,10 +107,10 @@ async fn was_worker() -> bool {
 }
 
 /// This test again, as a worker.
-struct Process(Child);
+pub(super) struct Process(Child);
 
 impl Process {
-    fn start(place: &Place) -> Self {
+    pub(super) fn start(place: &Place) -> Self {
         let test = std::thread::current().name().unwrap().to_owned();
         let mut command = Command::new(env::current_exe().unwrap());
         command
@@ -135,7 +142,7 @@ impl Drop for Process {
     }
 }
 
-async fn until(event: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(event: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds().await {
         assert!(Instant::now() < deadline, "timed out waiting until {event}");
@@ -306,10 +313,10 @@ async fn private_redis() -> (PrivateServer, Place, Queue) {
     (server, place, queue)
 }
 
-fn redis(server: &PrivateServer, command: &str) {
+fn redis(server: &PrivateServer, command: &str) -> String {
     let mut client = Command::new("redis-cli");
     client.args(["-p", &server.port().to_string()]);
-    run(client.args(command.split(' '))).out();
+    run(client.args(command.split(' '))).out()
 }
 
 /// Expects one problem with this reason and advice, from the page and from `doctor`.
@@ -360,5 +367,37 @@ async fn redis_refuses_writes_after_a_failed_snapshot_or_without_a_replica() {
     assert_eq!(problems(&place), [Value::Null; 0]);
 
     drop(worker);
+    place.leave().await;
+}
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn a_replica_of_redis_shows_the_problems_of_its_primary() {
+    let (server, place, queue) = private_redis().await;
+    queue.enqueue(Work::Quick).max_attempts(1).await.unwrap();
+    let worker = Worker::builder(&queue).only_registered();
+    let worker = worker.handle(async |_: Work, _| JobResult::Err("no such mailbox".into()));
+    worker.build().unwrap().drain().await.unwrap();
+    queue.enqueue(Work::Quick).await.unwrap();
+
+    let (replica, of_replica, _) = private_redis().await;
+    redis(&server, "CONFIG SET repl-diskless-sync-delay 0");
+    redis(&replica, &format!("REPLICAOF 127.0.0.1 {}", server.port()));
+    until("the replica follows", async || {
+        redis(&replica, "INFO replication").contains("master_link_status:up")
+    })
+    .await;
+
+    only_problem(&of_replica, "dead_letters", "no such mailbox");
+    let found = of_replica.run(&["queues", "--json"]).json();
+    assert_eq!(found["unchecked"].as_array().unwrap().len(), 0, "{found:#}");
+    assert!(
+        found["blind_spots"][0]
+            .as_str()
+            .unwrap()
+            .starts_with("a replica"),
+        "{found:#}"
+    );
+    of_replica.leave().await;
     place.leave().await;
 }

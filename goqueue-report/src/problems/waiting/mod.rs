@@ -48,6 +48,11 @@ pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut
             checked,
         );
     }
+
+    // After all queues, since the job in the way of an ordering key may be in any of them.
+    for line in evidence.active() {
+        blockers::check_holders(evidence, line, found);
+    }
 }
 
 async fn check(

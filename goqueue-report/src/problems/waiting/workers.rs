@@ -1,6 +1,6 @@
 //! Explains waiting jobs by their workers: there is none, none has the handler, or all are busy.
 
-use goqueue_core::{Result, state::WorkerInfo};
+use goqueue_core::Result;
 
 use super::{
     super::{Cure, PATIENCE, Problem, Problems, evidence::Evidence, hangs::AWAITS_JOB},
@@ -64,10 +64,6 @@ pub(super) fn no_reader(name: &str, error: &str) -> Problem {
     )
 }
 
-fn has_free_slot(worker: &WorkerInfo) -> bool {
-    worker.slots_in_use < worker.concurrency
-}
-
 /// Reports a queue whose workers have only overdue runs, on a backend that cannot list jobs.
 pub(super) async fn all_busy(evidence: &Evidence<'_>, line: &QueueLine) -> Result<Option<Problem>> {
     let queue = &line.queue;
@@ -79,7 +75,7 @@ pub(super) async fn all_busy(evidence: &Evidence<'_>, line: &QueueLine) -> Resul
     let Some(youngest) = youngest.filter(|run| millis(run.idle_for()) >= PATIENCE) else {
         return Ok(None);
     };
-    if workers.iter().any(|worker| has_free_slot(worker)) {
+    if workers.iter().any(|worker| worker.has_free_slot()) {
         return Ok(None);
     }
 

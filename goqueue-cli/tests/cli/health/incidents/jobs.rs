@@ -114,7 +114,14 @@ pub(super) async fn a_hang_under_a_long_timeout_stops_its_queue(
 }
 
 pub(super) async fn one_hang_stops_three_queues(scene: &Scene) -> impl Future<Output = ()> {
-    scene.worker(|worker| worker.queue("mail", 1).queue("news", 1).queue("reports", 1));
+    // So few that none is kept for the other queues.
+    scene.worker(|worker| {
+        worker
+            .concurrency(7)
+            .queue("mail", 1)
+            .queue("news", 1)
+            .queue("reports", 1)
+    });
     scene.fail(Fault::Hang);
     scene.enqueue(40, Mail::Taking(100)).await;
     pass(1).await;
@@ -247,10 +254,12 @@ pub(super) async fn there_are_too_few_workers(scene: &Scene) -> impl Future<Outp
 }
 
 pub(super) async fn an_hourly_quota_is_used_up(scene: &Scene) {
-    let quota = Limit::new(["mail"]).rate("10/1h".parse().unwrap());
+    // The next hour has room for all that arrives meanwhile.
+    let quota = Limit::new(["mail"]).rate("400/1h".parse().unwrap());
     scene.queue.set_limit("quota", quota).await.unwrap();
     scene.worker(|worker| worker);
-    scene.keep_enqueuing(5, Mail::Taking(100));
+    scene.enqueue(400, Mail::Taking(100)).await;
+    scene.keep_enqueuing(1, Mail::Taking(100));
 }
 
 pub(super) async fn a_queue_is_paused_and_has_no_worker(scene: &Scene) {

@@ -7,6 +7,7 @@ mod cuts;
 mod jobs;
 mod long_runs;
 mod others;
+mod stalls;
 
 use std::collections::BTreeSet;
 
@@ -60,7 +61,7 @@ table! {
         jobs::jobs_fail_until_they_die: "failing", 180, "died in the last hour", "fix the cause";
         jobs::more_jobs_die_than_were_deleted: "dead_letters", 180, "10 jobs died", "fix the cause";
         jobs::every_job_dies_at_once: "failing", 180, "died of the error \"no such mailbox\"", "fix the cause";
-        jobs::a_hang_under_a_long_timeout_stops_its_queue: "stalled", 180, "32 jobs may hang", "if they do hang, fix the cause";
+        jobs::a_hang_under_a_long_timeout_stops_its_queue: "stalled", 180, "30 jobs may hang", "if they do hang, fix the cause";
         jobs::one_hang_stops_three_queues: "stalled", 180, "queue `news` wait", "if they do hang, fix the cause";
         jobs::a_few_runs_hang_and_no_job_waits: "stalled", 180, "3 jobs may hang", "if they do hang, fix the cause";
         jobs::a_retry_blocks_its_ordering_key: "stalled", 180, "behind a failed job", "fix the cause";
@@ -86,6 +87,13 @@ table! {
         long_runs::a_run_hangs_and_repeats_its_progress: "stalled", 180, "1 job may hang", "if they do hang, fix the cause";
         long_runs::a_run_hangs_beside_an_older_one_that_advances: "stalled", 180, "1 job may hang", "if they do hang, fix the cause";
         long_runs::parents_wait_in_their_slots: "stalled", 180, "keeps its slot", "replace `result` or `wait` in the handler with `cx.child`";
+        stalls::an_endpoint_never_answers: "stalled", 180, "30 jobs may hang", "if they do hang, fix the cause";
+        stalls::a_hang_blocks_its_ordering_key: "stalled", 180, "1 job may hang", "if they do hang, fix the cause";
+        stalls::the_sink_of_dead_letters_is_down: "dead_letters", 180, "32 jobs died", "fix the cause";
+        stalls::a_retry_inside_a_packed_workflow_blocks_its_key: "stalled", 120, "after the error \"closed\"", "fix the cause";
+        stalls::a_failing_job_holds_its_unique_key: "stalled", 180, "their unique key", "fix the cause";
+        stalls::three_times_the_rate_of_a_limit_arrives: "growing", 420, "limit `provider` allows 30/1m starts", "raise the limit";
+        stalls::three_times_the_concurrency_of_a_limit_arrives: "growing", 420, "limit `provider` allows 2 jobs at once", "raise the limit";
         others::the_only_worker_with_a_schedule_dies: "schedules", 180, "no running worker declares it", "start a worker";
         others::a_declared_schedule_panics: "schedules", 180, "the workers do not fire it", "fix the cause";
         others::an_endpoint_answers_only_429: "failing", 180, "answers 429", "fix the cause";
@@ -127,6 +135,9 @@ table! {
         long_runs::a_long_run_reports_its_progress;
         long_runs::long_runs_that_advance_keep_other_work_waiting;
         long_runs::a_cron_job_advances_beyond_its_interval;
+        stalls::a_hang_has_ended_without_an_operator;
+        stalls::four_backlogs_wait_for_tokens;
+        stalls::parents_wait_for_children_in_another_queue;
         others::a_deploy_has_removed_a_schedule;
         others::a_cron_job_is_known_to_outlast_its_interval;
         others::a_schedule_and_the_queue_of_another_are_paused;
