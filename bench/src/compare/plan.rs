@@ -26,6 +26,7 @@ pub(super) enum Part {
     Backlog,
     FirstLookups,
     Units,
+    KeptSlots,
     Resources,
     Log,
 }
@@ -47,6 +48,7 @@ impl Part {
             Self::Backlog => "Lookups, counts and keys beside a backlog",
             Self::FirstLookups => "Many first lookups at once",
             Self::Units => "Spending units",
+            Self::KeptSlots => "Slots that are kept for idle queues",
             Self::Resources => "Storage and memory",
             Self::Log => "The log",
         }
@@ -126,6 +128,7 @@ impl Part {
                 Self::Units if backend <= Self::Redis => {
                     vec![format!("units --backend {name} --rounds {rounds}")]
                 }
+                Self::KeptSlots if backend <= Self::Redis => vec![workload("kept-slots", size)],
                 Self::Resources => vec![only("memory")],
                 _ => vec![],
             };

@@ -2,6 +2,7 @@
 
 mod backlog;
 mod first_lookups;
+mod kept_slots;
 mod old_snapshot;
 mod ordered;
 mod priorities;
@@ -50,6 +51,8 @@ pub(crate) enum Workload {
     OldSnapshot(Setup),
     /// Measure the rate and the requests of `spend` with 3 and with 30 workers (Redis, PostgreSQL)
     Units(Setup),
+    /// Drain a backlog in one of four queues, beside a worker that has only that queue
+    KeptSlots(Setup),
 }
 
 #[derive(Debug, Args)]
@@ -83,6 +86,7 @@ impl Workload {
         | Self::Selections(setup)
         | Self::Priorities(setup)
         | Self::Units(setup)
+        | Self::KeptSlots(setup)
         | Self::OldSnapshot(setup)) = self;
         setup
     }
@@ -119,6 +123,7 @@ impl Workload {
             Self::Selections(setup) => selections::run(setup).await,
             Self::Priorities(setup) => priorities::run(setup).await,
             Self::Units(setup) => units::run(setup).await,
+            Self::KeptSlots(setup) => kept_slots::run(setup).await,
             Self::OldSnapshot(setup) => old_snapshot::run(setup).await,
         }
     }

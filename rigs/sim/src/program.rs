@@ -80,6 +80,8 @@ spec! {
         results: bool,
         /// Runs a schedule with known times in the end.
         owed: bool,
+        /// Lets the runs of some queues hang in the end, beside other queues.
+        hangs: bool,
         traps: Vec<Trap>,
     }
 

@@ -137,12 +137,25 @@ impl Model<'_> {
 
     pub(super) fn reasons_of_queue(&self, queue: usize) -> Vec<Reason> {
         let (mut periods, all) = (Vec::new(), self.runs_where(|_| true));
+        let own = self.runs_where(|life| life.spec.queue == queue);
         for (pid, number) in &self.workers {
             let runs = all
                 .iter()
                 .filter(|run| run.pid == *pid)
                 .map(|run| self.slot_of(run));
-            periods.extend(crowded(runs, self.setup.worker(*number).extra_slots + 1));
+            let spec = self.setup.worker(*number);
+            let full = crowded(runs, spec.extra_slots + 1);
+
+            // With eight slots, one is kept for a queue without a running job. So only a queue that has
+            // one may wait, and it may wait although the slot for the other queue is free.
+            if spec.extra_slots >= 7 && spec.only_queue.is_none() {
+                let own = own.iter().filter(|run| run.pid == *pid);
+                let own = own.map(|run| self.slot_of(run));
+                periods.extend(crowded(own.clone(), spec.extra_slots));
+                periods.extend(crowded(full.into_iter().chain(crowded(own, 1)), 2));
+            } else {
+                periods.extend(full);
+            }
             if let Some(slots) = self
                 .setup
                 .worker(*number)

@@ -9,6 +9,7 @@ pub(crate) mod endpoint;
 pub(crate) mod finished;
 mod fleet;
 mod handlers;
+mod hangs;
 mod host;
 mod imitation;
 pub(crate) mod journal;
@@ -458,7 +459,10 @@ impl EnqueueHook for Process {
 
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         // They would keep the clock from jumping.
-        if [schedules::TICKS, results::QUEUE, owed::QUEUE].contains(&job.queue.as_str()) {
+        let queue = job.queue.as_str();
+        if [schedules::TICKS, results::QUEUE, owed::QUEUE].contains(&queue)
+            || queue.starts_with(hangs::QUEUES)
+        {
             return;
         }
         let (id, told) = (job.id, told(answer.as_ref().copied()));
