@@ -194,7 +194,7 @@ mod tests {
     fn each_part_of_the_table_runs_in_one_pass() {
         for (backend, expected) in [
             ("memory", "main"),
-            ("transactions", "extras"),
+            ("transactions", "table"),
             ("postgres", "table"),
         ] {
             let name = format!("facade operations::{backend}::keys");

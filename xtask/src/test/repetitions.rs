@@ -88,12 +88,13 @@ const REPETITIONS: &[&str] = &[
     "sweeps::the_count_may_be_too_high",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
-    // The table of operations, after it has run in memory and in transactions.
+    // The table of operations, after it has run in memory.
     "facade operations::mysql::",
     "facade operations::postgres::",
     "facade operations::redis::",
     "facade operations::sqlite::",
     "facade operations::sqs::",
+    "facade operations::transactions::",
     // At the other isolation levels, and through an outbox.
     "shared::copies_of_rows_are_current_at_repeatable_read",
     "shared::copies_of_rows_are_current_at_serializable",

@@ -7,7 +7,7 @@ use super::{
     jobs::{Conduct, Stage},
     log::Run,
     rows::Kind,
-    table::Check,
+    table::{Check, Miss},
     work::{Plan, Work},
 };
 
@@ -201,7 +201,13 @@ impl Cell {
         self.start()?;
 
         let is_empty = async || Ok(self.live_jobs(&self.queue).await? == 0);
-        self.until("the queues are empty", is_empty).await
+        match self.until("the queues are empty", is_empty).await {
+            Err(Miss::Failed(problem)) => Err(Miss::Failed(format!(
+                "{problem}: {:?}",
+                self.stats().await?
+            ))),
+            ended => ended,
+        }
     }
 
     /// Runs a job in the second queue. By then, the worker could have started what is due.
