@@ -230,7 +230,7 @@ fn advice(error: &sqlx::Error) -> &'static str {
         }
         Some(sequences::BEHIND) => "; run `goqueue migrate` as the owner of the tables",
         Some("53300") => {
-            "; lower `postgres.max_connections`, or raise the server's `max_connections`"
+            "; lower `postgres.max_connections`, or raise the server's `max_connections` or the role's `CONNECTION LIMIT`"
         }
         Some("55P03") => {
             "; another transaction is still open, and has locked a table of goqueue or a row in it: `pg_locks` and \

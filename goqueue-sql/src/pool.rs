@@ -177,9 +177,19 @@ impl<C: Connector> Manager<C> {
 
 impl<C: Connector> managed::Manager for Manager<C> {
     type Type = Entry<C>;
-    type Error = C::Error;
+    /// `None` if the server was not asked, since it has just refused a connection.
+    type Error = Option<C::Error>;
 
-    async fn create(&self) -> Result<Entry<C>, C::Error> {
+    async fn create(&self) -> Result<Entry<C>, Self::Error> {
+        // In a burst, thousands of calls are on their way here before the first one is refused.
+        if self
+            .refused_at
+            .lock()
+            .is_some_and(|at| at.elapsed() < AFTER_REFUSAL)
+        {
+            return Err(None);
+        }
+
         let discarded = self.discarded.lock().clone();
         // Read after `discarded`, which `choose_home` cancels after it has changed the home.
         let home = self.home.lock().clone().unwrap_or_else(Handle::current);
@@ -191,14 +201,14 @@ impl<C: Connector> managed::Manager for Manager<C> {
         let now = Instant::now();
         *self.refused_at.lock() = connection.as_ref().is_err_and(C::is_full).then_some(now);
         Ok(Entry {
-            connection: connection?,
+            connection: connection.map_err(Some)?,
             opened: now,
             used: now,
             discarded,
         })
     }
 
-    async fn recycle(&self, entry: &mut Entry<C>, _: &Metrics) -> RecycleResult<C::Error> {
+    async fn recycle(&self, entry: &mut Entry<C>, _: &Metrics) -> RecycleResult<Self::Error> {
         if entry.discarded.is_cancelled() {
             return Err(RecycleError::message("discarded"));
         }
@@ -264,23 +274,29 @@ impl<C: Connector> Pool<C> {
         }
 
         match self.get(wait).await {
-            Err(error) if self.may_get_other(&error) && !wait.is_zero() => {}
-            got => return got,
+            Ok(pooled) => return Ok(pooled),
+            Err(Some(error)) if !self.may_get_other(&error) => return Err(error),
+            Err(_) => {}
         }
         Box::pin(self.get_in_turn(wait)).await
     }
 
-    /// Waits for a connection of the pool while the server is full. After `wait` it asks the server once
-    /// more, so that the caller gets the reason.
+    /// Waits for a connection of the pool while the server is full.
     async fn get_in_turn(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
+        if wait.is_zero() {
+            return self
+                .get(wait)
+                .await
+                .or_else(|error| error.map_or(Ok(None), Err));
+        }
+
         let began = Instant::now();
         let left = || wait.saturating_sub(began.elapsed());
         let _turn = timeout(wait, self.turn.lock()).await;
 
         loop {
-            // Without any connection, there is none to wait for.
             let free = async {
-                while self.is_all_in_use() {
+                while self.has_connections() && self.inner.status().available == 0 {
                     self.released.notified().await;
                 }
             };
@@ -288,9 +304,16 @@ impl<C: Connector> Pool<C> {
             let pause = AFTER_REFUSAL.saturating_sub(since_refusal).min(left());
             let _ = timeout(pause, free).await;
 
-            match self.get(left()).await {
-                Err(error) if self.may_get_other(&error) && !left().is_zero() => {}
-                got => return got,
+            // The last try always asks the server, so that the caller gets its reason.
+            let is_last = left().is_zero() || !self.has_connections();
+            if is_last {
+                *self.inner.manager().refused_at.lock() = None;
+            }
+
+            match self.get(wait).await {
+                Ok(pooled) => return Ok(pooled),
+                Err(Some(error)) if is_last || !self.may_get_other(&error) => return Err(error),
+                Err(_) => {}
             }
         }
     }
@@ -299,20 +322,19 @@ impl<C: Connector> Pool<C> {
         *self.inner.manager().refused_at.lock()
     }
 
-    /// Returns whether the pool has connections or is opening some, and none is free.
-    fn is_all_in_use(&self) -> bool {
+    /// Returns whether the pool has connections, or is opening some.
+    fn has_connections(&self) -> bool {
         let status = self.inner.status();
-        status.available == 0 && status.size + status.waiting > 0
+        status.size + status.waiting > 0
     }
 
     /// Returns whether a call that could not open a connection may still get one of the pool's.
     fn may_get_other(&self, error: &C::Error) -> bool {
-        let status = self.inner.status();
-        C::is_full(error) && status.size + status.waiting > 0
+        C::is_full(error) && self.has_connections()
     }
 
     /// Takes a free connection, or opens one.
-    async fn get(&self, wait: Duration) -> Result<Option<Pooled<C>>, C::Error> {
+    async fn get(&self, wait: Duration) -> Result<Option<Pooled<C>>, Option<C::Error>> {
         let mut timeouts = Timeouts::new();
         timeouts.wait = Some(wait);
         match self.inner.timeout_get(&timeouts).await {

@@ -5,6 +5,8 @@ use std::{future::pending, sync::Arc};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
+/// How long a server with a limit takes to answer a new connection.
+const LOGIN: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 struct Server {
@@ -29,6 +31,10 @@ impl Connector for Shared {
     type Error = TooMany;
 
     async fn connect(&self) -> Result<Self::Connection, TooMany> {
+        if self.lock().most.is_some() {
+            sleep(LOGIN).await;
+        }
+
         let mut server = self.lock();
         if server.most.is_some_and(|most| server.opened >= most) {
             server.refused += 1;
@@ -245,9 +251,8 @@ async fn calls_take_turns_at_the_connections_that_a_full_server_allows() {
     // Together they take five times as long as any of them may wait.
     let began = Instant::now();
     join_all((0..50).map(caller)).await;
-    assert!(
-        u64::from(server.lock().refused) <= began.elapsed().as_secs() + u64::from(MAX_PATIENT) + 1
-    );
+    let refused = u64::from(server.lock().refused);
+    assert!(refused <= 8 + began.elapsed().as_secs(), "{refused}");
 
     server.lock().most = None;
     sleep(AFTER_REFUSAL).await;
@@ -261,7 +266,7 @@ async fn the_refusal_is_returned_if_no_connection_comes_free() {
     for _ in 0..2 {
         let began = Instant::now();
         assert_eq!(pool.acquire(SECOND).await.unwrap_err(), TooMany);
-        assert_eq!(began.elapsed(), Duration::ZERO, "it has none to wait for");
+        assert_eq!(began.elapsed(), LOGIN, "it has none to wait for");
     }
 
     let (pool, _) = limited(1);
