@@ -62,11 +62,13 @@ impl Inner {
         Some(Finding::problem("writes", error.to_string(), fix))
     }
 
-    /// Returns whether a replica is up to date. A server that only refuses `INFO` is taken to be.
+    /// Returns whether the server is still a replica, and is connected to its primary. Returns true if
+    /// `INFO` fails, since the user may not be allowed to call it.
     async fn follows_primary(&self) -> bool {
         let infos = Info::of(&self.connection).await.unwrap_or_default();
-        let is_cut_off = |info: &Info| info.field("master_link_status") == Some("down");
-        !infos.iter().any(is_cut_off)
+        infos
+            .iter()
+            .all(|info| info.field("master_link_status") == Some("up"))
     }
 
     /// Stores the promised jobs that a full server has refused, bypassing its limit.

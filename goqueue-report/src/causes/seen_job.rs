@@ -29,9 +29,9 @@ pub struct SeenJob {
     pub group: Option<String>,
     /// Whether a parent, a batch or new jobs with its unique key depend on its end.
     pub holds_up_others: bool,
-    /// The id by which the jobs inside it know it: its own, or that of its batch if it is packed.
+    /// Its own id, or that of its batch if it is packed.
     pub stands_for: JobId,
-    /// That id of its parent, batch or workflow.
+    /// The id of its parent, batch or workflow, which is the `stands_for` of the job that waits for it.
     pub inside: Option<JobId>,
     pub timeout: Option<Duration>,
     /// Its current run, if a worker has reported that.

@@ -152,8 +152,8 @@ async fn explain(
 fn bound_of(info: &LimitInfo, ready: u64) -> Option<String> {
     let limit = &info.limit;
 
-    // A few starts may be free at any moment. A quota that has room for all jobs in its next window will
-    // catch up.
+    // Starts come free all the time, so three quarters count as used up. A quota whose next window has
+    // room for all ready jobs will catch up.
     if let Some(rate) = limit.rate
         && u64::from(info.starts) * 4 >= u64::from(rate.count()) * 3
         && ready > u64::from(rate.count())

@@ -124,9 +124,9 @@ impl Hang {
             (cause, AWAITS_JOB.into(), Cure::Workers)
         } else {
             let fix = format!(
-                "if they do hang, fix the cause, then stop and retry them with {}; a run that \
-                 blocks its thread only ends with its worker; give their type a `timeout`, and let \
-                 runs that are just long call `cx.progress`",
+                "if they do hang, fix the cause or give their type a short `timeout`, then stop and \
+                 retry them with {}; a run that blocks its thread only ends with its worker; let runs \
+                 that are just long call `cx.progress`",
                 stop_commands(&runs, group, running)
             );
             (cause, fix, Cure::StopRuns)

@@ -81,18 +81,37 @@ pub(super) async fn check_keys(
 
 /// Reports the jobs that keep failing while a parent, a batch or new jobs with their unique key depend on
 /// their end. No ready job shows that, and the other jobs of their name may well succeed.
-pub(super) fn check_holders(evidence: &Evidence<'_>, line: &QueueLine, found: &mut Problems) {
-    let keeps_failing = |job: &&SeenJob| {
-        job.holds_up_others
-            && u64::from(job.attempts) >= FAILURES_OF_ONE_JOB
-            && is_old(evidence, job)
-            && is_slow_retry(evidence, job)
-            && !is_explained(found, job)
-    };
+pub(super) async fn check_holders(
+    evidence: &Evidence<'_>,
+    line: &QueueLine,
+    found: &mut Problems,
+) -> Result<()> {
+    let waiting = evidence.scheduled(line).iter().filter(|job| {
+        u64::from(job.attempts) >= FAILURES_OF_ONE_JOB && is_slow_retry(evidence, job)
+    });
+    let mut failed = Vec::from_iter(waiting);
+
+    // The problem would otherwise vanish from the moment a retry is due until it has failed. An attempt
+    // that advances may well succeed.
+    let rows = evidence.rows(&line.queue);
+    if rows.iter().any(|row| row.runs.retried > 0) {
+        let is_retry = |job: &&SeenJob| {
+            let advances = job
+                .run
+                .as_ref()
+                .is_some_and(|run| run.idle_for_ms.is_some());
+            job.error.is_some() && u64::from(job.earlier_attempts()) >= FAILURES && !advances
+        };
+        for first in [evidence.ready(line).await?, evidence.running(line).await?] {
+            failed.extend(first.jobs.iter().filter(is_retry));
+        }
+    }
 
     let mut by_name = BTreeMap::<_, Vec<_>>::new();
-    for job in evidence.scheduled(line).iter().filter(keeps_failing) {
-        by_name.entry(&job.name).or_default().push(job);
+    for job in failed {
+        if job.holds_up_others && is_old(evidence, job) && !is_explained(found, job) {
+            by_name.entry(&job.name).or_default().push(job);
+        }
     }
 
     for (name, jobs) in by_name {
@@ -119,6 +138,7 @@ pub(super) fn check_holders(evidence: &Evidence<'_>, line: &QueueLine, found: &m
         }
         found.problems.push(problem);
     }
+    Ok(())
 }
 
 fn is_explained(found: &Problems, job: &SeenJob) -> bool {
@@ -142,12 +162,16 @@ fn behind_retry(title: String, job: &SeenJob) -> Problem {
     let SeenJob {
         id, queue, name, ..
     } = job;
+    let when = match job.state {
+        State::Ready | State::Running => "now".into(),
+        _ => format!("in {}", age(job.due_in)),
+    };
+
     let mut problem = Problem::new(
         "stalled",
         title,
         format!(
-            "{name} {id} is retried in {}, after the error \"{}\"",
-            age(job.due_in),
+            "{name} {id} is retried {when}, after the error \"{}\"",
             job.error.as_deref().unwrap_or_default()
         ),
         format!(

@@ -51,7 +51,11 @@ pub(super) async fn find(evidence: &Evidence<'_>, hangs: &mut Hangs, found: &mut
 
     // After all queues, since the job in the way of an ordering key may be in any of them.
     for line in evidence.active() {
-        blockers::check_holders(evidence, line, found);
+        let checked = blockers::check_holders(evidence, line, found).await;
+        found.unless_failed(
+            &format!("check the failed jobs of queue `{}`", line.queue),
+            checked,
+        );
     }
 }
 
@@ -118,6 +122,11 @@ async fn check_slots(
         return Ok(Vec::new());
     }
 
+    let hanging = hanging_beside_kept_slots(evidence, line).await?;
+    if !hanging.is_empty() {
+        return Ok(hanging);
+    }
+
     let rivals = rivals(evidence, line).await?;
     let mut running = Vec::new();
     for rival in &rivals {
@@ -144,6 +153,37 @@ async fn check_slots(
     }
 
     Ok(Vec::new())
+}
+
+/// Returns the hanging runs of other queues that leave a queue only the slot that each worker keeps for
+/// it. Its own runs are then not the cause, however long they take.
+async fn hanging_beside_kept_slots(
+    evidence: &Evidence<'_>,
+    line: &QueueLine,
+) -> Result<Vec<SeenJob>> {
+    let workers = evidence.workers_of(&line.queue);
+    let kept = workers.len() as u64;
+    if !(1..=kept).contains(&line.running) || workers.iter().any(|worker| worker.has_free_slot()) {
+        return Ok(Vec::new());
+    }
+
+    let mut running = Vec::new();
+    for other in evidence
+        .seen
+        .lines
+        .iter()
+        .filter(|other| other.running > kept)
+    {
+        let mut served = workers.iter().flat_map(|worker| &worker.queues);
+        if served.any(|own| own.as_str() == other.queue) {
+            running.extend(evidence.running_if_any_is_long(other).await?);
+        }
+    }
+
+    if !running.iter().all(|job| is_long(job)) {
+        return Ok(Vec::new());
+    }
+    hangs::unusual(evidence, running).await
 }
 
 /// Returns whether a queue has had no slot for a long time, since other queues have runs that

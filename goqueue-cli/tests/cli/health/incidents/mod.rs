@@ -88,10 +88,12 @@ table! {
         long_runs::a_run_hangs_beside_an_older_one_that_advances: "stalled", 180, "1 job may hang", "if they do hang, fix the cause";
         long_runs::parents_wait_in_their_slots: "stalled", 180, "keeps its slot", "replace `result` or `wait` in the handler with `cx.child`";
         stalls::an_endpoint_never_answers: "stalled", 180, "30 jobs may hang", "if they do hang, fix the cause";
+        stalls::a_hang_leaves_long_jobs_of_another_queue_one_slot: "stalled", 180, "30 jobs may hang; report.build", "if they do hang, fix the cause";
         stalls::a_hang_blocks_its_ordering_key: "stalled", 180, "1 job may hang", "if they do hang, fix the cause";
         stalls::the_sink_of_dead_letters_is_down: "dead_letters", 180, "32 jobs died", "fix the cause";
         stalls::a_retry_inside_a_packed_workflow_blocks_its_key: "stalled", 120, "after the error \"closed\"", "fix the cause";
         stalls::a_failing_job_holds_its_unique_key: "stalled", 180, "their unique key", "fix the cause";
+        stalls::a_holder_of_a_unique_key_keeps_timing_out: "stalled", 180, "is retried now", "fix the cause";
         stalls::three_times_the_rate_of_a_limit_arrives: "growing", 420, "limit `provider` allows 30/1m starts", "raise the limit";
         stalls::three_times_the_concurrency_of_a_limit_arrives: "growing", 420, "limit `provider` allows 2 jobs at once", "raise the limit";
         others::the_only_worker_with_a_schedule_dies: "schedules", 180, "no running worker declares it", "start a worker";

@@ -44,6 +44,41 @@ pub(super) async fn an_endpoint_never_answers(scene: &Scene) -> impl Future<Outp
     async { scene.fix() }
 }
 
+pub(super) async fn a_hang_leaves_long_jobs_of_another_queue_one_slot(
+    scene: &Scene,
+) -> impl Future<Output = ()> {
+    scene.worker(|worker| worker);
+    scene.fail(Fault::Hang);
+    scene.queue.enqueue_all([Report; 40]).await.unwrap();
+    pass(1).await;
+    scene.enqueue(3, Mail::Unaffected(400_000)).await;
+    async { scene.fix() }
+}
+
+/// The endpoint of a customer stays dead, so the operator takes the other half of the advice.
+#[tokio::test(start_paused = true)]
+async fn the_advised_timeout_frees_the_other_jobs_of_the_same_queue() {
+    let scene = Scene::new(0);
+    let before = scene.worker(|worker| worker);
+    scene.fail(Fault::Hang);
+    scene.enqueue(40, Mail::Taking(100)).await;
+    scene.enqueue(10, Mail::Unaffected(100)).await;
+    pass(120).await;
+
+    let fix = scene.found().await.problems.remove(0).fix;
+    let first = fix.split(", then").next().unwrap();
+    assert!(
+        first.ends_with("give their type a short `timeout`"),
+        "{fix}"
+    );
+    before.retire().await;
+    scene.worker(|worker| worker.timeout(Duration::from_secs(10)));
+
+    pass(15).await;
+    let left = scene.queue.jobs().queue("mail").count().await.unwrap();
+    assert_eq!(left, 40, "only those that hang");
+}
+
 async fn hang_with_an_ordering_key(scene: &Scene) {
     scene.worker(|worker| worker);
     succeed_first(scene).await;
@@ -178,6 +213,21 @@ pub(super) async fn a_failing_job_holds_its_unique_key(scene: &Scene) -> impl Fu
     sync.unique_key("shop 7").await.unwrap();
 
     mails_go_on(scene, "mail").await;
+    async { scene.fix() }
+}
+
+pub(super) async fn a_holder_of_a_unique_key_keeps_timing_out(
+    scene: &Scene,
+) -> impl Future<Output = ()> {
+    let pause = Duration::from_secs(10);
+    scene.worker(|worker| worker);
+    succeed_first(scene).await;
+    scene.keep_enqueuing(6, Mail::Unaffected(100));
+    scene.fail(Fault::Hang);
+
+    let sync = scene.queue.enqueue(Mail::Taking(100)).unique_key("shop 7");
+    let retry = RetryPolicy::constant(pause).max_attempts(100);
+    sync.timeout(pause).retry(retry).await.unwrap();
     async { scene.fix() }
 }
 
