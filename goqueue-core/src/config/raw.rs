@@ -90,7 +90,7 @@ struct RawWorker {
     /// instead of in the ratio 16 : 4 : 1. Default: `false`.
     strict_priorities: bool,
     /// The time limit of one run, for jobs without a `timeout` of their own. Without it, a run is
-    /// stopped once it has been [silent](timeouts.md#runs-that-hang) for 30 minutes. Default: none.
+    /// stopped once it has been [silent](timeouts.md#runs-that-hang) for 30 minutes. Default: not set.
     #[serde(deserialize_with = "duration::option")]
     timeout: Option<Duration>,
     /// How long the jobs of a killed worker wait until another worker gets them: 100 ms to 12 h. A

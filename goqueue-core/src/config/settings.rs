@@ -126,7 +126,7 @@ impl Config {
         list.put("worker.shutdown_grace", &written(worker.shutdown_grace));
         match worker.timeout {
             Some(timeout) => list.put("worker.timeout", &written(timeout)),
-            None => list.put("worker.timeout", &"none"),
+            None => list.put("worker.timeout", &"30m without progress"),
         }
 
         list.put("worker.max_lost_workers", &worker.max_lost_workers);

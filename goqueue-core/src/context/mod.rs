@@ -352,6 +352,7 @@ impl JobContext {
     /// The driver's error, or [`LeaseLost`] if another worker may already have the job.
     #[doc(alias("extendLock"))]
     pub async fn extend(&self, by: Duration) -> Result<(), ExtendError> {
+        self.0.running.note_sign_of_life();
         self.0.running.extend(&**self.0.queue.driver(), by).await
     }
 }

@@ -140,8 +140,8 @@ impl Timeout {
         jobs: &[JobContext],
         handler: Pin<&mut F>,
     ) -> Result<F::Output, Overrun> {
-        // A handler that ends without waiting needs no timer, since that is only set at its first poll.
-        // One that uses up tokio's budget in each poll must not keep the timer from firing.
+        // `overrun` is only polled if the handler has to wait, so most jobs set no timer. It is
+        // unconstrained, or a handler that always uses up tokio's budget would never time out.
         let began = Instant::now();
         tokio::select! {
             biased;

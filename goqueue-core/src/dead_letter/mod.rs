@@ -110,7 +110,7 @@ impl DeadLetter {
 /// Each driver crate has an implementation that accepts jobs of any driver. [`sink_fn`] creates one
 /// from a function.
 ///
-/// A call that fails or panics is repeated, and the job keeps its slot meanwhile. After three calls or 30
+/// A call that fails or panics is repeated, and the job keeps its slot meanwhile. After three calls or 10
 /// seconds, the backend keeps the letter instead. If the worker stops before that, the job goes back to
 /// its queue and runs once more.
 #[async_trait]

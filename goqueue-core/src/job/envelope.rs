@@ -236,8 +236,9 @@ impl Envelope {
         keeps_key || self.batch.is_some() || self.parent.is_some()
     }
 
-    /// Returns the id that stands for the jobs inside this one, and the id of what this job is inside
-    /// of: a parent, a batch or a workflow. For the test of health; not part of the public API.
+    /// Returns two ids that link a job to the jobs inside it. The first is its own id, or that of its batch
+    /// if it is packed. The second is that of its parent, batch or workflow, which is the first id of the
+    /// job that waits for it. For the test of health; not part of the public API.
     #[doc(hidden)]
     #[must_use]
     pub fn nesting(&self) -> (JobId, Option<JobId>) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Queue;
 use crate::{
-    driver::Finding,
+    driver::{Finding, FindingStatus},
     error::{Error, Result},
     job::QueueName,
 };
@@ -34,15 +34,19 @@ impl Queue {
     /// the test of health; not part of the public API.
     #[doc(hidden)]
     pub async fn check_writes(&self) -> Result<Option<Finding>> {
-        let refusal = self.driver().check_writes().await?;
-        let Some(lender) = self.state_lender().filter(|_| refusal.is_none()) else {
-            return Ok(refusal);
+        let of_jobs = self.driver().check_writes().await?;
+        let is_refused = of_jobs
+            .as_ref()
+            .is_some_and(|one| one.status == FindingStatus::Problem);
+        let Some(lender) = self.state_lender().filter(|_| !is_refused) else {
+            return Ok(of_jobs);
         };
 
-        Ok(lender.check_writes().await?.map(|mut refusal| {
+        let of_records = lender.check_writes().await?.map(|mut refusal| {
             refusal.found = format!("`state.url`: {}", refusal.found);
             refusal
-        }))
+        });
+        Ok(of_records.or(of_jobs))
     }
 
     /// Fails if the backend of the jobs or that of the records is full.

@@ -1,14 +1,19 @@
 //! The slots that a worker keeps for queues without a running job.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use goqueue_core::{Job, JobContext, JobResult, WorkerBuilder};
+use goqueue_core::{
+    Job, JobContext, JobResult, Result, WorkerBuilder, async_trait,
+    driver::{Capabilities, Claim, ClaimRequest, Driver},
+};
+use goqueue_memory::MemoryDriver;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     rig::{Rig, Task, pass},
-    wrap::Op,
+    wrap::{Around, Op, Wrapped},
 };
 
 /// The seconds that a job takes which stands for one that hangs.
@@ -96,6 +101,59 @@ async fn a_stuck_worker_makes_no_more_claims_than_an_idle_one() {
         rig.faults.calls(Op::Claim) - before
     };
     assert!(claims(20).await <= claims(0).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lower_concurrency_leaves_the_kept_slots_that_fit_into_it() {
+    let rig = Rig::new();
+    let worker = rig.start(serving(&["a", "b", "c", "mail"], 32));
+    enqueue(&rig, "a", 40, LONG).await;
+
+    worker.set_concurrency(30).unwrap();
+    enqueue(&rig, "mail", 5, 0).await;
+    assert_eq!((rig.runs("a"), rig.runs("mail")), (29, 5));
+}
+
+/// A backend on which a release spends an attempt. It notes how long each claim may wait.
+#[derive(Debug)]
+struct Fifo(Arc<dyn Driver>, Capabilities, Arc<Mutex<Vec<Duration>>>);
+
+#[async_trait]
+impl Around for Fifo {
+    fn inner(&self) -> &Arc<dyn Driver> {
+        &self.0
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.1
+    }
+
+    async fn claim(&self, request: ClaimRequest) -> Result<Vec<Claim>> {
+        self.2.lock().push(request.wait);
+        self.0.claim(request).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_kept_slots_are_polled_once_a_second_if_a_release_spends_an_attempt() {
+    let memory = Arc::new(MemoryDriver::new());
+    let mut capabilities = memory.capabilities().clone();
+    capabilities.release_without_attempt = false;
+    let waits = Arc::<Mutex<Vec<_>>>::default();
+    let rig = Rig::on(Arc::new(Wrapped(Fifo(
+        memory,
+        capabilities,
+        Arc::clone(&waits),
+    ))));
+    rig.start(serving(&["a", "mail"], 8));
+    enqueue(&rig, "a", 20, LONG).await;
+
+    waits.lock().clear();
+    pass(10).await;
+    assert_eq!(*waits.lock(), [Duration::ZERO; 10]);
+
+    enqueue(&rig, "mail", 5, 0).await;
+    assert_eq!(rig.runs("mail"), 5);
 }
 
 #[derive(Serialize, Deserialize)]

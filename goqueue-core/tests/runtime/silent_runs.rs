@@ -3,7 +3,9 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use goqueue_core::{Job, JobContext, JobResult, RetryPolicy, StopReason, queue::Enqueue};
+use goqueue_core::{
+    Job, JobContext, JobResult, RetryPolicy, StopReason, limit::Limit, queue::Enqueue,
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::Instant};
@@ -106,6 +108,35 @@ async fn the_silence_counts_from_the_last_step() {
     };
     let runs = runs_of(|job| job.max_attempts(1), hang_after_steps).await;
     assert_eq!(runs[0].0, 70);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_was_waiting_and_an_extension_end_the_silence() {
+    let receive_and_extend = async |cx: JobContext| {
+        cx.queue_handle().send("inbox", 1).await?;
+        pass(20 * MINUTE).await;
+        cx.receive::<u32>("inbox", Duration::from_hours(1)).await?;
+        pass(20 * MINUTE).await;
+        cx.extend(Duration::from_mins(1)).await?;
+        work_for(20 * MINUTE).await
+    };
+    assert_eq!(runs_of(|job| job, receive_and_extend).await, [(60, None)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn spending_units_ends_the_silence() {
+    let ask_model = async |cx: JobContext| {
+        let limit = Limit::new(["default"])
+            .concurrency(1)
+            .units("100/1m".parse()?);
+        cx.queue_handle().set_limit("model", limit).await?;
+        for _ in 0..2 {
+            pass(20 * MINUTE).await;
+            drop(cx.spend("model", 1).await?);
+        }
+        Ok(())
+    };
+    assert_eq!(runs_of(|job| job, ask_model).await, [(40, None)]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -352,7 +352,8 @@ impl<'a> Firing<'a> {
         let slot = turn.timetable.slot(time);
 
         let mut job = (turn.source.make)(slot).with_id(id).tracked_at_least(keep);
-        // Only a key also keeps a retried dead letter apart from the jobs of later times.
+        // Without a key, each time waits for the job before it. But the schedule does not know of a dead
+        // letter that is retried, which would then run beside the job of a later time.
         if is_ordered && self.queue.capabilities().ordering {
             job.over.spare_ordering_key = Some(format!("schedule {}", turn.source.name));
         }

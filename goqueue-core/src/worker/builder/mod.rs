@@ -210,8 +210,8 @@ impl WorkerBuilder {
     }
 
     /// Serves a queue only while all queues of higher weight are empty. Queues of equal weight are
-    /// served in the order they were added. A queue without a running job still gets a slot that is
-    /// [kept](Self::concurrency) for it.
+    /// served in the order they were added. If no slot comes free for 100 ms, a queue without a
+    /// running job still gets one that is [kept](Self::concurrency) for it.
     pub fn strict(mut self) -> Self {
         self.settings.strict = true;
         self
@@ -322,7 +322,7 @@ impl WorkerBuilder {
     }
 
     /// Sets a sink for dead letters, in place of the driver's own. The backend keeps a letter that the
-    /// sink has not taken after three tries or 30 seconds.
+    /// sink has not taken after three tries or 10 seconds.
     #[doc(alias("sidekiq_retries_exhausted", "death_handlers"))]
     pub fn dead_letters(mut self, sink: impl DeadLetters) -> Self {
         self.sink = Some(Arc::new(sink));

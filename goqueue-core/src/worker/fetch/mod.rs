@@ -53,10 +53,10 @@ const SLOW_CLAIM: Duration = Duration::from_millis(250);
 pub(crate) const GATHER: Duration = Duration::from_millis(100);
 
 /// How long no common slot has to come free before idle queues are asked for the kept ones. While
-/// jobs end more often, these queues get their turn by their weights, without further calls.
+/// jobs end more often, the weights and `worker.strict` decide who is next, without further calls.
 const STUCK: Duration = Duration::from_millis(100);
-/// The pause after a drain has found no job for the kept slots. Its claims do not wait.
-const STUCK_IN_DRAIN: Duration = Duration::from_secs(1);
+/// The pause after a claim for the kept slots that has not waited, and has found no job.
+const KEPT_POLL: Duration = Duration::from_secs(1);
 
 /// When to stop reserving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +82,8 @@ struct Fetcher<'a> {
     last_job: Option<Instant>,
     /// How long the next round waits for a common slot before it turns to the kept ones.
     patience: Duration,
+    /// The earliest time of the next claim for the kept slots.
+    next_kept: Instant,
 }
 
 /// The slots of the worker that a round gets.
@@ -125,6 +127,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mode: Mode, callers: TaskTracker) -
         began: Instant::now(),
         last_job: None,
         patience: STUCK,
+        next_kept: Instant::now(),
     };
     let ended = fetcher.fetch().await;
 
@@ -217,7 +220,7 @@ impl<'a> Fetcher<'a> {
                     biased;
                     () = shared.stop.cancelled() => return None,
                     slots = shared.slots.take_free() => slots,
-                    kept = shared.slots.kept_room(self.patience) => return Some(Taken::Kept(kept)),
+                    kept = self.wait_for_kept() => return Some(Taken::Kept(kept)),
                 },
                 Step::TakeFreeSlots => shared.slots.take_free_now(),
                 Step::TakeNoSlots => shared.slots.take_none(),
@@ -234,6 +237,14 @@ impl<'a> Fetcher<'a> {
         None
     }
 
+    async fn wait_for_kept(&self) -> KeptRoom {
+        let until_next = self.next_kept.saturating_duration_since(Instant::now());
+        self.shared
+            .slots
+            .kept_room(self.patience.max(until_next))
+            .await
+    }
+
     /// Waits while a suspect has the worker to itself.
     async fn wait_until_open(&mut self) {
         let shared = self.shared;
@@ -246,7 +257,13 @@ impl<'a> Fetcher<'a> {
 
     fn plan(&self, room: &Room<'_>, full_queues: &FullQueues<'_>) -> Plan {
         if let Some(kept) = &room.kept {
-            return self.planner.plan_for_kept(kept.jobs);
+            // SQS cannot cancel a claim that waits. If giving back its job costs an attempt, the driver
+            // holds a slot for it until it ends, and that would be the next common one.
+            let mut plan = self.planner.plan_for_kept(kept.jobs);
+            if !self.shared.queue.capabilities().release_without_attempt {
+                plan.wait = Duration::ZERO;
+            }
+            return plan;
         }
 
         self.planner.plan(Situation {
@@ -338,10 +355,10 @@ impl<'a> Fetcher<'a> {
 
         if room.kept.is_some() {
             self.planner.note_claim_for_kept();
-            self.patience = match self.mode {
-                Mode::Drain if jobs.is_empty() => STUCK_IN_DRAIN,
-                _ => Duration::ZERO,
-            };
+            self.patience = Duration::ZERO;
+            if jobs.is_empty() && plan.wait.is_zero() {
+                self.next_kept = Instant::now() + KEPT_POLL;
+            }
             return;
         }
 

@@ -65,9 +65,10 @@ impl Inner {
         before.map_or(0, |surplus| surplus.min(most))
     }
 
-    /// Returns whether more jobs may be running than there are slots, so that no kept one is free.
-    fn has_surplus(&self) -> bool {
-        self.surplus.load(Relaxed) > 0
+    /// Returns how many kept slots may be used. While all common ones are taken, the surplus has to come
+    /// out of the kept ones, or more jobs would run than the worker has slots.
+    fn usable(&self, kept: &KeptSlots) -> usize {
+        kept.len().saturating_sub(self.surplus.load(Relaxed))
     }
 }
 
@@ -188,11 +189,12 @@ impl Slots {
     /// Takes a kept slot, if there is one and the queue has no running job.
     pub(super) fn take_kept(&self, queue: &QueueName) -> Option<Slot> {
         let queue = *self.0.queues.get(queue)?;
-        if self.0.has_surplus() {
+        let mut kept = self.0.kept.lock();
+        if self.0.usable(&kept) == 0 {
             return None;
         }
 
-        let common = self.0.kept.lock().start_on_kept(queue)?;
+        let common = kept.start_on_kept(queue)?;
         self.0.common.add_permits(common);
         Some(Slot::new(Arc::<Inner>::clone(&self.0), Some(queue)))
     }
@@ -209,13 +211,14 @@ impl Slots {
 
         self.until(|| {
             let kept = self.0.kept.lock();
-            if kept.len() == 0 || self.0.has_surplus() {
+            let jobs = self.0.usable(&kept);
+            if jobs == 0 {
                 return None;
             }
 
             let idle = self.0.queues.iter().filter(|(_, at)| kept.is_idle(**at));
             Some(KeptRoom {
-                jobs: kept.len(),
+                jobs,
                 queues: idle.map(|(queue, _)| queue.clone()).collect(),
                 version: kept.version(),
             })

@@ -17,7 +17,7 @@ use crate::{
 
 /// How often a sink is called for one letter, and for how long in all. The job keeps its slot meanwhile.
 const TRIES: u32 = 3;
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of dead-lettering a job.
 pub(crate) enum DeadLettered {

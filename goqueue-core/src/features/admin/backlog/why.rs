@@ -73,9 +73,7 @@ fn of_limit(info: LimitInfo) -> Option<Reason> {
 }
 
 fn is_busy(worker: &WorkerInfo) -> bool {
-    worker.running >= worker.concurrency
-        || !worker.has_free_slot()
-        || worker.saturation >= OVERLOADED
+    worker.running >= worker.concurrency || worker.saturation >= OVERLOADED
 }
 
 /// Returns why workers have put off a job.

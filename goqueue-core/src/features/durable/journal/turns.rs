@@ -658,6 +658,7 @@ impl State {
         rank: Rank,
     ) {
         self.leaves.count_result(leaf);
+        cx.running().note_sign_of_life();
 
         let is_urgent = matches!(rank, Rank::Event(..)) && self.has_step_beside(leaf);
         let ends_stay = leaf.goal.is_wait() && leaf.is_live;

@@ -116,6 +116,7 @@ impl JobContext {
             () = self.cancelled() => return Err(self.stopped_waiting(limit)),
         };
 
+        self.running().note_sign_of_life();
         *self.last_grant().lock() = Some(self.running().stored_steps());
         Ok(Spent {
             cx: self.clone(),
