@@ -287,6 +287,12 @@ fn shrunk_failures_keep_all_promises() {
             {"action": {"Create": {"batch": {"label": 6, "jobs": [{"label": 7}]}}}},
             {"action": {"Create": {"batch": {"label": 9, "jobs": [{"label": 10, "script": [{"RetryIn": "6h"}]}]}}}}"#,
         ),
+        (
+            "the next time of a schedule comes before the retry of its last job",
+            1_799_412_858_896_543,
+            r#"{"schedule": {"every": "1day", "overlap": "Skip", "job": {"retries": 3, "retry_delay": "15days", "script": ["Fail"]}}}"#,
+            "",
+        ),
     ] {
         let program = format!(r#"{{"seed": {seed}, "setup": {setup}, "steps": [{steps}]}}"#);
         let program: Program = serde_json::from_str(&program).unwrap();

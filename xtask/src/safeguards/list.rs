@@ -1,5 +1,6 @@
 //! The safeguards of the core that are switched off: code that only matters in a race or after a
-//! fault. Those whose name begins with `result` keep the results of workflows right.
+//! fault. Those whose name begins with `result` keep the results of workflows right, and those with
+//! `hang` keep a run that hangs from stopping other work.
 
 /// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true
 /// in the text `off`.
@@ -24,6 +25,12 @@ const ALWAYS: &str = "OFF || (ON)";
 const SKIP: &str = "if !OFF { ON }";
 
 safeguards! {
+    "context/timeouts.rs" {
+        "hang-is-stopped": "None => Self::Silence," => "None if OFF => Self::Never, ON",
+    }
+    "worker/fetch/slots.rs" {
+        "hang-leaves-slots": "settings.queues.len() < 2" => ALWAYS,
+    }
     "ending/intention.rs" {
         "intention-is-stored": "!is_wanted" => ALWAYS,
         "repair-leaves-live-jobs": "!self.ends.is_certain && self.queue.can_look_up()" => NEVER,

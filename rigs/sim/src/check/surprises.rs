@@ -87,6 +87,7 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
         if run.start + tick < due
             && !model.may_run_now(life)
             && !model.may_be_hurried(life, run.start)
+            && !is_retried_by_schedule(model, life, run)
             && !model.excuses(DelayUnconfirmed, is_unsure)
             && !model.excuses(RunsWithoutLease, is_stale)
             && !model.excuses_copy(life)
@@ -129,6 +130,21 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             _ => Time::ZERO,
         };
     }
+}
+
+/// Returns whether this run is a retry at or after the next time of the job's schedule. A schedule whose
+/// runs take turns does not wait any longer for it.
+fn is_retried_by_schedule(model: &Model<'_>, life: &Life<'_>, run: &Pass) -> bool {
+    let Some(schedule) = model.setup.schedule() else {
+        return false;
+    };
+
+    let next_time = Duration::from_millis(life.key.round) + schedule.every.0;
+    let before = life.runs().rfind(|other| other.start < run.start);
+    life.place == Place::Scheduled
+        && schedule.overlap != Overlap::Allow
+        && run.start + TICK >= next_time
+        && before.is_some_and(|before| matches!(before.outcome(), Some(JobOutcome::Retried(_))))
 }
 
 fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
