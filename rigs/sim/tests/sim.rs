@@ -293,6 +293,16 @@ fn shrunk_failures_keep_all_promises() {
             r#"{"schedule": {"every": "1day", "overlap": "Skip", "job": {"retries": 3, "retry_delay": "15days", "script": ["Fail"]}}}"#,
             "",
         ),
+        (
+            "a job moves to another queue, and a later one with its ordering key does not",
+            1_799_413_247_940_204,
+            r#"{"round_trip": "10ms"}"#,
+            r#"{"action": {"Enqueue": {"jobs": [{"label": 5, "waits": [{"Call": {"label": 3, "work": "300ms"}}]}]}}},
+            {"wait": "300ms", "action": {"Enqueue": {"jobs": [{"label": 8, "waits": [{"Call": {"label": 6, "order": 1,
+                "waits": [{"Call": {"label": 7, "work": "300ms"}}]}}]}]}}},
+            {"wait": "300ms", "action": {"Enqueue": {"jobs": [{"label": 10, "waits": [{"Call": {"label": 9, "order": 1}}]}]}}},
+            {"action": {"Select": {"change": "ToOtherQueue"}}}"#,
+        ),
     ] {
         let program = format!(r#"{{"seed": {seed}, "setup": {setup}, "steps": [{steps}]}}"#);
         let program: Program = serde_json::from_str(&program).unwrap();

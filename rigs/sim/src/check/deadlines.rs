@@ -37,12 +37,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                     format!("batch {key:?} expired at {}, {why}", at(time)),
                 );
             } else if model.is_behind_rate(key, time, deadline.0)
-                && !model.excuses(
-                    ExpiresUnderLostLease,
-                    model.members(key).any(|one| {
-                        model.has_lost_lease(one, (time.saturating_sub(deadline.0), time))
-                    }),
-                )
+                && !model.excuses_lost_lease(key, time, deadline.0)
             {
                 found.add(
                     "batch expires",
@@ -88,6 +83,16 @@ impl Model<'_> {
         has_state(BatchState::Expired)
             || (has_state(BatchState::Failed) && has_fan_expired())
             || self.may_be_idle(batch, time)
+    }
+
+    /// Returns whether a lost worker has held a member within the deadline before this time.
+    pub(super) fn excuses_lost_lease(&self, batch: Key, time: Time, deadline: Duration) -> bool {
+        let period = (time.saturating_sub(deadline), time);
+        let mut members = self.members(batch);
+        self.excuses(
+            ExpiresUnderLostLease,
+            members.any(|one| self.has_lost_lease(one, period)),
+        )
     }
 
     /// Returns whether a member has been in a paused queue for a while.

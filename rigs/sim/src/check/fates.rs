@@ -378,6 +378,17 @@ impl Model<'_> {
         (self.ops.iter()).any(|op| is_meant(op) && op.may_have_effect())
     }
 
+    /// Returns whether a selection may have moved one job to the other queue, and have missed one that
+    /// came later. An ordering key applies within a queue.
+    pub(super) fn may_be_parted(&self, one: &Life<'_>, later: &Life<'_>) -> bool {
+        self.ops.iter().any(|op| {
+            matches!(op.call, Call::Select(jobs) if jobs.does(Change::ToOtherQueue, one.spec))
+                && op.may_have_effect()
+                && one.offered.0 <= op.to
+                && later.stored_by().is_none_or(|at| at > op.from)
+        })
+    }
+
     /// Returns the last time at which a job may have a reason to be in its queue.
     pub(super) fn alive_until(&self, life: &Life<'_>) -> Time {
         let last = match life.last_due() {

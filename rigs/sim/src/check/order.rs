@@ -26,7 +26,7 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
         for (number, one) in lives.iter().enumerate() {
             for other in lives[number + 1..]
                 .iter()
-                .filter(|other| other.key != one.key)
+                .filter(|other| other.key != one.key && !model.may_be_parted(one, other))
             {
                 check_pair(model, one, other, found);
             }

@@ -6,6 +6,7 @@ use goqueue::{BatchState, JobOutcome, JobStatus};
 
 use super::{
     Found, at,
+    deadlines::DEADLINE,
     exceptions::Exception::*,
     fates::TICK,
     model::{Batch, Life, Model, Op, Pass, Place},
@@ -347,6 +348,7 @@ fn check_batch(model: &Model<'_>, key: Key, batch: &Batch<'_>, found: &mut Found
             && is_untouched
             && batch.spec.deadline.is_none()
             && !model.excuses_any(model.unplanned_wait(key))
+            && !model.excuses_lost_lease(key, time, DEADLINE)
         {
             ("batch expires", "its jobs only waited as planned")
         } else if state == BatchState::Cancelled
