@@ -13,7 +13,7 @@ use goqueue_core::{
 use crate::{
     check::{not_applicable, promise},
     harness::Harness,
-    tools::{Act, Bench, Client, Probe, Run},
+    tools::{Act, Bench, Client, Probe, QUEUE, Run},
 };
 
 pub(crate) async fn attempts_count_deliveries(h: &dyn Harness) {
@@ -284,7 +284,7 @@ pub(crate) async fn one_lost_worker_costs_no_concurrency(h: &dyn Harness) {
     }
     client.expire(&client.take(JOBS).await).await;
 
-    let worker = b.worker(|w| w.concurrency(JOBS));
+    let worker = b.worker(|w| w.queue(QUEUE, 1).concurrency(JOBS));
     b.records
         .until("all jobs run at once", b.patience(), |runs| {
             runs.len() == JOBS

@@ -158,7 +158,7 @@ pub(crate) async fn many_running_jobs_are_cancelled_at_once(h: &dyn Harness) {
 
     let jobs = (0..JOBS).map(|_| Probe::new("job", [Act::UntilCancelled]));
     let jobs = queue.enqueue_all(jobs).await.expect("the jobs are stored");
-    let worker = b.worker(|w| w.concurrency(JOBS).lease(LONG));
+    let worker = b.worker(|w| w.queue(QUEUE, 1).concurrency(JOBS).lease(LONG));
     b.records.started("job", JOBS, LONG).await;
 
     join_all(jobs.iter().map(|job| cancel(&queue, job.id()))).await;

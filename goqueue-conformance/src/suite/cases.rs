@@ -119,7 +119,7 @@ macro_rules! for_each_case {
                 discarded_dead_letters_are_logged,
                 a_failing_sink_never_loses_the_job,
                 a_panicking_sink_never_loses_the_job,
-                shutdown_releases_a_job_whose_sink_fails,
+                shutdown_releases_a_job_whose_sink_hangs,
                 a_failed_dead_letter_is_retried,
                 requeueing_twice_moves_once,
                 requeueing_skips_taken_unique_keys,

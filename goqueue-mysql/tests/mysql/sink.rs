@@ -1,7 +1,5 @@
 //! MySQL as the dead-letter sink of another driver.
 
-use std::{sync::Arc, time::Duration};
-
 use crate::support::*;
 use async_trait::async_trait;
 use goqueue_conformance::MemoryDriver;
@@ -13,7 +11,6 @@ use goqueue_core::{
 };
 use goqueue_mysql::{MysqlDeadLetters, MysqlDriver};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
 
 #[derive(Serialize, Deserialize)]
 struct Bad {
@@ -32,17 +29,13 @@ impl Handler for Bad {
 }
 
 /// Stores every letter twice, like a worker that dies between storing it and acking the job.
-/// Reports failures.
 #[derive(Clone)]
-struct Twice(MysqlDeadLetters, Arc<Notify>);
+struct Twice(MysqlDeadLetters);
 
 #[async_trait]
 impl DeadLetters for Twice {
     async fn store(&self, letter: DeadLetter) -> Result<(), BoxError> {
-        self.0
-            .store(letter.clone())
-            .await
-            .inspect_err(|_| self.1.notify_one())?;
+        self.0.store(letter.clone()).await?;
         self.0.store(letter).await
     }
 }
@@ -124,25 +117,18 @@ async fn the_same_letter_twice_is_kept_once_and_a_lost_server_is_an_error() {
     let other = Queue::new(MemoryDriver::new());
     other.enqueue(Bad { text: "x".into() }).await.unwrap();
     let config = config_of(&database.url_through(line.port()), "");
-    let sink = Twice(
-        MysqlDriver::connect(&config).await.unwrap().into(),
-        Arc::default(),
-    );
+    let sink = Twice(MysqlDriver::connect(&config).await.unwrap().into());
     let worker = || {
         let builder = Worker::builder(&other).only_registered().register::<Bad>();
-        builder
-            .dead_letters(sink.clone())
-            .shutdown_grace(Duration::from_millis(200))
-            .build()
-            .unwrap()
+        builder.dead_letters(sink.clone()).build().unwrap()
     };
     line.cut();
-    // The job is kept while its letter cannot be stored, and is released on shutdown.
-    let patience = Arc::clone(&sink.1).notified_owned();
-    worker().run_until(patience).await.unwrap();
+    // A letter that cannot be stored stays with the other driver.
+    worker().drain().await.unwrap();
     let stats = other.inspect().unwrap().stats(&queue("q")).await.unwrap();
-    assert_eq!((stats.ready, stats.running), (1, 0), "{stats:?}");
+    assert_eq!((stats.ready, stats.dead), (0, 1), "{stats:?}");
     line.restore();
+    other.enqueue(Bad { text: "y".into() }).await.unwrap();
     worker().drain().await.unwrap();
     let rows = || database.number("SELECT COUNT(*) FROM goqueue_dead_letters");
     assert_eq!(rows().await, 1);

@@ -262,24 +262,20 @@ async fn a_worker_names_the_attributes_that_fifo_queues_of_sqs_refuse() {
 struct Reporter;
 
 #[tokio::test(start_paused = true)]
-async fn progress_that_is_not_kept_is_named() {
-    let run = async |is_tracked: bool| {
+async fn progress_of_a_job_that_is_not_tracked_is_no_mistake() {
+    let run = async {
         let test = TestQueue::new();
-        let job = test.queue().enqueue(Reporter);
-        let job = if is_tracked { job.tracked(MINUTE) } else { job };
-        job.await.unwrap();
+        test.queue().enqueue(Reporter).await.unwrap();
 
         let worker = Worker::builder(test.queue()).only_registered();
         let worker = worker.handle(async |_: Reporter, cx: JobContext| {
             cx.progress(1, 2, "");
-            cx.progress(2, 2, "");
             JobResult::Ok(())
         });
         test.drain_with(worker).await.unwrap();
     };
 
-    assert_eq!(logged(Level::WARN, run(true)).await, "");
-    assert_one(&logged(Level::WARN, run(false)).await, "add `tracked`");
+    assert_eq!(logged(Level::WARN, run).await, "");
 }
 
 #[derive(Serialize, Deserialize, Job)]

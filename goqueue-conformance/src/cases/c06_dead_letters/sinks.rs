@@ -1,16 +1,20 @@
 //! A dead letter sink of the worker, which may fail.
 
-use std::sync::Arc;
+use std::{future::pending, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use goqueue_core::{BoxError, DeadLetter, DeadLetters, dead_letter::DeadReason};
 use parking_lot::Mutex;
+use tokio::{sync::Notify, time::timeout};
 
 use crate::{
     check::promise,
     harness::Harness,
     tools::{Bench, Probe},
 };
+
+/// Far shorter than the time for which a worker waits for its sink.
+const GRACE: Duration = Duration::from_millis(100);
 
 /// A sink that fails or panics a number of times and stores dead letters after that.
 #[derive(Clone, Debug)]
@@ -72,32 +76,44 @@ impl DeadLetters for Sink {
     }
 }
 
+/// A sink that never answers.
+#[derive(Clone, Debug, Default)]
+struct Hanging {
+    is_called: Arc<Notify>,
+}
+
+#[async_trait]
+impl DeadLetters for Hanging {
+    async fn store(&self, _: DeadLetter) -> Result<(), BoxError> {
+        self.is_called.notify_one();
+        pending().await
+    }
+}
+
 pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
     let b = Bench::new(h).await;
-    let enqueue = b.queue().enqueue(Probe::failing("job")).max_attempts(1);
-    let id = enqueue
-        .await
-        .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
-        .id();
+    let enqueue = async |name: &str| {
+        let job = b.queue().enqueue(Probe::failing(name)).max_attempts(1);
+        job.await
+            .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
+            .id()
+    };
 
-    let sink = Sink::failing(u32::MAX);
+    // All three tries of the first letter fail, and two of the second.
+    let sink = Sink::failing(5);
     let worker = b.worker(|w| w.dead_letters(sink.clone()));
-    b.records.ended(1, b.patience()).await;
 
-    b.client()
-        .counts("the job as running while the sink fails", |s| {
-            s.running == 1
-        })
-        .await;
-    promise!(sink.letters().is_empty(), "the failing sink has no dead letter yet"; "{sink:?}");
+    enqueue("kept").await;
+    worker.reported(1, b.patience() * 3).await;
+    promise!(
+        sink.tries() == 3 && sink.letters().is_empty(),
+        "a sink that keeps failing is tried three times";
+        "{sink:?}"
+    );
+    b.client().is_over(1).await;
 
-    b.until("the sink is tried again and again", async || {
-        sink.tries() >= 8
-    })
-    .await;
-
-    sink.0.lock().failures_left = 0;
-    let metrics = worker.reported(1, b.patience() * 3).await;
+    let id = enqueue("passed on").await;
+    let metrics = worker.reported(2, b.patience() * 3).await;
     let letters = sink.letters();
     promise!(
         letters.len() == 1 && letters[0].id == id && letters[0].reason == DeadReason::Exhausted,
@@ -105,10 +121,10 @@ pub(crate) async fn a_failing_sink_never_loses_the_job(h: &dyn Harness) {
         "{letters:?} {metrics:?}"
     );
 
-    b.client().is_over(0).await;
+    b.client().is_over(1).await;
     promise!(
-        b.records.runs().len() == 1,
-        "the job runs only once";
+        b.records.runs().len() == 2,
+        "each job runs only once";
         "the runs were:{}",
         b.records.summary()
     );
@@ -141,7 +157,7 @@ pub(crate) async fn a_panicking_sink_never_loses_the_job(h: &dyn Harness) {
     worker.stop(b.patience()).await;
 }
 
-pub(crate) async fn shutdown_releases_a_job_whose_sink_fails(h: &dyn Harness) {
+pub(crate) async fn shutdown_releases_a_job_whose_sink_hangs(h: &dyn Harness) {
     let b = Bench::new(h).await;
     let enqueue = b.queue().enqueue(Probe::failing("job")).max_attempts(1);
     let id = enqueue
@@ -149,13 +165,12 @@ pub(crate) async fn shutdown_releases_a_job_whose_sink_fails(h: &dyn Harness) {
         .unwrap_or_else(|error| panic!("enqueue failed: {error}"))
         .id();
 
-    let sink = Sink::failing(u32::MAX);
-    let worker = b.worker(|w| w.dead_letters(sink.clone()).shutdown_grace(b.lease() / 2));
-    b.records.ended(1, b.patience()).await;
-    b.until("a failing sink is retried", async || sink.tries() > 1)
-        .await;
+    let sink = Hanging::default();
+    let worker = b.worker(|w| w.dead_letters(sink.clone()).shutdown_grace(GRACE));
+    let called = timeout(b.patience(), sink.is_called.notified()).await;
+    promise!(called.is_ok(), "the sink is called for job {id}"; "it was not");
 
-    worker.stop(b.lease() / 2 + b.patience()).await;
+    worker.stop(GRACE + b.patience()).await;
     let job = b.client().take_one().await;
     promise!(job.lease.id == id, "job {id} is given back when the worker stops"; "{job:?}");
 }
