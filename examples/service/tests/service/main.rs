@@ -201,8 +201,10 @@ async fn a_request_gets_a_connection_while_a_backlog_holds_one_in_each_slot() {
         raw_sql(sql).execute(&mut database).await.unwrap();
     }
     let queue = Queue::connect_url(&own).await.unwrap();
-    for _ in 0..100 {
-        queue.enqueue_raw("orders.report", "null").await.unwrap();
+    // In both queues, since the worker keeps a slot for one that is idle.
+    for name in ["default", "mail"].repeat(50) {
+        let report = queue.enqueue_raw("orders.report", "null");
+        report.queue(name).await.unwrap();
     }
     queue.close().await.unwrap();
 
