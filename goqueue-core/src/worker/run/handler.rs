@@ -268,8 +268,8 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     // Test: `only_a_cancellation_cleans_up`.
     let overdue = async {
         running.handler_token().cancelled().await;
-        // A timeout also cancels that token, but whoever applies the timeout drops the handler. The layers
-        // around a `TimeoutLayer` may still be at work, so only a stop of the whole job ends them.
+        // A timeout also cancels that token, but the code that applies the timeout drops the handler. The
+        // layers around a `TimeoutLayer` may still be at work, so only a stop of the whole job ends them.
         if has_timed_out(running) && !running.is_run_stopped() {
             running.token().cancelled().await;
         }
