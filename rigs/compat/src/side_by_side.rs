@@ -59,8 +59,11 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
         .arg(&ledger.path)
         .stdin(Stdio::piped())
         .spawn()?;
+
+    // Until then, the release serves the queue of this side, and has to get all jobs there.
+    let last_of_release = job(STEPS, 1);
     ledger
-        .until(|all| all.iter().any(|entry| entry.is_old_worker))
+        .until(|all| all.iter().any(|entry| entry.job == last_of_release))
         .await?;
 
     // No worker serves the queue of this schedule, so its jobs can be counted.
