@@ -207,6 +207,39 @@ async fn its_retry_requeues_the_dead_jobs_and_parts_in_all_queues() {
     assert_eq!((app.count("b"), app.count("split")), (4, 1));
 }
 
+/// A worker may reserve the packed job just as another one ends it in place.
+#[tokio::test(start_paused = true)]
+async fn only_a_retry_makes_it_requeue_the_dead_jobs() {
+    let (app, outer) = failed_inside().await;
+    let letters = app.queue.jobs().state(Dead).name(BatchStart::NAME);
+    let packed = letters.list().next().await.unwrap().unwrap();
+    let packed = Selection::Ids(vec![packed.id()]);
+
+    // The driver alone delivers it again, and tells the batch nothing.
+    let (backend, name) = (app.queue.driver().inspect(), QueueName::new("default"));
+    let (backend, name) = (backend.unwrap(), name.unwrap());
+    assert_eq!(backend.requeue_dead(&name, packed).await.unwrap(), 1);
+    for queue in ["default", "other", "default"] {
+        app.drain_queue(queue).await;
+    }
+
+    assert_eq!((app.count("b"), app.test.dead_letters().len()), (2, 3));
+    assert_eq!(outer.status().await.unwrap().state, Failed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_retry_together_with_a_dead_job_runs_each_dead_job_once() {
+    let (app, outer) = failed_inside().await;
+    app.notes.lock().retain(|note| note != "fixed");
+    assert_eq!(retry(&app.queue).await.unwrap(), 2);
+
+    for queue in ["default", "other", "default", "other", "default"] {
+        app.drain_queue(queue).await;
+    }
+    assert_eq!((app.count("b"), app.test.dead_letters().len()), (4, 3));
+    assert_eq!(outer.status().await.unwrap().state, Failed);
+}
+
 #[tokio::test(start_paused = true)]
 async fn its_retry_outlasts_an_outage_while_it_requeues_the_dead_jobs() {
     let (app, outer) = failed_inside().await;

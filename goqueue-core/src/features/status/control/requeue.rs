@@ -17,13 +17,12 @@ use super::{Cancellations, cancel::FORGET_NAME, cancellations_key};
 use crate::{
     batch::{
         BatchId,
-        end::removal::member_in,
         records::{head::Head, ledger::Ledger},
     },
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
     job::{
-        JobId, QueueName,
+        Envelope, JobId, QueueName,
         membership::{Membership, Role},
     },
     queue::Queue,
@@ -88,22 +87,25 @@ pub(crate) async fn only_runnable(
 ) -> Result<Runnable> {
     let mut letters = Vec::new();
     let note = |letter: DeadLetterInfo| {
-        letters.push((
-            letter.id,
-            queue.has_expired(&letter.body),
-            member_in(&letter.body),
-        ));
+        let job = Envelope::decode(&letter.body).ok();
+        let packed = job.as_ref().and_then(Envelope::packed_id);
+        let member = job.and_then(|job| job.batch).map(|of| *of);
+        letters.push((letter.id, queue.has_expired(&letter.body), member, packed));
     };
     dead.visit(which, note).await?;
 
     let mut heads = BTreeMap::new();
     let mut permits = BTreeMap::new();
     let mut runnable = Runnable::default();
-    for (id, has_expired, member) in letters {
+    for (id, has_expired, member, packed) in letters {
         if has_expired {
             runnable.refusal.get_or_insert(Error::Expired(id));
             continue;
         }
+        if let (Some(batch), Some(_)) = (packed, queue.optional_store()) {
+            Ledger::new(queue, batch).ask_for_retry().await?;
+        }
+
         let (
             Some(Membership {
                 id: batch,

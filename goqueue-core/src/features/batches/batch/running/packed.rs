@@ -104,6 +104,7 @@ impl PackedJobs {
         let (ledger, head, counted) = match own.head().await? {
             Some(head) if head.is_sealed => {
                 let head = repair(&own, &head).await?;
+                let head = own.pass_retry_on(head).await?;
                 (own, head, Counted::Not)
             }
             found => {
@@ -150,14 +151,15 @@ async fn decide(ledger: &Ledger, head: &Head, job: &Envelope) -> Result<Decision
         return Ok(dead.without_letter());
     }
 
-    let has_letter = Caller::of(job).is_some();
-    if head.state == BatchState::Failed && ledger.awaits_retry(head, has_letter).await? {
+    if ledger.goes_on(head).await? {
         return Ok(Decision::released_for(CHECKS.0));
+    }
+    if head.is_retried() {
+        ledger.set_retry(None).await?;
     }
 
     // Without a caller, the dead letter to retry is that of the job which has failed.
-    ledger.note_death(head, has_letter).await?;
-    Ok(if has_letter {
+    Ok(if Caller::of(job).is_some() {
         dead
     } else {
         dead.without_letter()

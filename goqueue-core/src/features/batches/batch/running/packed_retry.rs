@@ -39,12 +39,14 @@ use crate::{
 const BLOCKED_POLL: Duration = Duration::from_secs(5);
 
 /// What a packed job does that finds its batch failed. Its delivery looks the same whether it was
-/// woken by the failure or retried, so the head keeps that.
+/// woken by the failure, delivered twice or retried, so whoever retries it notes that in the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
-    /// It has become a dead letter, so this delivery is a retry, and requeues the dead jobs.
-    Possible,
+    /// Its dead letter was retried, so it requeues the dead jobs. 0.1.8 sets this when it stores
+    /// that dead letter.
+    #[serde(rename = "possible")]
+    Asked,
     /// 0.1.8 has requeued dead jobs, and has left the batch failed. The packed job waits for them.
     Begun,
 }
@@ -77,6 +79,17 @@ impl Ledger {
         self.push_again(head, queue, *job).await
     }
 
+    /// Notes that the dead letter of the packed job is about to be requeued.
+    /// Test: `only_a_retry_makes_it_requeue_the_dead_jobs`.
+    pub(crate) async fn ask_for_retry(&self) -> Result<()> {
+        match self.head().await? {
+            Some(head) if head.state == BatchState::Failed && self.queue.can_look_up() => {
+                self.set_retry(Some(Retry::Asked)).await
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Makes the packed job agree with its batch, after an attempt to let the batch run again.
     ///
     /// A program may retry a job as soon as it is dead, for example in `on_end`. `revive_packed_job`
@@ -96,7 +109,7 @@ impl Ledger {
         // A packed job with a dead letter requeues jobs during its own delivery. It would then wait
         // here for itself.
         let found = match head.retry {
-            Some(Retry::Possible) => self.look_up(queue, *job).await?,
+            Some(Retry::Asked) => self.look_up(queue, *job).await?,
             _ => self.look_up_settled(queue, *job).await?,
         };
         if found.is_some() {
@@ -156,7 +169,7 @@ impl Ledger {
         job
     }
 
-    async fn set_retry(&self, retry: Option<Retry>) -> Result<()> {
+    pub(super) async fn set_retry(&self, retry: Option<Retry>) -> Result<()> {
         match self.update_head(|head| head.retry = retry).await {
             Ok(_) | Err(Error::UnknownBatch { .. }) => Ok(()),
             Err(error) => Err(error),
@@ -166,32 +179,21 @@ impl Ledger {
 
 /// The side of the packed job.
 impl Ledger {
-    /// Returns whether the packed job of this failed batch has to wait for jobs that are retried.
-    /// If the packed job itself was retried, it requeues them first.
-    pub(super) async fn awaits_retry(&self, head: &Head, has_letter: bool) -> Result<bool> {
-        if head.retry != Some(Retry::Possible) || !has_letter {
-            return self.goes_on(head).await;
+    /// Requeues the dead jobs of the batch if its packed job was retried. Returns the head after that.
+    pub(super) async fn pass_retry_on(&self, head: Head) -> Result<Head> {
+        let is_open = matches!(head.state, BatchState::Running | BatchState::Failed);
+        if head.retry != Some(Retry::Asked) || !is_open {
+            return Ok(head);
         }
 
-        let mut dead = self.all_dead_letters(head).await?;
-        for fan in self.fans(head) {
+        let mut dead = self.all_dead_letters(&head).await?;
+        for fan in self.fans(&head) {
             if let Some(head) = fan.head().await? {
                 dead.extend(fan.all_dead_letters(&head).await?);
             }
         }
         self.requeue(&dead).await?;
-
-        let head = self.update_head(|head| head.retry = None).await?;
-        Ok(head.state != BatchState::Failed)
-    }
-
-    /// Notes what the next delivery of the packed job means, before that ends as dead.
-    pub(super) async fn note_death(&self, head: &Head, has_letter: bool) -> Result<()> {
-        let retry = has_letter.then_some(Retry::Possible);
-        if head.retry != retry {
-            self.set_retry(retry).await?;
-        }
-        Ok(())
+        self.update_head(|head| head.retry = None).await
     }
 
     /// Returns whether the batch is running, or has a job in a queue that 0.1.8 has retried.
