@@ -205,6 +205,11 @@ fn check_certificates(table: &RedisConfig, servers: &Servers) -> Result<(), Conf
         return Err(ConfigError::new(*key, problem));
     }
 
+    if table.ca_file.is_some() && servers.skips_verification() {
+        let problem = "has no effect, since the URL accepts any certificate: remove its option";
+        return Err(ConfigError::new("redis.ca_file", problem));
+    }
+
     match client(servers.nodes[0].clone(), certificates(table)?) {
         Ok(_) => Ok(()),
         Err(error) => Err(ConfigError::new("redis", error.to_string())),

@@ -368,6 +368,16 @@ fn connect_error(settings: &Settings, error: &RedisError) -> Error {
     let mut text = error.to_string();
     if settings.connector.uses_system_roots() && lacks_roots(&text) {
         text += &format!("; {NO_ROOTS}: {INSTALL_ROOTS}");
+    } else if ["UnknownIssuer", "CaUsedAsEndEntity"]
+        .iter()
+        .any(|name| text.contains(name))
+    {
+        text += "; set `redis.ca_file`, or end the URL with `#insecure` to accept any certificate";
+    } else if error.is_connection_dropped()
+        && !error.is_connection_refusal()
+        && !settings.servers.has_tls()
+    {
+        text += "; if the server expects TLS, begin the URL with `rediss`";
     }
 
     if text.contains("cluster support disabled") {

@@ -82,6 +82,13 @@ pub fn diagnose(config: Config) -> DiagnoseFuture {
                 "begin the URL with `rediss`",
             ));
         }
+        if settings.servers.is_unverified() {
+            let found =
+                "the URL accepts any certificate, so another machine can pose as the server";
+            let fix =
+                "remove that option, and set `redis.ca_file` if your provider has such a file";
+            findings.push(Finding::warning("TLS", found, fix));
+        }
 
         let infos = Info::of(&connection).await.unwrap_or_default();
         let policy = worst_policy(&infos);

@@ -30,6 +30,20 @@ impl Servers {
         })
     }
 
+    /// Returns whether a connection to another machine accepts any certificate.
+    pub(crate) fn is_unverified(&self) -> bool {
+        self.nodes.iter().any(|node| {
+            matches!(node.addr(), ConnectionAddr::TcpTls { host, insecure: true, .. } if !goqueue_core::config::is_this_machine(host))
+        })
+    }
+
+    pub(crate) fn skips_verification(&self) -> bool {
+        let skips = |node: &ConnectionInfo| {
+            matches!(node.addr(), ConnectionAddr::TcpTls { insecure: true, .. })
+        };
+        self.nodes.iter().any(skips)
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
         let is_tls = |node: &ConnectionInfo| matches!(node.addr(), ConnectionAddr::TcpTls { .. });
         self.nodes.iter().any(is_tls)
@@ -73,8 +87,14 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
             "missing password: expected a user with a password, a password alone, or `redis.password_file`".into(),
         );
     }
-    if hosts.contains(['?', '#']) {
-        return Err("expected no options: set them in the table `[redis]`".into());
+    let (hosts, options) = split_options(hosts);
+    let fragment = if skips_verification(options)? {
+        "#insecure"
+    } else {
+        ""
+    };
+    if !fragment.is_empty() && !scheme.starts_with("rediss") {
+        return Err("expected `rediss://` with an option for certificates".into());
     }
 
     let (scheme, is_cluster) = match scheme.strip_suffix("-cluster") {
@@ -87,13 +107,39 @@ fn parse(url: &DriverUrl, has_password: bool) -> Result<Servers, String> {
 
     let nodes = hosts
         .split(',')
-        .map(|host| server(&format!("{scheme}://{host}"), user, password));
+        .map(|host| server(&format!("{scheme}://{host}{fragment}"), user, password));
     let nodes: Vec<_> = nodes.collect::<Result<_, _>>()?;
     if is_cluster && nodes.iter().any(|node| node.redis_settings().db() != 0) {
         return Err("expected no database: a cluster has only database 0".into());
     }
 
     Ok(Servers { nodes, is_cluster })
+}
+
+/// Splits the part of a URL that follows the login before its `?` or `#`.
+pub(crate) fn split_options(rest: &str) -> (&str, &str) {
+    rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()))
+}
+
+/// Reads the options that providers put into their URLs for other clients. Returns whether they ask
+/// to accept any certificate.
+fn skips_verification(options: &str) -> Result<bool, String> {
+    let mut skips = false;
+    for option in options.split(['?', '&', '#']).filter(|one| !one.is_empty()) {
+        match &*option.to_ascii_lowercase() {
+            "insecure" | "ssl_cert_reqs=none" | "ssl_cert_reqs=cert_none" => skips = true,
+            // The driver does both anyway: it verifies, and it tries IPv4 and IPv6.
+            "ssl_cert_reqs=required" | "ssl_cert_reqs=cert_required" | "family=0" => {}
+            _ => {
+                let name = option.split_once('=').map_or("", |(name, _)| name);
+                return Err(format!(
+                    "unsupported option `{name}`: expected only `#insecure`, `family=0`, or \
+                     `ssl_cert_reqs` with `none` or `required`"
+                ));
+            }
+        }
+    }
+    Ok(skips)
 }
 
 fn server(url: &str, user: &str, password: &str) -> Result<ConnectionInfo, String> {
@@ -180,6 +226,24 @@ mod tests {
     }
 
     #[test]
+    fn only_an_option_that_says_so_skips_the_verification() {
+        for (url, skips) in [
+            ("rediss://:p#w@h:1", false),
+            ("rediss://h?family=0&ssl_cert_reqs=required", false),
+            ("rediss://h:1/#insecure", true),
+            ("rediss://:pw@h/2?ssl_cert_reqs=CERT_NONE", true),
+            ("rediss-cluster://a,b?family=0#insecure", true),
+        ] {
+            let parsed = Servers::parse(&DriverUrl::new(url), false).unwrap();
+            assert_eq!(
+                (parsed.skips_verification(), parsed.is_unverified()),
+                (skips, skips),
+                "{url}"
+            );
+        }
+    }
+
+    #[test]
     fn errors_name_the_problem_and_no_secret() {
         for (url, expected) in [
             ("redis://", "Missing host"),
@@ -194,8 +258,13 @@ mod tests {
             ("redis://hunter2@h", "missing password"),
             (
                 "redis://:hunter2@h?db=1",
-                "expected no options: set them in the table `[redis]`",
+                "unsupported option `db`: expected only",
             ),
+            (
+                "redis://h?password=hunter2",
+                "unsupported option `password`",
+            ),
+            ("redis://:hunter2@h#insecure", "expected `rediss://`"),
             ("redis://:hunter2%FF@h", "Password is not valid UTF-8"),
             ("redis://:hunter2@a b", "invalid domain character"),
             ("redis://[::1", "invalid IPv6 address"),

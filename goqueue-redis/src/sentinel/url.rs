@@ -38,11 +38,7 @@ pub(crate) fn parse_url(
     let invalid = |problem| ConfigError::new("driver", format!("invalid URL: {problem}"));
     let rest = url.expose().split_once("://").map_or("", |(_, rest)| rest);
     let (login, rest) = rest.split_at(rest.rfind('@').map_or(0, |at| at + 1));
-    if rest.contains(['?', '#']) {
-        return Err(invalid(
-            "expected no options: set them in the table `[redis]`",
-        ));
-    }
+    let (rest, options) = crate::url::split_options(rest);
 
     let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
     let (name, database) = path.split_once('/').unwrap_or((path, ""));
@@ -60,7 +56,9 @@ pub(crate) fn parse_url(
             format!(":{DEFAULT_PORT}")
         };
         Servers::parse(
-            &DriverUrl::new(format!("{scheme}://{login}{host}{port}/{database}")),
+            &DriverUrl::new(format!(
+                "{scheme}://{login}{host}{port}/{database}{options}"
+            )),
             has_password,
         )
     };
@@ -146,7 +144,7 @@ mod tests {
             ("a//0", "name of the primary"),
             ("a,,b/jobs", "host"),
             ("a/jobs/x", "database"),
-            ("a/jobs?password=hunter2", "no options"),
+            ("a/jobs?password=hunter2", "unsupported option"),
         ] {
             let url = DriverUrl::new(format!("redis-sentinel://:hunter2@{rest}"));
             let error = parse_url(&url, false).err().unwrap().to_string();

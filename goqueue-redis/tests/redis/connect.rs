@@ -210,6 +210,32 @@ async fn tls_checks_the_server_and_shows_a_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_certificate_needs_an_option_and_the_errors_name_the_cures() {
+    let (certificates, port) = (Certificates::for_localhost(), free_port());
+    let _server = secure(&certificates, port, &["--tls-auth-clients", "no"]).await;
+    // The certificate is for another host too, as at Heroku.
+    let url = format!("rediss://127.0.0.1:{port}");
+
+    for option in ["#insecure", "/0?ssl_cert_reqs=none&family=0"] {
+        let config = table(&format!("{url}{option}"), &[]);
+        works(&RedisDriver::connect(&config).await.unwrap()).await;
+    }
+
+    let both = table(
+        &format!("{url}#insecure"),
+        &[("ca_file", certificates.ca())],
+    );
+    for (config, cure) in [
+        (table(&format!("{url}?family=0"), &[]), "`#insecure`"),
+        (table(&url.replace("rediss", "redis"), &[]), "`rediss`"),
+        (both, "remove its option"),
+    ] {
+        let error = RedisDriver::connect(&config).await.unwrap_err();
+        assert!(error.to_string().contains(cure), "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_user_and_a_database_can_be_had_over_tls() {
     let certificates = Certificates::for_localhost();
     let port = free_port();
