@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use goqueue_core::{JobId, Priority, Result, driver::NewJob, job::Route, transaction::Statement};
+use sqlx::postgres::PgRow;
 use tokio::time::timeout;
 
 use crate::{
@@ -59,11 +60,19 @@ pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&
     let Some(own) = outside.filter(|_| !jobs.is_empty()) else {
         return false;
     };
+    let rows = ask_outside(own, sql!("running_holders"), &keys(jobs)).await;
+    rows.is_some_and(|rows| !rows.is_empty())
+}
 
-    let query = sqlx::query(sql!("running_holders"));
-    let query = keys(jobs)
-        .iter()
-        .fold(query, |query, array| array.bind(query));
+/// Runs a statement beside the caller's transaction, whose snapshot may be old. Returns `None` if the
+/// driver gets no connection in time.
+pub(crate) async fn ask_outside(
+    own: &Connections,
+    statement: &'static str,
+    arrays: &[Array<'_>],
+) -> Option<Vec<PgRow>> {
+    let query = sqlx::query(statement);
+    let query = arrays.iter().fold(query, |query, array| array.bind(query));
 
     let patience = if own.may_lack_connection() {
         SHORT_PATIENCE
@@ -71,7 +80,7 @@ pub(crate) async fn is_any_running(outside: Option<&Arc<Connections>>, jobs: &[&
         PATIENCE
     };
     let rows = timeout(patience, Box::pin(own.spare_rows(query))).await;
-    matches!(rows, Ok(Some(rows)) if !rows.is_empty())
+    rows.ok().flatten()
 }
 
 /// Returns the id in a value of `parts/holder.sql`.

@@ -9,6 +9,7 @@ use goqueue_core::{
     driver::{AttemptsById, Lifetime, NewJob, PushOutcome, Record, RecordKey, Removal},
     transaction::{Connection, Statement, StoreIn, Transaction, check_removable},
 };
+use sqlx::Row;
 
 use crate::{
     PostgresDriver,
@@ -164,10 +165,20 @@ impl PostgresDriver {
         if rows.len() != keys.len() {
             return Err(Statement::unexpected(NAME, "one row per unique key", &rows));
         }
-        Ok(rows
-            .iter()
-            .map(|row| holders::id_in(row).is_some())
-            .collect())
+        let mut taken = Vec::from_iter(rows.iter().map(|row| holders::id_in(row).is_some()));
+
+        // An old snapshot lacks the holders that have come since. Asking for such a key lets the
+        // server fail the transaction, as it does for a key under the present name.
+        if taken.contains(&false)
+            && runner.values(LEVEL, &[]).await? != ["read committed"]
+            && let Some(rows) =
+                holders::ask_outside(self.connections(), sql::KEY_HOLDERS, &arrays).await
+        {
+            for (is_taken, row) in taken.iter_mut().zip(rows) {
+                *is_taken |= row.try_get("value").ok().and_then(holders::id_in).is_some();
+            }
+        }
+        Ok(taken)
     }
 
     fn runner_on<'a>(&'a self, connection: &'a mut Connection<'_>) -> Result<Runner<'a>> {

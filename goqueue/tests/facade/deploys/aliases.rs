@@ -270,6 +270,28 @@ async fn a_former_key_applies_in_a_transaction_on_postgres() {
     assert_eq!(stored.await.unwrap(), Enqueued::Duplicate(first));
 }
 
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn a_former_key_applies_although_the_snapshot_on_postgres_lacks_it() {
+    use goqueue_postgres::sqlx::{Connection, PgConnection, raw_sql};
+
+    let url = url("GOQUEUE_TEST_POSTGRES_URL");
+    let queue = Queue::connect(&patient(&url, "")).await.unwrap();
+    let name = unique();
+
+    let mut connection = PgConnection::connect(&url).await.unwrap();
+    let mut tx = connection.begin().await.unwrap();
+    let snapshot = raw_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1");
+    snapshot.execute(&mut *tx).await.unwrap();
+    let first = queue.enqueue(Remind(1)).queue(&name).await.unwrap().id();
+
+    let job = queue.enqueue(SendReminder(1)).queue(&name);
+    match job.store_in(&mut tx).await {
+        Ok(stored) => assert_eq!(stored, Enqueued::Duplicate(first)),
+        Err(error) => assert!(error.is_transient(), "{error}"),
+    }
+}
+
 fn reminders(queue: &Queue) -> WorkerBuilder {
     let worker = Worker::builder(queue).only_registered();
     worker.handle(async |_: SendReminder, _| {
