@@ -50,7 +50,7 @@ pub(super) async fn read(reply: Response<Incoming>, cx: &JobContext) -> (Reply, 
             format!("failed to read the reply of the endpoint: {error}").into()
         });
 
-        let done = match output.and_then(|()| set_output(cx, &bytes)) {
+        let done = match output.and_then(|()| set_output(cx, &head.headers, &bytes)) {
             Err(error) if cx.needs_output() => Err(error),
             _ => Ok(Success::Done),
         };
@@ -112,7 +112,7 @@ async fn read_beyond(limit: usize, body: &mut Incoming, bytes: &mut Vec<u8>) -> 
 
 /// Sets the body as the job's output. Its errors are permanent, since the endpoint has done the
 /// work.
-fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
+fn set_output(cx: &JobContext, headers: &HeaderMap, body: &[u8]) -> Result<(), JobError> {
     if body.len() > MAX_OUTPUT {
         let error = format!("reply of the endpoint is too large: limit is {MAX_OUTPUT} bytes");
         return Err(JobError::permanent(error));
@@ -124,10 +124,21 @@ fn set_output(cx: &JobContext, body: &[u8]) -> Result<(), JobError> {
         return Ok(());
     }
 
-    match serde_json::from_str::<&RawValue>(text) {
-        Ok(json) => cx.output(&json),
-        Err(_) => cx.output(&text),
+    match (is_json(headers), serde_json::from_str::<&RawValue>(text)) {
+        (Some(false), _) | (None, Err(_)) => cx.output(&text),
+        (_, Ok(json)) => cx.output(&json),
+        (Some(true), Err(error)) => Err(JobError::permanent(format!(
+            "reply of the endpoint is not the JSON that its `Content-Type` says: {error}"
+        ))),
     }
+}
+
+/// Returns whether the type of a body is `application/json`, or one like `application/hal+json`.
+/// Returns `None` if the reply names no type, which is the default of Node's own server.
+fn is_json(headers: &HeaderMap) -> Option<bool> {
+    let value = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
+    let kind = value.split(';').next()?.trim().to_ascii_lowercase();
+    Some(kind == "application/json" || kind.ends_with("+json"))
 }
 
 /// `without_reply` recognizes this text, and keeps the body out of logs.

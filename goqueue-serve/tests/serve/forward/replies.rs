@@ -103,6 +103,10 @@ async fn the_body_of_a_success_is_the_output() {
         ("204 No Content", "", "null"),
         ("201 Created", "7", "7"),
         ("299 X", "", "null"),
+        ("200 OK\r\ncontent-type: text/html", "2027", r#""2027""#),
+        ("200 OK\r\ncontent-type: text/plain", "null", r#""null""#),
+        ("200 OK\r\ncontent-type: Application/JSON; a=b", "7", "7"),
+        ("200 OK\r\ncontent-type: application/hal+json", "{}", "{}"),
     ] {
         let id = rig.enqueue(1).await;
         rig.call().await.reply(status, body).await;
@@ -144,6 +148,11 @@ async fn a_refusal_and_an_output_that_cannot_be_stored_are_permanent() {
     for (status, body, error) in [
         ("422 X", &b"no such page"[..], ": no such page"),
         ("200 OK", b"\xff", "is not UTF-8"),
+        (
+            "200 OK\r\ncontent-type: application/json",
+            br#"{"n": NaN}"#,
+            "`Content-Type` says: expected value at line 1 column 7",
+        ),
         ("200 OK", &[b'1'; MAX_OUTPUT + 1], "limit is 49152 bytes"),
     ] {
         rig.enqueue(5).await;
