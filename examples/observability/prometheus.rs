@@ -114,7 +114,16 @@ async fn serve(port: u16) -> Result<(), goqueue::BoxError> {
         .install_recorder()?;
     metrics::describe();
 
-    let queue = Queue::connect(&Config::load()?).await?;
+    // Without this, the recorder keeps each sample until the next scrape.
+    let upkeep = recorder.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            upkeep.run_upkeep();
+        }
+    });
+
+    let queue = Queue::connect(&Config::load()?.with_driver("memory://")).await?;
     let queue = queue.with_hook(MetricsHook::new());
 
     // Trace, log, metrics, deadlines and panics.
@@ -194,8 +203,6 @@ impl Endpoint {
         }
 
         let (status, body) = if request.starts_with(b"GET /metrics ") {
-            // Aggregates the raw samples that the exporter has collected.
-            self.recorder.run_upkeep();
             ("200 OK", self.recorder.render())
         } else if request.starts_with(b"GET /health ") {
             self.health().await
