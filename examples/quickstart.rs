@@ -4,8 +4,8 @@
 //! GOQUEUE_DRIVER=sqlite://jobs.db cargo run -p goqueue-examples --features sqlite --example quickstart
 //! ```
 //!
-//! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. Without the
-//! variable, they are in memory. A service sets the URL in a file `goqueue.toml` in its directory
+//! It keeps its jobs in the file `jobs.db`, and continues with them after a restart. With
+//! `memory://`, it needs no file. A service sets the URL in a file `goqueue.toml` in its directory
 //! (`docs/src/settings.md` has every key).
 
 use std::{
@@ -52,7 +52,7 @@ async fn main() -> goqueue::Result<()> {
         .init();
 
     let config = Config::load()?; // goqueue.toml, then GOQUEUE_* variables
-    let queue = Queue::connect(&config).await?; // without a URL: in memory, with a warning
+    let queue = Queue::connect(&config).await?;
 
     queue.enqueue(WelcomeMail { user_id: 1 }).await?;
     queue

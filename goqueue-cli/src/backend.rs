@@ -63,7 +63,7 @@ pub(crate) fn check_exists(global: &Global, may_create: bool) -> Result {
     Ok(())
 }
 
-/// Silences the library's warning of a missing URL, for which the command has an error of its own.
+/// Lets a missing URL pass the library, since the command has an error of its own for that.
 pub(crate) fn with_explicit_driver(config: Config) -> Config {
     if config.driver.expose() == "memory://" {
         return config.with_driver("memory://");

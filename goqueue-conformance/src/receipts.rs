@@ -79,13 +79,15 @@ impl Deliveries {
 /// If a call fails.
 ///
 /// # Panics
-/// If a second call returns true.
+/// If a second call is not refused.
 pub async fn claim<Kind>(
     cx: &JobContext,
     tx: &mut impl Transaction<Kind>,
 ) -> Result<bool, BoxError> {
     let is_first = cx.once_in(tx, NAME).await?;
-    assert!(!cx.once_in(tx, NAME).await?, "in the same transaction");
+    let again = cx.once_in(tx, NAME).await;
+    let is_refused = matches!(again, Err(goqueue_core::Error::RepeatedEffect { .. }));
+    assert!(is_refused, "in the same transaction: {again:?}");
 
     // Another name has its own receipt.
     assert_eq!(cx.once_in(tx, NAME.to_uppercase()).await?, is_first);

@@ -43,7 +43,7 @@ use crate::{
     store::RecordKind,
     unique::{KeyStarts, StandIns},
     wait::{
-        Children, StoredEndings, Waits,
+        Children, Deadlines, StoredEndings, Waits,
         family::{Parents, RemovedWaits},
     },
     worker::{
@@ -225,6 +225,7 @@ impl WorkerBuilder {
                 group_rates.clone(),
                 Arc::new(StoredOutcomes),
                 Arc::new(StoredEndings),
+                Arc::new(Deadlines),
                 journals.clone(),
             ],
             at_end: vec![

@@ -166,8 +166,8 @@ impl LogAdmin {
         Ok(())
     }
 
-    /// Keeps the messages of a topic for at least `keep` after every group has acked them, so that
-    /// [`reset_offset`](LogAdmin::reset_offset) can deliver them again. Zero, the default, keeps
+    /// Keeps the messages of a topic for at least `keep` after every group has acked them, for new
+    /// groups and for replays. The default is [a week](TopicName::default_keep_acked), and zero keeps
     /// none. The setting is stored in the log, and applies to all groups. A subscriber's
     /// [`retention`](crate::SubscriptionConfig::retention) still removes older messages.
     pub async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()> {

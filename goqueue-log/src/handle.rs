@@ -1,9 +1,6 @@
 //! `Log`, the handle through which a program publishes and subscribes.
 
-use std::{
-    sync::{Arc, Once},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use super::{
     admin::LogAdmin,
@@ -46,7 +43,8 @@ pub(crate) struct Inner {
     pub(crate) backend: Backend,
     pub(crate) config: Config,
     pub(crate) hooks: Vec<Arc<dyn PublishHook>>,
-    first_publish: Arc<Once>,
+    /// Whether `config` asks for encryption.
+    encrypts: bool,
 }
 
 impl Inner {
@@ -54,28 +52,35 @@ impl Inner {
         self.backend.inner.capabilities().driver
     }
 
-    /// Warns once if the configuration encrypts. It is not an error, since a queue and a log
-    /// usually share their configuration.
-    pub(crate) fn warn_of_encryption(&self) {
-        let encrypts =
-            |setting: &Setting| setting.key == "encryption.write" && setting.value != "none";
-        self.first_publish.call_once(|| {
-            if self.config.settings().iter().any(encrypts) {
-                tracing::warn!("`[encryption]` does not apply to the message log: messages are stored as they are published");
-            }
-        });
+    /// Refuses to publish for a program that encrypts, since the log cannot do that.
+    pub(crate) fn check_encryption(&self) -> Result<()> {
+        if !self.encrypts {
+            return Ok(());
+        }
+        Err(Error::InvalidSetting {
+            setting: "encryption.write",
+            given: "a key".into(),
+            allowed: "none for the message log, which stores messages as they are published; if \
+                      that is what you want, connect it with `Config::default().with_driver(url)`",
+        })
     }
+}
+
+fn encrypts(config: &Config) -> bool {
+    let is_key = |setting: &Setting| setting.key == "encryption.write" && setting.value != "none";
+    config.settings().iter().any(is_key)
 }
 
 impl Log {
     /// Connects to the backend that the configuration names, if it is compiled in.
     ///
     /// # Errors
+    /// [`Error::Config`] if no URL is set.
     /// [`Error::UnknownDriver`] and [`Error::DriverNotCompiled`] name the scheme and the remedy;
     /// [`Error::Unsupported`] means that the driver has no log. Otherwise the backend's error.
     pub async fn connect(config: &Config) -> Result<Self> {
+        config.require_driver()?;
         let backend = goqueue_core::system::init::unless_stopped(connect::connect(config)).await?;
-        config.warn_of_missing_driver();
         Ok(Self::on(backend, config.clone()))
     }
 
@@ -125,8 +130,8 @@ impl Log {
 
         Self(Arc::new(Inner {
             backend,
+            encrypts: encrypts(&config),
             config,
-            first_publish: Arc::new(Once::new()),
             hooks: Vec::new(),
         }))
     }
@@ -138,8 +143,8 @@ impl Log {
     pub fn with_config(&self, config: Config) -> Self {
         config.warn_of_connection_settings(&self.0.config, self.0.driver(), &[]);
         self.changed(|log| {
+            log.encrypts = encrypts(&config);
             log.config = config;
-            log.first_publish = Arc::new(Once::new());
         })
     }
 

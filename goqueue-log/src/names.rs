@@ -125,6 +125,14 @@ fn is_plain(text: &str, longest: usize) -> bool {
 }
 
 impl TopicName {
+    /// Returns how long this topic keeps acked messages until a time is
+    /// [set](crate::LogAdmin::set_keep_acked): 7 days, or 14 if its name ends in `_dlq`.
+    #[must_use]
+    pub fn default_keep_acked(&self) -> std::time::Duration {
+        let has_letters = self.as_str().ends_with(crate::config::DEFAULT_SUFFIX);
+        std::time::Duration::from_hours(24 * if has_letters { 14 } else { 7 })
+    }
+
     /// Returns the name of this topic's dead-letter topic.
     ///
     /// # Errors

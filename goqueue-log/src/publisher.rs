@@ -79,6 +79,7 @@ impl Publisher {
         messages: impl IntoIterator<Item = NewMessage>,
         delay: Duration,
     ) -> Result<PublishRequest> {
+        self.0.check_encryption()?;
         let topic = TopicName::new(topic)?;
         let limit = self.0.backend.inner.capabilities().max_payload;
 
@@ -101,7 +102,6 @@ impl Publisher {
         };
 
         let messages = messages.into_iter().map(check).collect::<Result<_>>()?;
-        self.0.warn_of_encryption();
         Ok(PublishRequest {
             topic,
             messages,

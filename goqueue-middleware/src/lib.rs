@@ -12,7 +12,7 @@
 //! | `TraceLayer` | `trace` | opens a tracing span per run, linked to its enqueuer with `opentelemetry` |
 //! | `LogLayer` | `logging` | logs every run |
 //! | `MetricsLayer` | `metrics` | records counters, gauges and histograms |
-//! | `DeadlineLayer` | `deadline` | does not run expired jobs |
+//! | `DeadlineLayer` | `deadline` | keeps expired jobs as dead letters |
 //! | `SkipLayer` | `skip` | skips jobs that match a condition |
 //! | `CircuitBreakerLayer` | `circuit-breaker` | pauses jobs after consecutive failures |
 //! | `ConcurrencyLimitLayer` | `concurrency-limit` | limits how many jobs of a key run at once |

@@ -148,7 +148,7 @@ impl Part {
             Self::Encryption => steps.push((ANY, sized("encryption", jobs * 2))),
             Self::Log => {
                 let size = format!("--messages {} --rounds {rounds}", jobs / 5);
-                let only = format!("--only keys,finished,publish,consume --keys {with_keys}");
+                let only = format!("--only keys,finished,kept,publish,consume --keys {with_keys}");
                 let command = format!("log --server {server} {only} {size}");
                 steps.push((Self::Mysql.title(), command));
             }

@@ -1,6 +1,7 @@
 //! The benchmark of the partitioned log on MySQL, compared with bare statements on the same server.
 
 mod consumer;
+mod kept;
 mod keys;
 
 use std::{ops::Range, time::Duration};
@@ -42,6 +43,8 @@ enum Part {
     Keys,
     /// An idle subscriber beside finished keys
     Finished,
+    /// Publishing and consuming beside acked messages that the topic keeps
+    Kept,
 }
 
 #[derive(Debug, clap::Args)]
@@ -49,7 +52,7 @@ pub(crate) struct Options {
     /// The number of messages per measurement
     #[arg(long, default_value_t = 40_000)]
     messages: usize,
-    /// The number of finished keys; a backlog has a fifth as many
+    /// The number of finished keys or kept messages; a backlog has a fifth as many
     #[arg(long, default_value_t = 1_000_000)]
     keys: usize,
     /// The server to use
@@ -83,6 +86,9 @@ pub(crate) async fn run(options: &Options) -> Outcome {
     }
     if is_in(Part::Finished, only) {
         keys::finished(url, keys).await?;
+    }
+    if is_in(Part::Kept, only) {
+        kept::run(url, keys, rounds).await?;
     }
     if is_in(Part::Publish, only) {
         publishing(url, rounds).await?;

@@ -12,7 +12,16 @@ use super::process::{PATIENCE, example, run, signal, wait_for};
 
 #[tokio::test]
 async fn quickstart_works_until_it_is_told_to_stop() {
-    let mut child = example("quickstart").spawn().unwrap();
+    let (code, _, error) = run(&mut example("quickstart")).await;
+    assert!(
+        code == Some(1) && error.contains("no backend is set"),
+        "{error}"
+    );
+
+    let mut child = example("quickstart")
+        .env("GOQUEUE_DRIVER", "memory://")
+        .spawn()
+        .unwrap();
     let mut log = BufReader::new(child.stderr.take().unwrap()).lines();
     let sent = wait_for(&mut log, "welcome mail sent to user 1").await;
     assert!(

@@ -67,8 +67,17 @@ pub(super) fn ids<'a>(messages: impl IntoIterator<Item = &'a Message>) -> Vec<St
 }
 
 impl<'h> Bench<'h> {
+    /// Its topics keep no acked messages, so that a case can see their removal.
     pub(super) async fn new(h: &'h dyn LogHarness) -> Self {
-        Self::on(h, h.store().await).await
+        let bench = Self::on(h, h.store().await).await;
+        for topic in [topic(), letters()] {
+            let set = bench
+                .backend
+                .offsets()
+                .set_keep_acked(&topic, Duration::ZERO);
+            set.await.expect("the time is stored");
+        }
+        bench
     }
 
     pub(super) async fn on(h: &'h dyn LogHarness, store: Store) -> Self {

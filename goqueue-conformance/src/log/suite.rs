@@ -121,6 +121,7 @@ macro_rules! for_each_log_case {
                 leases_can_be_listed_and_released,
             }
             S10 s10_groups {
+                a_group_that_comes_later_gets_the_acked_messages,
                 kept_messages_are_delivered_again_after_a_reset,
                 retention_also_removes_kept_messages,
                 a_deleted_group_no_longer_keeps_messages,

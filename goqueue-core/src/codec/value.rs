@@ -72,12 +72,21 @@ impl StoredValue {
         what: &str,
         value: &impl Serialize,
     ) -> Result<Self, JobError> {
+        Self::of_serialized(codecs, what, to_json(value))
+    }
+
+    /// Like [`new`](Self::new), for a value that is serialized already.
+    pub(crate) fn of_serialized(
+        codecs: &Codecs,
+        what: &str,
+        json: serde_json::Result<Box<RawValue>>,
+    ) -> Result<Self, JobError> {
         let too_large = |how: &str, size: usize, limit: usize| {
             let error = format!("{what} is too large: {size} bytes{how}, limit is {limit}");
             Err(JobError::permanent(error))
         };
 
-        let json = to_json(value)
+        let json = json
             .map_err(|error| JobError::permanent(format!("failed to serialize {what}: {error}")))?;
         if json.get().len() > MAX_OUTPUT {
             return too_large("", json.get().len(), MAX_OUTPUT);

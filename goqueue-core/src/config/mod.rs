@@ -109,7 +109,7 @@ const BY_PROGRAM: &str = "the program";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// The URL of the backend. Defaults to `memory://`.
+    /// The URL of the backend. Until one is set, this reads `memory://`, and connecting fails.
     pub driver: DriverUrl,
     /// How long enqueuing waits for the backend.
     pub enqueue_timeout: Duration,

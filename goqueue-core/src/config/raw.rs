@@ -27,7 +27,7 @@ use crate::{
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RawConfig {
-    /// The [URL of the backend](backends.md#connecting). Default: `"memory://"`.
+    /// The [URL of the backend](backends.md#connecting). Default: none, and connecting fails.
     driver: String,
     /// How long a call waits for the backend before it fails. Despite its name, it also applies to
     /// each call for a status, a cancellation, a pause, a step or a batch. Default: `"10s"`.

@@ -1,22 +1,26 @@
-//! Warns of settings that are missing, or that a call does not apply.
+//! Finds settings that are missing, or that a call does not apply.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{BY_PROGRAM, Config, Setting};
-use crate::{error::Error, telemetry::warn_once};
+use super::{BY_PROGRAM, Config, ConfigError, Setting};
+use crate::error::Error;
 
 impl Config {
-    /// Warns once in a process if the backend is memory only because no URL is set. Connecting a
-    /// queue or a log calls this, so a program does not have to.
-    pub fn warn_of_missing_driver(&self) {
-        if !self.sources.has("driver") && self.driver.expose() == "memory://" {
-            warn_once(
-                &["driver"],
-                "no backend is set, so jobs and messages stay in memory and are lost at exit: set \
-                 `driver` in goqueue.toml, or GOQUEUE_DRIVER; `memory://` there or in `with_driver` \
-                 silences this",
-            );
+    /// Refuses a configuration without a URL, whose jobs would be lost at the exit. For the log; not
+    /// part of the public API.
+    #[doc(hidden)]
+    pub fn require_driver(&self) -> Result<(), Error> {
+        if self.sources.has("driver") || self.driver != Self::default().driver {
+            return Ok(());
         }
+
+        let folder = std::env::current_dir().unwrap_or_default();
+        let problem = format!(
+            "no backend is set: put its URL into `driver` in `{}`, or into the variable \
+             GOQUEUE_DRIVER; `memory://` keeps jobs only until the program ends",
+            folder.join("goqueue.toml").display()
+        );
+        Err(ConfigError::new("driver", problem).into())
     }
 
     /// Warns once in a process if the program has not loaded this configuration, and

@@ -19,6 +19,7 @@
 
 mod attachment;
 mod blocking;
+mod overdue;
 mod running;
 mod silence;
 mod state;
@@ -35,6 +36,7 @@ use std::{
 use serde_json::value::RawValue;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFuture};
 
+pub(crate) use self::overdue::Overdue;
 use crate::{
     codec::{DecodeError, undecodable_payload},
     error::Result,

@@ -110,6 +110,16 @@ pub enum Error {
         allowed: &'static str,
     },
 
+    /// A run has called [`once_in`](crate::JobContext::once_in) with a name whose effect it has
+    /// already passed. A job that returns this error is not retried.
+    #[error("`once_in` was called twice with the name `{name}`")]
+    RepeatedEffect {
+        /// The name of the effect.
+        name: String,
+        /// What to do instead.
+        source: BoxError,
+    },
+
     /// The call was made outside a Tokio runtime.
     #[error("no Tokio runtime: call this inside `#[tokio::main]` or `Runtime::block_on`")]
     NoRuntime,

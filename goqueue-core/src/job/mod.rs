@@ -74,7 +74,7 @@ pub(crate) use group::{hash_key, hash_key_in, parse_group_rate};
 pub use id::JobId;
 pub use instances::JoinedName;
 pub(crate) use instances::note_instance;
-pub(crate) use json::to_json;
+pub(crate) use json::{to_json, to_own_json};
 pub use names::{DEFAULT_QUEUE, MAX_HEADER_NAME, MAX_JOB_NAME, MAX_KEY, MAX_QUEUE_NAME, QueueName};
 pub(crate) use names::{check_header, check_job_name, check_key};
 pub use options::JobOptions;

@@ -59,7 +59,10 @@ impl Service<JobRequest> for JobService {
 
     fn call(&mut self, request: JobRequest) -> Call {
         match &self.0 {
-            Inner::Handlers(registry) => registry.run(request.into_context()),
+            Inner::Handlers(registry) => match request.context().refusal_if_expired(false) {
+                Some(refusal) => Box::pin(std::future::ready(Err(refusal.into_boxed()))),
+                None => registry.run(request.into_context()),
+            },
             Inner::Layered(layered) => Layered::call(layered, request),
         }
     }

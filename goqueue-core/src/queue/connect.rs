@@ -11,18 +11,17 @@ use crate::{
 };
 
 impl Queue {
-    /// Connects to the configured backend with one of the compiled-in drivers. If no backend is
-    /// set, it uses memory and logs a warning.
+    /// Connects to the configured backend with one of the compiled-in drivers.
     ///
     /// # Errors
+    /// A [`ConfigError`] if no URL is set.
     /// [`Error::UnknownDriver`](crate::Error::UnknownDriver) or
     /// [`Error::DriverNotCompiled`](crate::Error::DriverNotCompiled) if there is no driver for the
     /// scheme, or the error of the driver.
     pub async fn connect(config: &Config) -> Result<Self> {
+        config.require_driver()?;
         crate::system::init::unless_stopped(async {
             let driver = config.driver.connect(config).await?;
-            config.warn_of_missing_driver();
-
             let setup = Setup::connect(&*driver, config).await?.keep_in(&*driver);
             learn_demand(&*driver, &setup).await?;
             Ok(Self::with_setup(driver, &setup))

@@ -12,7 +12,7 @@ use crate::{
         BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
         QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
         check_whole_millis, membership::Role, note_instance, note_shared_key,
-        reserved::BATCH_START, shorten_key, to_json,
+        reserved::BATCH_START, shorten_key, to_own_json,
     },
     system::unix_millis,
 };
@@ -34,7 +34,7 @@ pub(super) struct Draft {
 impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
         let name = job.name_of_variant();
-        let payload = to_json(&job);
+        let payload = to_own_json(&job);
         let options = job.options();
         drop(job);
 
@@ -220,6 +220,7 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
             .clone_from(&over.spare_ordering_key);
     }
     check_options(queue, &job.options, job.delay)?;
+    job.check_deadline()?;
 
     job.options.batch = batch;
     encode(queue, job, over, from_type)

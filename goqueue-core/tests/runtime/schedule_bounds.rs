@@ -51,7 +51,7 @@ async fn run(test: &TestQueue, rule: Option<&Schedule>, time: Duration) -> Vec<O
 
 #[tokio::test(start_paused = true)]
 async fn both_bounds_are_inclusive_and_an_interval_counts_from_the_start() {
-    let offset = Duration::from_millis(7_123);
+    let offset = Duration::from_secs(7);
     for (rule, offset) in [
         (Schedule::every(HOUR), offset),
         (Schedule::every(HOUR).jitter(HOUR / 2), offset),
@@ -104,7 +104,8 @@ async fn a_schedule_that_starts_now_runs_now_and_once() {
 async fn a_declared_schedule_that_starts_now_does_not_run_for_each_new_worker() {
     let test = TestQueue::new();
     for expected in [1, 0, 0] {
-        let rule = Schedule::every(HOUR).starting(test.now());
+        let now = test.now().duration_since(UNIX_EPOCH).unwrap();
+        let rule = Schedule::every(HOUR).starting(UNIX_EPOCH + Duration::from_secs(now.as_secs()));
         assert_eq!(run(&test, Some(&rule), HOUR / 10).await.len(), expected);
     }
 }

@@ -10,6 +10,7 @@ use goqueue_core::{
     registry::HandlerResult,
     retry::DEFAULT_MAX_ATTEMPTS,
 };
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower::{Layer, Service};
 
@@ -143,9 +144,8 @@ impl ConsumerBuilder {
     /// discards it. That includes a message that cannot be deserialized, or that fails with a
     /// permanent error.
     ///
-    /// A letter that every group has acked is removed, and can no longer be requeued. If the
-    /// handler only reports the letters, first tell their topic to
-    /// [keep acked messages](crate::LogAdmin::set_keep_acked).
+    /// A letter that every group has acked can still be requeued for as long as its topic
+    /// [keeps acked messages](crate::LogAdmin::set_keep_acked), by default for 14 days.
     pub fn for_dead_letters(mut self) -> Self {
         self.config = self.config.for_dead_letters();
         self
@@ -215,6 +215,8 @@ impl ConsumerBuilder {
 
         let layers = self.layers.into_iter();
         Ok(Consumer {
+            patience: self.log.config().worker.unknown_job_timeout,
+            warned_at: Mutex::default(),
             log: self.log,
             checked: Arc::new(checked),
             service: layers.rfold(handler, |inner, wrap| wrap(inner)),

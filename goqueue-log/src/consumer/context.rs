@@ -88,7 +88,7 @@ pub trait FromMessage: Sized {
     /// Reads the value from a message.
     ///
     /// # Errors
-    /// Any error makes the message a dead letter at once.
+    /// After an error, the message waits for a consumer that can read it, as a job does.
     fn from_message(message: &Message) -> Result<Self, BoxError>;
 }
 

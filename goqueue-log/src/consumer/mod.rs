@@ -8,6 +8,7 @@ mod builder;
 mod context;
 mod run;
 mod service;
+mod unreadable;
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +18,11 @@ use goqueue_core::{
     retry::TransientBackoff,
     worker::{StopSignal, second_signal},
 };
-use tokio::{select, time::sleep};
+use parking_lot::Mutex;
+use tokio::{
+    select,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -74,7 +79,8 @@ enum Mode {
 /// | returns another error, panics or times out | is retried like a job, by default for 69 hours, and then dead-lettered |
 /// | returns `JobError::retry_in` | likewise, after the given time |
 /// | returns `JobError::snooze` | comes again after the given time, without spending an attempt |
-/// | returns `JobError::permanent`, or the payload cannot be deserialized | is dead-lettered at once |
+/// | returns `JobError::permanent` | is dead-lettered at once |
+/// | cannot deserialize the payload | waits for a newer consumer, by default for a day, and is then dead-lettered |
 ///
 /// Later messages of the key wait until the message is acked or dead. Its visibility timeout is
 /// extended while the handler runs. If that fails until the timeout, the handler is dropped, since
@@ -87,6 +93,10 @@ pub struct Consumer {
     concurrency: usize,
     timeout: Option<Duration>,
     shutdown_grace: Duration,
+    /// How long a message that this consumer cannot read waits for another one.
+    patience: Duration,
+    /// When the consumer has last warned of such a message.
+    warned_at: Mutex<Option<Instant>>,
     /// Cancelled when the consumer takes no more messages.
     stop: CancellationToken,
     /// Cancelled when the running handlers are dropped.
@@ -164,7 +174,11 @@ impl Consumer {
 
     /// Neither generic nor async, so that the consumer is compiled in this crate and not in each
     /// program.
-    fn spawn(self, mode: Mode) -> tokio::task::JoinHandle<Result<SubscriptionReport>> {
+    fn spawn(mut self, mode: Mode) -> tokio::task::JoinHandle<Result<SubscriptionReport>> {
+        // A drain expects no other consumers, and should report the error at once.
+        if mode == Mode::Drain {
+            self.patience = Duration::ZERO;
+        }
         tokio::spawn(self.live(mode).in_current_span())
     }
 

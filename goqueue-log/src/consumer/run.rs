@@ -83,7 +83,9 @@ impl Consumer {
             never = watch => never,
         };
         let end = match ended.map_err(tokio::task::JoinError::try_into_panic) {
-            Ok(result) => End::Returned(result),
+            Ok(result) => End::Returned(
+                result.map_err(|error| self.leave_if_unreadable(delivery.message(), error)),
+            ),
             Err(Ok(panic)) => {
                 let error = format!("panicked: {}", panic_message(&*panic));
                 End::Returned(Err(error.into()))

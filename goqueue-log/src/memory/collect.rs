@@ -24,9 +24,9 @@ impl State {
             return collected;
         };
 
-        let kept_for = topic
-            .keep_acked
-            .min(request.retention.unwrap_or(Duration::MAX));
+        let keep = (topic.keep_acked).unwrap_or(request.topic.default_keep_acked());
+        let times = (keep, request.retention);
+        let kept_for = keep.min(request.retention.unwrap_or(Duration::MAX));
         let until = now.saturating_sub(kept_for);
         let mut room = request.max;
 
@@ -40,8 +40,8 @@ impl State {
                 return collected;
             };
 
-            topic.collect(&entry.1, request.retention, now, &mut room, &mut collected);
-            topic.sweep(&entry.1, request.retention, now, &mut room, &mut collected);
+            topic.collect(&entry.1, times, now, &mut room, &mut collected);
+            topic.sweep(&entry.1, times, now, &mut room, &mut collected);
             if collected.has_more {
                 return collected;
             }
@@ -85,7 +85,7 @@ impl Topic {
     fn collect(
         &mut self,
         key: &PartitionKey,
-        retention: Option<Duration>,
+        (keep, retention): (Duration, Option<Duration>),
         now: Duration,
         room: &mut usize,
         collected: &mut Collected,
@@ -98,9 +98,9 @@ impl Topic {
             return;
         };
 
-        let is_kept = partition.kept > partition.tail
-            && partition.kept_since.saturating_add(self.keep_acked) > now;
-        let end = match self.keep_acked {
+        let is_kept =
+            partition.kept > partition.tail && partition.kept_since.saturating_add(keep) > now;
+        let end = match keep {
             Duration::ZERO => floor,
             _ if is_kept => 0,
             _ => floor.min(partition.kept),
@@ -152,7 +152,7 @@ impl Topic {
     fn sweep(
         &mut self,
         key: &PartitionKey,
-        retention: Option<Duration>,
+        (keep, retention): (Duration, Option<Duration>),
         now: Duration,
         room: &mut usize,
         collected: &mut Collected,
@@ -165,10 +165,7 @@ impl Topic {
             .groups
             .values()
             .map(|readers| readers.get(key).map_or(0, |r| r.cursor));
-        let read = cursors
-            .min()
-            .filter(|_| self.keep_acked.is_zero())
-            .unwrap_or_default();
+        let read = cursors.min().filter(|_| keep.is_zero()).unwrap_or_default();
         let is_old = |time: Duration| retention.is_some_and(|r| time.saturating_add(r) < now);
 
         let mut gone = Vec::new();

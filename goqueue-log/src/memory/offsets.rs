@@ -87,7 +87,7 @@ impl OffsetStore for MemoryLog {
     }
 
     async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()> {
-        self.call(|state| state.topic(topic).keep_acked = keep)
+        self.call(|state| state.topic(topic).keep_acked = Some(keep))
     }
 
     async fn revise(&self, topic: &TopicName, group: &GroupName) -> Result<()> {
@@ -104,10 +104,8 @@ impl OffsetStore for MemoryLog {
 
     async fn keep_acked(&self, topic: &TopicName) -> Result<Duration> {
         self.call(|state| {
-            state
-                .topics
-                .get(topic)
-                .map_or(Duration::ZERO, |t| t.keep_acked)
+            let stored = state.topics.get(topic).and_then(|t| t.keep_acked);
+            stored.unwrap_or(topic.default_keep_acked())
         })
     }
 

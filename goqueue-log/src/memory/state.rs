@@ -40,7 +40,7 @@ pub(super) struct Topic {
     pub(super) stored: Timeline,
     /// The last entry of `stored` that the running collection has finished.
     pub(super) collected_to: Option<Entry>,
-    pub(super) keep_acked: Duration,
+    pub(super) keep_acked: Option<Duration>,
     pub(super) revisions: BTreeMap<GroupName, u64>,
 }
 

@@ -47,7 +47,8 @@ pub trait OffsetStore: Send + Sync {
     /// Stores how long a topic keeps messages after every group has acked them.
     async fn set_keep_acked(&self, topic: &TopicName, keep: Duration) -> Result<()>;
 
-    /// Returns how long a topic keeps acked messages, or zero if no time was stored.
+    /// Returns how long a topic keeps acked messages, or its
+    /// [default](TopicName::default_keep_acked) if no time was stored.
     async fn keep_acked(&self, topic: &TopicName) -> Result<Duration>;
 
     /// Raises the group's [`revision`](OffsetStore::revision), after an operator has moved the

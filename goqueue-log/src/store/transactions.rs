@@ -119,7 +119,7 @@ pub trait LogTransactions: Send + Sync {
     /// Removes messages that every group of the topic has acked or that retention has expired,
     /// oldest first, about `max` at most. A topic that no group has ever read keeps its messages,
     /// apart from those that retention expires. Acked messages stay for the time that
-    /// [`set_keep_acked`](super::OffsetStore::set_keep_acked) has stored.
+    /// [`keep_acked`](super::OffsetStore::keep_acked) returns.
     ///
     /// A message that stays does not hold back later messages: they are removed when they have
     /// expired, or when they are acked and the topic keeps no acked messages. That leaves gaps in

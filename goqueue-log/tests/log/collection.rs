@@ -20,7 +20,10 @@ const SECOND: Duration = Duration::from_secs(1);
 /// More than one call collects, and more keys than a subscriber leases.
 const MANY: usize = 2_500;
 
+/// Publishes to a topic that keeps no acked messages.
 async fn publish(log: &Log, count: usize) {
+    let (admin, topic) = (log.admin(), TopicName::new("orders").unwrap());
+    admin.set_keep_acked(&topic, Duration::ZERO).await.unwrap();
     let messages = (0..count).map(|n| NewMessage::new("a", "{}", n.to_string()));
     log.publish("orders", messages).await.unwrap();
 }

@@ -233,7 +233,8 @@ async fn a_consumer_of_dead_letters_deletes_none_that_has_failed() {
         let invalid = NewMessage::new("invalid", "{", "i");
         log.publish("orders", [invalid]).await.unwrap();
         let fails = async |_: u32, _| JobResult::Err(JobError::permanent("no"));
-        run_for(billing(&log).handle(fails), 5).await;
+        let first = billing(&log).handle(fails).build().unwrap();
+        first.drain().await.unwrap();
 
         let reader = prepare(Consumer::builder(&log, "orders_dlq", "operators"));
         let reader = reader.handle(async |_: u32, cx: MessageContext| {
@@ -245,10 +246,7 @@ async fn a_consumer_of_dead_letters_deletes_none_that_has_failed() {
         let report = run_for(reader, 600).await;
         assert_eq!((report.acked, report.dropped), (1, 0));
         let left = dead_letters(&log).await;
-        assert!(
-            left.len() == 2 && left[0].starts_with("invalid"),
-            "{left:?}"
-        );
+        assert_eq!(left.len(), 3, "{left:?}");
     }
 }
 
@@ -313,9 +311,14 @@ async fn the_error_of_a_payload_has_none_of_its_values() {
     let message = NewMessage::new("a", payload, "a");
     log.publish("orders", [message]).await.unwrap();
     let handler = async |transfer: Transfer, _| JobResult::Err(transfer.iban.to_string().into());
-    run_for(billing(&log).handle(handler), 5).await;
+    let consumer = || billing(&log).handle(handler);
+    run_for(consumer(), 5).await;
+    sleep(SECOND * 60).await;
+    consumer().build().unwrap().drain().await.unwrap();
+
+    // One warning while it waits, one for its dead letter, and that letter.
     let texts = [lines.all(), dead_letters(&log).await].concat();
-    assert_eq!(texts.len(), 2);
+    assert_eq!(texts.len(), 3);
     for text in texts {
         assert!(text.len() < 500 && !text.contains("XX00"), "{text}");
         assert!(

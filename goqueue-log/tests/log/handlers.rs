@@ -109,8 +109,6 @@ async fn keys_run_in_parallel_up_to_the_concurrency_and_each_in_order() {
 #[tokio::test(start_paused = true)]
 async fn the_result_a_panic_or_a_timeout_decides() {
     let log = orders(&["error", "permanent", "discard", "timeout", "bug"]).await;
-    let invalid = NewMessage::new("invalid", "{", "i");
-    log.publish("orders", [invalid]).await.unwrap();
     let handler = async |_: u32, cx: MessageContext| match cx.message().id.as_str() {
         "error" => Err(format!("last: {}", cx.is_last_attempt()).into()),
         "permanent" => Err(JobError::permanent("no such order")),
@@ -124,12 +122,57 @@ async fn the_result_a_panic_or_a_timeout_decides() {
     let expected = [
         "bug x3: panicked: oh",
         "error x3: last: true",
-        "invalid x1: failed to deserialize payload as `u32`: invalid type: map, expected u32 at line 1 column 0",
         "permanent x1: no such order",
         "timeout x3: timed out after 1s",
     ];
     assert_eq!(dead_letters(&log).await, expected);
     assert_eq!(report.acked, 1);
+}
+
+/// Returns a log whose first message is no number, with another message behind it.
+async fn with_a_new_variant() -> Log {
+    let log = Log::new(MemoryLog::new());
+    let new = NewMessage::new("a1", "{}", "a");
+    log.publish("orders", [new]).await.unwrap();
+    publish(&log, &["a2", "b1"]).await;
+    log
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_message_holds_its_key_for_a_newer_consumer() {
+    let (log, notes) = (with_a_new_variant().await, Notes::new());
+    let old = noting(&log, &notes, Duration::ZERO).hold_key_on_failure(false);
+    run_for(old, 600).await;
+
+    let own = notes.clone();
+    let new = billing(&log).handle(async move |_: Message, cx| {
+        own.add(&cx);
+        JobResult::Ok(())
+    });
+    run_for(new, 120).await;
+
+    let runs = Vec::from_iter(notes.all().into_iter().map(|note| note[..4].to_owned()));
+    assert_eq!(runs, ["b1#1", "a1#1", "a2#1"]);
+    assert_eq!(dead_letters(&log).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_message_dies_after_the_timeout_and_at_once_in_a_drain() {
+    for drains in [false, true] {
+        let config = goqueue_core::Config::from_toml("worker.unknown_job_timeout = '0s'");
+        let (mut log, notes) = (with_a_new_variant().await, Notes::new());
+        if drains {
+            let consumer = noting(&log, &notes, Duration::ZERO).build().unwrap();
+            consumer.drain().await.unwrap();
+        } else {
+            log = log.with_config(config.unwrap());
+            run_for(noting(&log, &notes, Duration::ZERO), 10).await;
+        }
+
+        let error = "a1 x1: failed to deserialize payload as `u32`";
+        assert!(matches!(&dead_letters(&log).await[..], [one] if one.starts_with(error)));
+        assert_eq!(notes.all().len(), 2);
+    }
 }
 
 #[tokio::test(start_paused = true)]

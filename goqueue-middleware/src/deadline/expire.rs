@@ -11,8 +11,11 @@ use goqueue_core::{
 /// epoch.
 pub const EXPIRES_AT: &str = "goqueue-expires-at";
 
-/// Sets an expiry time on jobs before they are enqueued. Workers need a
-/// [`DeadlineLayer`](super::DeadlineLayer) to apply it.
+/// Sets an expiry time on jobs before they are enqueued.
+///
+/// A job that has not started by then, by the worker's clock, is logged and discarded. A failed job
+/// is retried only until then. A job that runs is not stopped, and one that has begun a wait goes on.
+/// Enqueueing fails if a delayed job would expire before it is due.
 ///
 /// ```
 /// # use std::time::Duration;

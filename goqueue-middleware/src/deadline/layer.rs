@@ -1,11 +1,7 @@
 //! The layer that refuses expired jobs, and its settings.
 
-/// Does not run jobs whose header [`EXPIRES_AT`](super::EXPIRES_AT) is in the past, by this
-/// worker's clock. Expired jobs are logged at level `WARN` and discarded or dead-lettered. A job
-/// with an invalid header is dead-lettered.
-///
-/// A job that has started is not stopped; use a timeout for that. A failed job is retried only
-/// until it expires.
+/// Refuses expired jobs before the layers inside it see them, or keeps them as
+/// [dead letters](Self::dead_letter). Without this layer, a worker discards them next to the handler.
 ///
 /// Add it outside of the layers that limit, and inside of those that observe.
 #[derive(Clone, Copy, Debug, Default)]

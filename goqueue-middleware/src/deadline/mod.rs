@@ -1,12 +1,13 @@
 //! Expiry of jobs.
 //!
 //! The header [`EXPIRES_AT`] has the latest time at which a job may start. [`ExpireExt`] sets it on
-//! one job, [`ExpiryHook`] on all jobs of a queue handle, and [`DeadlineLayer`] applies it.
+//! one job, and [`ExpiryHook`] on all jobs of a queue handle. Every worker discards expired jobs,
+//! unless a [`DeadlineLayer`] keeps them.
 //!
 //! ```
 //! # use {goqueue_core::{Queue, Worker}, goqueue_middleware::DeadlineLayer};
 //! # fn example(queue: &Queue) {
-//! let builder = Worker::builder(queue).layer(DeadlineLayer::new());
+//! let builder = Worker::builder(queue).layer(DeadlineLayer::new().dead_letter());
 //! # }
 //! ```
 //!
@@ -15,12 +16,7 @@
 mod expire;
 mod layer;
 
-use std::{
-    future::Future,
-    time::{Duration, SystemTime},
-};
-
-use goqueue_core::{JobError, JobResult, middleware::JobRequest};
+use goqueue_core::{JobResult, middleware::JobRequest};
 
 pub use expire::{EXPIRES_AT, ExpireExt, ExpiryHook};
 pub use layer::DeadlineLayer;
@@ -34,43 +30,9 @@ impl DeadlineLayer {
     where
         F: Future<Output = JobResult> + Send + 'static,
     {
-        let header = request.headers().get(EXPIRES_AT);
-        match header.and_then(|header| self.instead(&request, header)) {
+        match request.context().refusal_if_expired(self.keeps) {
             Some(error) => refuse(error),
             None => answer(run(request)),
         }
     }
-
-    /// Returns the error that replaces the run, if the job has expired or its header is invalid.
-    fn instead(&self, request: &JobRequest, header: &str) -> Option<JobError> {
-        let Some(expires_at) = read(header) else {
-            let error = format!(
-                "invalid header `{EXPIRES_AT}: {header}`: expected whole milliseconds since the Unix \
-                 epoch"
-            );
-            return Some(JobError::permanent(error));
-        };
-
-        let late = request.context().now().duration_since(expires_at).ok()?;
-        if late.is_zero() {
-            return None;
-        }
-
-        let reason = format!("expired {late:?} ago");
-        tracing::warn!(
-            job = %request.id(), name = request.name(), queue = request.queue(), ?late,
-            dead_letter = self.keeps, "job expired before it could run"
-        );
-
-        Some(if self.keeps {
-            JobError::permanent(reason)
-        } else {
-            JobError::discard(reason)
-        })
-    }
-}
-
-fn read(header: &str) -> Option<SystemTime> {
-    let millis = header.parse().map(Duration::from_millis).ok()?;
-    SystemTime::UNIX_EPOCH.checked_add(millis)
 }

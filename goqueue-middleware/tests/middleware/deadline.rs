@@ -92,15 +92,11 @@ async fn a_batch_expires_as_well() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_expires_as_well() {
+async fn a_worker_without_the_layer_discards_as_well() {
     let queue = memory();
-    let job = queue
-        .enqueue(Act::RetryIn(30))
-        .expires_at(SystemTime::now() - SECOND);
-    job.await.unwrap();
-    // The first worker does not check the time, which a paused clock cannot move.
-    assert_eq!(serve(&queue, 10, |worker| worker).await.count("retried"), 1);
-    let seen = serve(&queue, 60, |worker| worker.layer(DeadlineLayer::new())).await;
+    let job = queue.enqueue(Act::Succeed);
+    job.expires_at(SystemTime::now() - SECOND).await.unwrap();
+    let seen = serve(&queue, 60, |worker| worker).await;
     assert_eq!((seen.count("discarded"), seen.attempts()), (1, vec![]));
 }
 

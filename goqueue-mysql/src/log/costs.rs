@@ -99,6 +99,21 @@ impl Counted {
         self.log.0.ask(Text::of(text)).await.unwrap();
     }
 
+    /// Lets a subscription ack this many messages.
+    async fn ack(&self, messages: usize) {
+        let log = Log::new(self.log.clone());
+        let mut config = SubscriptionConfig::new("s", "g");
+        (config.lease_duration, config.visibility_timeout) = (HOUR, HOUR);
+        let mut deliveries = log.subscribe("orders", config).await.unwrap();
+        let ack = |delivery: Delivery| async { delivery.ack().await.unwrap() };
+        deliveries
+            .by_ref()
+            .take(messages)
+            .for_each_concurrent(None, ack)
+            .await;
+        deliveries.close().await;
+    }
+
     /// Fetches and acks exactly `size` messages.
     async fn deliver(&self, subscriber: &SubscriberId, size: usize) {
         let transactions = self.log.transactions();
@@ -219,17 +234,7 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
     }
 
     counted.publish(keys, keys).await;
-    let log = Log::new(counted.log.clone());
-    let mut config = SubscriptionConfig::new("s", "g");
-    (config.lease_duration, config.visibility_timeout) = (HOUR, HOUR);
-    let mut deliveries = log.subscribe("orders", config).await.unwrap();
-    let ack = |delivery: Delivery| async { delivery.ack().await.unwrap() };
-    deliveries
-        .by_ref()
-        .take(keys)
-        .for_each_concurrent(None, ack)
-        .await;
-    deliveries.close().await;
+    counted.ack(keys).await;
 
     let request = CollectRequest {
         topic: topic.clone(),
@@ -280,5 +285,76 @@ async fn finished_keys_are_not_read_again() {
                 "{rows} rows beside {keys} keys, {keep:?}, {has_slow_group}"
             );
         }
+    }
+}
+
+/// Returns the rows that are read to publish, deliver and collect ten messages, in a partition that
+/// keeps this many acked ones.
+async fn rows_beside(kept: usize) -> i64 {
+    let counted = Counted::new().await;
+    let GroupPartition {
+        topic,
+        group,
+        partition,
+    } = counted.at.clone();
+    let transactions = counted.log.transactions();
+    counted.publish(kept + 1, 1).await;
+
+    let me = SubscriberId {
+        name: SubscriberName::new("s").unwrap(),
+        instance: 7,
+    };
+    let lease = LeaseRequest {
+        topic: topic.clone(),
+        group: group.clone(),
+        subscriber: me.clone(),
+        partitions: vec![partition],
+        duration: HOUR,
+    };
+    counted.log.leases().acquire(&lease).await.unwrap();
+    let request = CollectRequest {
+        topic: topic.clone(),
+        retention: None,
+        max: 1_000,
+    };
+    let work = async |messages| {
+        transactions
+            .discover(&topic, &group, &me, 100)
+            .await
+            .unwrap();
+        counted.deliver(&me, messages).await;
+        assert_eq!(transactions.lag(&topic, &group).await.unwrap().lag, 0);
+        assert_eq!(transactions.collect(&request).await.unwrap().acked, 0);
+    };
+
+    for messages in std::iter::repeat_n(100, kept / 100).chain([1]) {
+        counted.deliver(&me, messages).await;
+    }
+    work(0).await;
+
+    let new = (0..10).map(|n| NewMessage::new(format!("new {n}"), "x", "p0"));
+    let log = Log::new(counted.log.clone());
+    let rows = counted.count(ROWS, async {
+        log.publish("orders", new).await.unwrap();
+        work(10).await;
+    });
+    let rows = rows.await;
+
+    let drop = format!("DROP DATABASE {}", counted.database);
+    counted.run(&drop).await;
+    rows
+}
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn kept_messages_are_not_read_again() {
+    let beside_none = rows_beside(0).await;
+    for kept in [500, 5_000] {
+        // Plans differ by a few rows with the size of a table. One scan would read `kept` more.
+        let rows = rows_beside(kept).await;
+        assert!(
+            rows < beside_none + 100,
+            "{rows} beside {kept}, {beside_none} beside none"
+        );
     }
 }

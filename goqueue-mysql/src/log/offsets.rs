@@ -151,6 +151,7 @@ impl Inner {
         session: &mut Session<'_>,
         topic: &TopicName,
     ) -> Result<(Vec<GroupName>, u64, u64), Fault> {
+        let by_default = clock::millis(topic.default_keep_acked()).unsigned_abs();
         let mut text = Text::new();
         let topic = Word::from(topic);
         text.add(sql!(
@@ -168,7 +169,7 @@ impl Inner {
             .map(sql::group)
             .collect::<Result<_, _>>()?;
         let own = sql::only(&answers[1])?;
-        let keep = row::get::<Option<u64>>(own, "keep_acked")?.unwrap_or_default();
+        let keep = row::get::<Option<u64>>(own, "keep_acked")?.unwrap_or(by_default);
         Ok((groups, keep, row::get(own, "now_ms")?))
     }
 

@@ -137,9 +137,8 @@ async fn an_effect_is_due_until_its_receipt_is_committed() -> Result {
 async fn a_worker_that_is_lost_after_the_commit_does_not_repeat_the_effect() -> Result {
     let folder = Folder::new();
     let first = async |cx: &JobContext| assert!(debit(&folder, cx, true).await.unwrap());
-    for cx in two_deliveries(&folder.queue().await, first).await {
-        assert!(!debit(&folder, &cx, true).await?);
-    }
+    let [_, second] = two_deliveries(&folder.queue().await, first).await;
+    assert!(!debit(&folder, &second, true).await?);
     Ok(())
 }
 
@@ -159,20 +158,16 @@ async fn of_two_live_deliveries_one_has_the_effect() -> Result {
 }
 
 #[tokio::test]
-async fn one_name_in_a_loop_gets_a_warning() -> Result {
+async fn one_name_in_a_loop_fails_for_good_in_each_delivery() -> Result {
     let folder = Folder::new();
-    let [cx, other] = two_deliveries(&folder.queue().await, async |_| {}).await;
-    let path = folder.path().join("log");
-    let log = tracing_subscriber::fmt().with_writer(std::fs::File::create(&path)?);
-    let _guard = crate::capture::Capture::capture(log.finish());
-    let (mut tx, mut answers) = (begin(&folder)?, Vec::new());
-    // Another delivery only finds the receipt, and gets no warning.
-    for cx in [&cx, &cx, &cx, &other] {
-        answers.push(cx.once_in(&mut tx, "debit").await?);
+    let deliveries = two_deliveries(&folder.queue().await, async |_| {}).await;
+    let mut tx = begin(&folder)?;
+    for (cx, is_first) in deliveries.iter().zip([true, false]) {
+        assert_eq!(cx.once_in(&mut tx, "debit").await?, is_first);
+        let error = goqueue_core::JobError::from(cx.once_in(&mut tx, "debit").await.unwrap_err());
+        assert_eq!(error.kind(), goqueue_core::JobErrorKind::Permanent);
+        assert!(error.message().contains("`debit`: give each"), "{error}");
     }
-    assert_eq!(answers, [true, false, false, false]);
-    let log = std::fs::read_to_string(path)?;
-    assert_eq!(log.matches("true and then false").count(), 1, "{log}");
     Ok(())
 }
 

@@ -43,7 +43,10 @@ async fn a_url_without_a_log_is_told() {
 
 #[tokio::test]
 async fn what_cannot_be_subscribed_to_is_named() {
-    let log = Log::connect(&Config::default()).await.unwrap();
+    let without_url = Log::connect(&Config::default()).await.unwrap_err();
+    assert!(without_url.to_string().contains("no backend is set"));
+
+    let log = Log::connect_url("memory://").await.unwrap();
     let mut config = SubscriptionConfig::new("s", "g");
     config.lease_duration = Duration::ZERO;
     let refused = log.subscribe("t", config).await.unwrap_err();

@@ -37,3 +37,7 @@ mod sinks;
 mod state_url;
 mod support;
 mod type_options;
+#[cfg(feature = "memory")]
+mod values;
+#[cfg(all(feature = "memory", feature = "middleware"))]
+mod wrong_results;

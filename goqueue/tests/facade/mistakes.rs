@@ -4,7 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
-use std::{process::Command, time::Duration};
+use std::time::Duration;
 
 use goqueue::{WorkerBuilder, prelude::*, testing::TestQueue};
 use serde::{Deserialize, Serialize};
@@ -30,27 +30,6 @@ fn mailer(queue: &Queue) -> WorkerBuilder {
 #[track_caller]
 fn assert_one(log: &str, text: &str) {
     assert!(log.lines().count() == 1 && log.contains(text), "{log}");
-}
-
-#[tokio::test]
-async fn a_producer_without_a_url_is_warned_even_without_a_subscriber() {
-    const SETTINGS: &str = "GOQUEUE_TEST_SETTINGS_OF_PRODUCER";
-    const NAME: &str = "mistakes::a_producer_without_a_url_is_warned_even_without_a_subscriber";
-
-    if let Ok(settings) = std::env::var(SETTINGS) {
-        let config = Config::from_toml(&settings).unwrap();
-        Queue::connect(&config).await.unwrap();
-        Queue::connect(&config).await.unwrap();
-        return;
-    }
-
-    let stderr_with = |settings: &str| {
-        let mut producer = Command::new(std::env::current_exe().unwrap());
-        let output = producer.arg(NAME).env(SETTINGS, settings).output();
-        String::from_utf8(output.unwrap().stderr).unwrap()
-    };
-    assert_one(&stderr_with("worker.concurrency = 4"), "lost at exit");
-    assert_eq!(stderr_with("driver = 'memory://'"), "");
 }
 
 #[derive(Serialize, Deserialize, Job)]
@@ -300,20 +279,4 @@ async fn a_handler_that_waits_in_its_slot_is_named_once() {
     });
     let inside = async { worker.build().unwrap().drain().await.unwrap() };
     assert_one(&logged(Level::WARN, inside).await, "use `cx.child`");
-}
-
-#[derive(Serialize, Deserialize, Job)]
-#[job(name = "mistakes.count", output = u32, register = false)]
-struct Count;
-
-#[tokio::test]
-async fn a_function_that_cannot_return_the_output_is_named() {
-    let test = TestQueue::new();
-    let worker = || Worker::builder(test.queue()).only_registered();
-
-    let right = async { worker().handle_with_output(async |_: Count, _| Ok::<_, JobError>(1)) };
-    assert_eq!(logged(Level::WARN, right).await, "");
-
-    let wrong = async { with_type::<Count>(worker()) };
-    assert_one(&logged(Level::WARN, wrong).await, "`handle_with_output`");
 }

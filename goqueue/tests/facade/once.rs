@@ -55,9 +55,10 @@ async fn the_database_is_that_of_the_jobs_or_of_the_state() {
     );
     let sqs = sqs(&unique()[8..], false);
     for (jobs, state) in [(&redis, &postgres), (&sqs, &postgres), (&postgres, &redis)] {
+        let repeated = "`once_in` was called twice with the name `debit`";
         assert_eq!(
             answers(jobs, Some(state)).await,
-            [Ok(true), Ok(true), Ok(false)]
+            [Ok(true), Ok(true), Err(repeated.into())]
         );
     }
 }
@@ -76,7 +77,7 @@ async fn any_other_queue_refuses_by_name() {
     }
 }
 
-/// Asks twice in each of its three lives.
+/// Asks in two tries of a step, in each of its three lives.
 #[derive(Serialize, Deserialize, Job)]
 #[job(name = "once.monthly", register = false)]
 struct Monthly(u32);
@@ -84,12 +85,20 @@ struct Monthly(u32);
 impl Handler for Monthly {
     async fn handle(self, cx: JobContext) -> JobResult {
         let mut db = PgConnection::connect(&url("GOQUEUE_TEST_POSTGRES_URL")).await?;
-        for _ in 0..2 {
+        let mut debit = async || {
             let mut tx = db.begin().await?;
             let is_first = cx.once_in(&mut tx, "debit").await?;
             cx.state::<Answers>()?.send(Ok(is_first))?;
             tx.commit().await?;
-        }
+            if is_first {
+                Err("it fails after the commit".into())
+            } else {
+                JobResult::Ok(())
+            }
+        };
+        let _ = cx.step("debit", || debit()).await;
+        cx.step("debit", || debit()).await?;
+
         match self.0 {
             3 => Ok(()),
             month => cx.restart_with(Self(month + 1)),

@@ -150,7 +150,7 @@ pub(super) async fn keep(admin: &LogAdmin, args: &Keep) -> Result {
         );
         confirm(&what, args.confirm.yes)?;
     }
-    if keep != before {
+    if args.duration.is_some() {
         admin.set_keep_acked(topic, keep).await?;
     }
 

@@ -203,7 +203,7 @@ async fn groups_are_listed_and_deleted_and_a_reset_says_what_is_gone() {
     assert!(run("log groups list orders").out().contains("billing"));
 
     assert_eq!(
-        run("log keep orders 2h").out(),
+        run("log keep orders 2h --yes").out(),
         "topic `orders` keeps acked messages for 2h\n"
     );
     assert!(

@@ -100,7 +100,7 @@ async fn a_replay_is_confirmed_and_warns_of_removed_messages() {
 
     let done = replay(&["--group", "billing", "--yes"]);
     assert_eq!(done.stdout, "group `billing` gets 3 messages again\n");
-    assert!(done.stderr.contains("some may be gone"), "{done:?}");
+    assert_eq!(done.stderr, "");
     assert_eq!(lag(), 4);
     for (since, warning) in [
         ("1000y", "some may be gone"),

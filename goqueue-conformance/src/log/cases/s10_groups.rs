@@ -9,9 +9,37 @@ use crate::{
     check::promise,
     log::{
         LogHarness,
-        bench::{Bench, ack, group, id, topic},
+        bench::{Bench, ack, group, id, letters, topic},
     },
 };
+
+pub(crate) async fn a_group_that_comes_later_gets_the_acked_messages(h: &dyn LogHarness) {
+    let b = Bench::on(h, h.store().await).await;
+    for (topic, days) in [(topic(), 7), (letters(), 14)] {
+        let kept = b.log.admin().keep_acked(&topic).await;
+        let expected = Duration::from_hours(24 * days);
+        promise!(matches!(kept, Ok(time) if time == expected), "`{topic}` keeps {days} days"; "{kept:?}");
+    }
+
+    b.publish_many("p", 20).await;
+    let request = CollectRequest {
+        topic: topic(),
+        retention: None,
+        max: 1_000,
+    };
+    for group in ["billing", "shipping"] {
+        let mut subscription = b.subscribe(b.config("s", group)).await;
+        for delivery in b.take(&mut subscription, 20).await {
+            ack(delivery).await;
+        }
+        subscription.close().await;
+
+        let collected = b.backend.transactions().collect(&request).await;
+        collected.expect("collect succeeds");
+        let stored = b.stored(&topic()).await.len();
+        promise!(stored == 20, "acked messages stay"; "{stored} after `{group}`");
+    }
+}
 
 pub(crate) async fn kept_messages_are_delivered_again_after_a_reset(h: &dyn LogHarness) {
     let b = Bench::new(h).await;

@@ -325,12 +325,14 @@ impl Declared {
     pub(crate) fn check(&self, queue: &Queue) -> Result<()> {
         crate::job::check_job_name(&self.name)?;
 
-        if self.starts_about(queue.now_millis()) {
-            tracing::warn!(
-                schedule = self.name,
-                "a declared schedule starts about now; give it a fixed start, or its times move \
-                 whenever a worker starts"
-            );
+        // Only a clock gives a time with a fraction of a second. Each worker would then bring its
+        // own start, so a deploy would repeat the first run, or put it off again.
+        if let Some(start) = self.schedule.bounds().start
+            && !start.is_multiple_of(1000)
+            && start + timetable::ON_TIME > queue.now_millis()
+        {
+            let allowed = "a fixed start in whole seconds, since each worker declares it anew";
+            return Err(invalid(&self.name, "a start from the clock", allowed));
         }
         self.schedule.check(&self.name, queue)
     }

@@ -22,7 +22,6 @@ use crate::{
     registry::{Handled, HandlerResult, Pattern, RawHandler, Registration, Registry},
     retry::RetryPolicy,
     telemetry::JobMetrics,
-    telemetry::warn_once,
 };
 
 pub use layers::LayerRole;
@@ -380,12 +379,10 @@ impl WorkerBuilder {
         F: Future<Output: HandlerResult> + Send,
     {
         if T::DERIVES_OUTPUT {
-            let message = format!(
-                "job `{}` has an output, which `handle` does not return: use `handle_with_output`, \
-                 unless the function calls `cx.output`",
-                T::NAME
-            );
-            warn_once(&["handle", T::NAME], &message);
+            return self.with_handler(Handled::by(move |job: T, cx: JobContext| async move {
+                function(job, cx.clone()).await.into_job_result()?;
+                cx.require_output()
+            }));
         }
 
         self.with_handler(Handled::by(function))

@@ -16,6 +16,7 @@ use crate::{
     dead_letter::DeadReason,
     error::{Error, Result},
     job::{EnvelopeError, Remains},
+    queue::EXPIRES_AT,
     retry::TransientBackoff,
     worker::{
         Shared,
@@ -54,7 +55,10 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
     // A plain job uses no feature, and skips the hooks for speed. A job that has lost a worker is
     // not plain, since the history's hook still has to count the lost run.
     // Test: `the_history_counts_lost_and_interrupted_runs_of_a_plain_job`.
-    let is_plain = job.is_plain() && running.lost() == 0 && !shared.is_attended(running);
+    let is_plain = job.is_plain()
+        && !job.headers.contains_key(EXPIRES_AT)
+        && running.lost() == 0
+        && !shared.is_attended(running);
     if !is_plain {
         ask(&shared.hooks.before_any_run, |hook| {
             hook.check(shared, context)

@@ -351,7 +351,7 @@ async fn a_job_runs_again_with_its_options_but_not_its_delay_or_expiry() {
         .tag("t");
     let job = job
         .header("tenant", "acme")
-        .header("goqueue-expires-at", "1")
+        .header("goqueue-expires-at", "9007199254740991")
         .unique_key("u");
     let id = job.await.unwrap().id();
     queue.job("default", id).cancel().await.unwrap();
@@ -422,7 +422,7 @@ async fn invalid_settings_and_queries_are_named() {
         let error = Config::from_toml(settings).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
-    let config = Config::from_toml("finished.url = 'nothing://'").unwrap();
+    let config = Config::from_toml("driver = 'memory://'\nfinished.url = 'nothing://'").unwrap();
     assert!(matches!(
         Queue::connect(&config).await,
         Err(Error::UnknownDriver { .. })

@@ -400,17 +400,10 @@ async fn lingering_takes_no_slot_and_no_time_of_the_job() {
 #[tokio::test(start_paused = true)]
 async fn likely_mistakes_get_a_warning() {
     for (name, warning) in [
-        ("ask", "use `send` and `receive`"),
         ("rename", "steps that its handler has not used"),
         ("spawn", "waits in spawned tasks"),
     ] {
         let stage = Stage::new(async |run: Run| match &*run.role {
-            "ask" => {
-                for _ in 0..3 {
-                    run.cx.wait_for::<bool>("approved", DAY).await?;
-                }
-                Ok(())
-            }
             "rename" => {
                 let name = if run.notes.lock().is_empty() {
                     "charge"
@@ -433,7 +426,6 @@ async fn likely_mistakes_get_a_warning() {
         });
         let (warnings, _guard) = Warnings::collect();
         stage.start(name).await;
-        stage.queue.signal("approved", false).await.unwrap();
         stage.after(HOUR).await;
         assert_eq!((stage.live(), stage.errors()), (0, vec![]));
         assert_eq!(

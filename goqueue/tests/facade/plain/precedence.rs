@@ -235,7 +235,7 @@ async fn the_code_of_a_worker_overrides_its_settings() {
         ),
     ];
     for (set, expected) in rows {
-        let queue = Queue::connect(&Config::from_toml(toml).unwrap())
+        let queue = Queue::connect(&Config::from_toml(toml).unwrap().with_driver("memory://"))
             .await
             .unwrap();
         for name in ["a", "b", "default"] {
@@ -260,7 +260,7 @@ async fn the_code_of_a_worker_overrides_its_settings() {
 #[tokio::test]
 async fn build_warns_of_options_without_effect() {
     let toml = "limits.api = { queues = ['default'], concurrency = 1 }";
-    let queue = Queue::connect(&Config::from_toml(toml).unwrap())
+    let queue = Queue::connect(&Config::from_toml(toml).unwrap().with_driver("memory://"))
         .await
         .unwrap();
     let warnings = async |set: Setter| {

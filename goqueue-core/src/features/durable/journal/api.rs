@@ -19,7 +19,7 @@ use crate::{
     codec::StoredValue,
     context::JobContext,
     error::{Error, Result, capability},
-    job::{HasOutput, JobError},
+    job::{HasOutput, JobError, to_own_json},
     queue::IntoEnqueue,
     step::{
         self,
@@ -75,10 +75,12 @@ impl JobContext {
             Turn::Begin => {
                 self.begin_parts(name);
                 let code = leaf.run(run());
-                let value = code
-                    .await
-                    .map_err(Into::into)
-                    .and_then(|value| StoredValue::new(codecs, &what, &value));
+                let value = code.await.map_err(Into::into).and_then(|value| {
+                    StoredValue::of_serialized(codecs, &what, to_own_json(&value))
+                });
+                if value.is_err() {
+                    self.allow_effects_again();
+                }
                 leaf.store(match (value, self.conclude_parts(name)) {
                     (Ok(value), Some(conclude)) => leaf.run(conclude).await.map(|()| value),
                     (value, _) => value,
@@ -204,8 +206,8 @@ impl JobContext {
     /// for the same key again.
     ///
     /// # Errors
-    /// As for [`sleep`](Self::sleep). A permanent error if the key is invalid, or the value is not
-    /// a `T`.
+    /// As for [`sleep`](Self::sleep). A permanent error if the key is invalid, the value is not a
+    /// `T`, or the handler has already got this signal and waits for it again.
     #[track_caller]
     pub fn wait_for<T: DeserializeOwned>(
         &self,

@@ -150,7 +150,7 @@
 //! | --- | --- |
 //! | what a handler calls | `api.rs`, `attempts.rs`, `restart.rs`, `leaf.rs` |
 //! | the state | `state.rs`, `leaves.rs`, `phase.rs`, `activity.rs`, `log/` |
-//! | the names of waits | `naming.rs`, `twins.rs` |
+//! | the names of waits | `naming.rs`, `twins.rs`, `repeats.rs` |
 //! | the conductor | `conduct.rs`, `turns.rs`, `catch_up.rs`, `others.rs`, `idle.rs`, `stop.rs`, `rules.rs` |
 //! | the task | `work.rs`, `load.rs`, `ahead.rs`, `waits.rs`, `checks.rs`, `calls.rs` |
 //! | the end of a run | `hooks.rs`, `tidy.rs`, `death.rs`, `summary.rs` |
@@ -173,6 +173,7 @@ mod log;
 mod naming;
 mod others;
 mod phase;
+mod repeats;
 mod restart;
 mod rules;
 mod state;
@@ -239,7 +240,9 @@ impl Attachment for Journal {
 
     /// Lets the handler use each step name once more.
     fn restart(&self) {
-        self.lock().leaves.free_all();
+        let mut state = self.lock();
+        state.leaves.free_all();
+        state.received = repeats::Received::default();
     }
 
     fn as_conductor(&self) -> Option<&dyn Conductor> {

@@ -17,7 +17,7 @@ use crate::{
     dead_letter::DeadReason,
     driver::LeaseOutcome,
     error::{Error, Result},
-    job::{CODEC, FromType, Job, JobError, JobResult, check_job_name, to_json},
+    job::{CODEC, FromType, Job, JobError, JobResult, check_job_name, to_own_json},
     step::{history, index::Index, restarts_in},
     store::Versioned,
     telemetry::JobOutcome,
@@ -91,7 +91,7 @@ impl JobContext {
 
         envelope.name = job.name_of_variant().into();
         check_job_name(&envelope.name)?;
-        envelope.payload = to_json(&job).map_err(|source| Error::Encode {
+        envelope.payload = to_own_json(&job).map_err(|source| Error::Encode {
             name: envelope.name.clone(),
             source,
         })?;

@@ -1,10 +1,7 @@
 //! The state of a run's steps and waits (*leaves*), which their futures, the conductor and the task
 //! share. `mod.rs` defines the terms.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use tokio::task::AbortHandle;
@@ -16,6 +13,7 @@ use super::{
     load::Records,
     log::Log,
     phase::{Goal, Leaf, Origin, Phase, Rank},
+    repeats::Received,
     stop::drops_held,
     twins::{Shuffled, Twins},
     work::Task,
@@ -106,10 +104,7 @@ pub(super) struct State {
     pub(super) twins: Twins,
     /// The twin that has returned in the current poll of the handler.
     pub(super) winner: Option<Shuffled>,
-    /// The signals that the handler has got.
-    pub(super) signals: BTreeSet<(String, Option<Stamp>)>,
-    /// Whether `turns.rs` has warned of a signal that the handler has got twice.
-    pub(super) has_repeated_signal: bool,
+    pub(super) received: Received,
 
     /// The values of steps that are to be stored.
     pub(super) values: Vec<(String, Ending)>,

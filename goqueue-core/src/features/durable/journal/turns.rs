@@ -15,7 +15,7 @@ use super::{
     leaf::Turn,
     leaves::Cause,
     log::Kept,
-    phase::{Goal, Leaf, Phase, Rank},
+    phase::{Leaf, Phase, Rank},
     state::{Halt, State},
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     job::JobError,
     step::history::{Event, Id},
     system::now_millis,
-    wait::{inbox, record::Stamp},
+    wait::record::Stamp,
 };
 
 /// The answer of `choose` to the conductor.
@@ -629,7 +629,7 @@ impl State {
         let result = match mem::replace(&mut leaf.phase, Phase::Running) {
             Phase::Ready(result, rank) => {
                 self.note_result(cx, name, &leaf, result.as_ref().err(), rank);
-                result
+                self.refuse_repeat(name, &leaf).and(result)
             }
             Phase::Broken(error) => {
                 self.leaves.free(name);
@@ -735,14 +735,6 @@ impl State {
         if known.may_have_waiter() {
             self.to_leave.push(name.into());
         }
-
-        if let (Goal::Signal(key, _), Some(ending)) = (&leaf.goal, &known.ending)
-            && inbox::key_of(key).is_none()
-            && !ending.is_timeout()
-        {
-            let stamp = ending.at;
-            self.note_received_signal(cx, leaf, key, stamp);
-        }
     }
 
     /// Returns whether other leaves than the steps around this one are open. If so, the order of
@@ -772,24 +764,6 @@ impl State {
         }
         if let Rank::Event(stamp, was_missed) = rank {
             self.note_event(leaf, stamp, was_missed);
-        }
-    }
-
-    /// Remembers a signal that the handler gets, and warns once per run if it has got the same one
-    /// before.
-    fn note_received_signal(
-        &mut self,
-        cx: &JobContext,
-        leaf: &Leaf,
-        key: &str,
-        stamp: Option<Stamp>,
-    ) {
-        let is_repeated = !self.signals.insert((key.to_owned(), stamp));
-        if is_repeated && leaf.is_live && !mem::replace(&mut self.has_repeated_signal, true) {
-            tracing::warn!(
-                job = %cx.id(), name = cx.name(), key,
-                "job has got the same signal twice, since a signal stays; for a series of events use `send` and `receive`"
-            );
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     context::{Attachment, JobContext},
     driver::{Lifetime, Record, RecordKey},
     error::{Error, Result, capability},
+    job::JobError,
     queue::Queue,
     step::stored_name,
     store::{Labels, OnMove, Owner, RecordKind, Store},
@@ -60,13 +61,27 @@ impl Place {
     }
 }
 
-/// The receipts that one run has written or found, each with the last answer of `once_in`.
+/// The receipts that one run has written or found, each with whether the handler has asked for it
+/// since it last began anew.
 #[derive(Debug, Default)]
 struct Receipts(Mutex<BTreeMap<(Place, RecordKey), bool>>);
 
-impl Attachment for Receipts {}
+impl Attachment for Receipts {
+    fn restart(&self) {
+        let mut receipts = self.0.lock();
+        receipts.values_mut().for_each(|is_asked| *is_asked = false);
+    }
+}
 
 impl JobContext {
+    /// Lets the handler use the names of its effects once more, after a step has failed. The next
+    /// try of that step may come in the same run.
+    pub(crate) fn allow_effects_again(&self) {
+        if let Some(receipts) = self.running().attachments.get::<Receipts>() {
+            receipts.restart();
+        }
+    }
+
     /// Returns whether the effect with this name is still to be done for this job, and if so,
     /// stores a receipt in `tx`. For one job and name, at most one transaction that got `true`
     /// commits, however often the job is delivered.
@@ -85,8 +100,7 @@ impl JobContext {
     /// `tx` is a transaction of any [client](crate::transaction) on the database of the queue, or
     /// on that of `state.url`. While another transaction that got `true` is open, the call waits
     /// for its end. The receipt is kept while the job waits or is a dead letter, and for 30 days
-    /// after it has ended. If one run gets `true` and then `false` for the same name, it logs a
-    /// warning.
+    /// after it has ended. A run may ask for a name again after a rollback, but not after a commit.
     ///
     /// # Locks
     /// The transaction locks its receipt and no job, so workers go on while it is open. There are
@@ -100,6 +114,7 @@ impl JobContext {
     /// for another one.
     ///
     /// # Errors
+    /// [`Error::RepeatedEffect`], which is permanent, if the run uses one name for two effects.
     /// [`Error::Invalid`] unless the name has 1 to 128 bytes without control characters, and
     /// [`Error::Unsupported`] if neither the queue nor `state.url` is on the transaction's kind of
     /// database. Otherwise the error of the database, such as a serialization failure if another
@@ -144,11 +159,11 @@ impl JobContext {
                 }
                 Ok(is_new) => {
                     let receipts = self.running().attachments.get_or_default::<Receipts>();
-                    if receipts.0.lock().insert((place, key), is_new) == Some(true) && !is_new {
-                        tracing::warn!(
-                            job = %self.id(), name,
-                            "`once_in` has returned true and then false for one name in one run; in a loop, give each effect its own name"
-                        );
+                    let was_asked = receipts.0.lock().insert((place, key), true) == Some(true);
+                    if was_asked && !is_new {
+                        let cure = "give each effect its own name, also in each round of a loop";
+                        let source = JobError::permanent(cure).into_boxed();
+                        return Err(Error::RepeatedEffect { name, source });
                     }
 
                     return Ok(is_new);

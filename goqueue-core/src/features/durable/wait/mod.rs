@@ -80,7 +80,7 @@
 // | sending | `signal.rs`, `message.rs`, `transaction.rs` |
 // | unread messages | `inbox.rs`, `backlog.rs` |
 // | parents and children | `call.rs`, `child.rs`, `family.rs`, `copies.rs`, `purges.rs` |
-// | waking jobs, and the worker's part | `wake.rs`, `hooks.rs` |
+// | waking jobs, and the worker's part | `wake.rs`, `hooks.rs`, `deadlines.rs` |
 // | what operators see | `inspect.rs`, `summary.rs`, `counts.rs`, `waiting.rs`, `followed.rs` |
 //
 // # One wait
@@ -128,6 +128,7 @@ pub(crate) mod call;
 mod child;
 pub(crate) mod copies;
 mod counts;
+mod deadlines;
 pub(crate) mod failure;
 pub(crate) mod family;
 mod followed;
@@ -153,6 +154,7 @@ pub use self::{
 pub(crate) use self::{
     child::{Children, StoredEndings},
     counts::WaitCounts,
+    deadlines::Deadlines,
     hooks::Waits,
 };
 #[doc(hidden)]

@@ -3,9 +3,32 @@
 use serde::Serialize;
 
 use super::Progress;
-use crate::{codec::StoredValue, context::JobContext, job::JobError};
+use crate::{
+    codec::StoredValue,
+    context::{Attachment, JobContext},
+    job::JobError,
+};
+
+/// Marks a run that has passed an output on.
+#[derive(Debug, Default)]
+struct HasOutput;
+
+impl Attachment for HasOutput {}
 
 impl JobContext {
+    /// Fails if the output of this job is read, and the handler has set none. The reader would get
+    /// `null`, and might take that for the result.
+    pub(crate) fn require_output(&self) -> Result<(), JobError> {
+        if !self.needs_output() || self.running().attachments.get::<HasOutput>().is_some() {
+            return Ok(());
+        }
+        Err(JobError::permanent(format!(
+            "job `{}` has an output, which its function has not set: register the function with \
+             `handle_with_output`",
+            self.name()
+        )))
+    }
+
     /// Stores a value as the result of the job, up to [`MAX_OUTPUT`](crate::state::MAX_OUTPUT)
     /// bytes as JSON. It is kept if the job is [`tracked`](crate::queue::Enqueue::tracked) and
     /// succeeds; see [`JobRef::result`](crate::JobRef::result). In a workflow, later jobs get it
@@ -24,6 +47,7 @@ impl JobContext {
         let tracked = self.running().tracked();
         if tracked.is_some() || attachments.iter().any(|value| value.passes_output()) {
             let output = StoredValue::new(self.queue_handle().codecs(), "output", output)?;
+            attachments.get_or_default::<HasOutput>();
             attachments.set_output(Some(&output));
             if let Some(tracked) = tracked {
                 tracked.output(output);

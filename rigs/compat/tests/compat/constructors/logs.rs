@@ -16,7 +16,7 @@ use goqueue::{
 };
 use goqueue_compat::{Backend, scenario::Result};
 
-use super::{columns::Place, tables, with_warnings, without_url};
+use super::{columns::Place, tables, without_url};
 
 type Constructor = dyn Fn(Config) -> LocalBoxFuture<'static, Result<Log>>;
 
@@ -33,18 +33,15 @@ async fn check_row(place: &Place, connect: &Constructor) -> Result {
             connected => connected?,
         };
         assert!(!is_own, "{table}");
-        let twice = async {
-            log.publish("topic", message()).await?;
-            log.publish("topic", message()).await
-        };
-        let (published, warnings) = with_warnings(twice).await;
-        published?;
-        let named = warnings.matches("`[encryption]` does not apply").count();
-        assert_eq!(
-            named,
-            usize::from(table.starts_with("encryption")),
-            "{table}"
-        );
+        match log.publish("topic", message()).await {
+            Err(error) if table.starts_with("encryption") => {
+                assert!(error.to_string().contains("`encryption.write`"), "{error}");
+            }
+            published => {
+                published?;
+                assert!(!table.starts_with("encryption"), "{table}");
+            }
+        }
         log.close().await?;
     }
     let mut config = place.config("retry")?;
