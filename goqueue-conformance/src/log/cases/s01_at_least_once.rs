@@ -223,7 +223,7 @@ pub(crate) async fn a_restarted_backend_keeps_its_messages(h: &dyn LogHarness) {
 }
 
 pub(crate) async fn publish_errors_name_the_invalid_value(h: &dyn LogHarness) {
-    let b = Bench::new(h).await;
+    let b = Bench::on(h, h.store().await).await;
     let limit = b.log.capabilities().max_payload;
     let long = "x".repeat(200);
     let reserved = message("1", "p").metadata("goqueue.failed_at", "1");

@@ -14,7 +14,7 @@ use crate::{
 };
 
 pub(crate) async fn topics_and_messages_are_listed(h: &dyn LogHarness) {
-    let b = Bench::new(h).await;
+    let b = Bench::on(h, h.store().await).await;
     let admin = b.log.admin();
     b.publish_many("p", 5).await;
     b.publish_many("q", 3).await;
