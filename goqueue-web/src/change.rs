@@ -8,9 +8,9 @@ use maud::{Markup, html};
 use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::{followed, groups, steps},
+    pages::{followed, groups, limits, parts::cell, steps},
     report::{advice, human::counted},
-    selection,
+    selection, sent,
 };
 
 /// Does what a form asks for. `by` is the user who sent it, if the browser gave a name.
@@ -38,6 +38,7 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
         }
         "signal" => return steps::send_signal(cx, form, by).await,
         "hold-group" | "resume-group" => return groups::change(cx, form, action, by).await,
+        "hold-limit" | "resume-limit" => return limits::change(cx, form, action, by).await,
         "ask-retry-from" => return steps::ask_retry_from(cx, form).await,
         "retry-from" => return steps::retry_from(cx, form, by).await,
         "run-again" => return crate::pages::finished::run_again(cx, form, by).await,
@@ -94,6 +95,10 @@ async fn schedule(
         schedule = name,
         "schedule changed in the dashboard"
     );
+    if action == "run-schedule" && !cx.wants_json {
+        let content = html! { p.done { "The schedule " b { (cell(name)) } " is due now. A running worker enqueues its job." } };
+        return Ok(page(cx, "Done", "", &content));
+    }
     Ok(Reply::Goto(cx.params.with(&[])))
 }
 
@@ -250,7 +255,8 @@ fn confirm(cx: &RequestContext<'_>, form: &Params, action: &str, title: &str) ->
         pre { "goqueue dead list " (queue) " --limit 1000000 --json > dead-letters.json" }
         div.actions {
             form method="post" {
-                @for (name, value) in form.pairs().filter(|(name, _)| *name != "action") {
+                (sent::new_id())
+                @for (name, value) in form.pairs().filter(|(name, _)| !["action", sent::ID].contains(name)) {
                     input type="hidden" name=(name) value=(value);
                 }
                 input type="hidden" name="confirmed" value="yes";

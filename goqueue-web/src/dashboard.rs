@@ -27,6 +27,7 @@ use crate::{
         problems::{LogSource, Problems},
     },
     sampler::{self, Sample, Sampler},
+    sent::Sent,
 };
 
 /// The state that all requests share.
@@ -38,6 +39,7 @@ pub(crate) struct Shared {
     pub(crate) hides_payloads: bool,
     pub(crate) log: LogSource,
     pub(crate) sampler: Arc<Sampler>,
+    pub(crate) sent: Sent,
     /// Starts the periodic samples with the first request.
     start: Once,
     causes: Cached<Causes>,
@@ -70,6 +72,7 @@ impl Shared {
             throttle: Throttle::default(),
             hides_payloads: false,
             log: LogSource::default(),
+            sent: Sent::default(),
             start: Once::new(),
             causes: Mutex::default(),
             findings: Mutex::default(),
@@ -208,6 +211,7 @@ impl RequestContext<'_> {
 }
 
 /// The answer to a request.
+#[derive(Clone, Debug)]
 pub(crate) enum Reply {
     Page(Markup),
     Json(Vec<u8>),

@@ -63,8 +63,7 @@ impl<'a> Filter<'a> {
             return Err(invalid("parameter", Some(name), "each condition once"));
         }
 
-        // A tag or a key may begin or end with a space.
-        let exactly = |name| params.get(name).map(String::from);
+        let exactly = |name| params.label(name).map(String::from);
         let exact = Selector {
             name: exactly("name").filter(|_| cause.is_none()),
             tag: exactly("tag"),
@@ -106,7 +105,8 @@ impl<'a> Filter<'a> {
     }
 
     fn has_conditions(params: &Params) -> bool {
-        let is_set = |name| params.get(name).is_some() && (name != "name" || !params.has("error"));
+        let is_set =
+            |name| params.typed(name).is_some() && (name != "name" || !params.has("error"));
         CONDITIONS.iter().any(|(name, ..)| is_set(*name))
     }
 

@@ -32,6 +32,7 @@ mod sampler;
 mod scan;
 mod secrets;
 mod selection;
+mod sent;
 mod service;
 
 use goqueue_report::{self as report, causes, select};

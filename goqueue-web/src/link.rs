@@ -6,7 +6,7 @@
 use crate::causes::CauseKey;
 
 /// The parameters of a link or a form.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
@@ -25,6 +25,15 @@ impl Params {
         self.get(name)
             .map(str::trim)
             .filter(|text| !text.is_empty())
+    }
+
+    /// Returns a tag or a key, which may begin or end with a space. A link has it as it is, but what a
+    /// person has typed into a search form is trimmed.
+    pub(crate) fn label(&self, name: &str) -> Option<&str> {
+        let typed = self.typed(name)?;
+        self.get(name)
+            .filter(|_| !self.has("search"))
+            .or(Some(typed))
     }
 
     /// Returns whether there is such a parameter, even if it is empty.

@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -48,6 +48,8 @@ pub(crate) struct Sample {
     pub(crate) lines: BTreeMap<String, VecDeque<u64>>,
     /// What the jobs of each queue wait for. Empty if that could not be read.
     pub(crate) backlogs: BTreeMap<String, Backlog>,
+    /// How many changes there had been when the reading began.
+    changes: u64,
 }
 
 impl Sample {
@@ -70,8 +72,8 @@ pub(crate) struct Sampler {
     queue: Queue,
     last: RwLock<Option<Arc<Sample>>>,
     reading: Mutex<Reading>,
-    /// Whether something was changed since the last reading.
-    is_stale: AtomicBool,
+    /// How often something was changed in the dashboard.
+    changes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -89,31 +91,32 @@ impl Sampler {
             queue,
             last: RwLock::default(),
             reading: Mutex::default(),
-            is_stale: AtomicBool::default(),
+            changes: AtomicU64::default(),
         }
     }
 
     /// Returns the last counts, and reads them if they are old. Only the first caller waits for
-    /// that.
+    /// that, unless the last counts are from before a change.
     pub(crate) async fn sample(&self) -> Arc<Sample> {
-        let last = self.last.read().clone();
+        let changes = self.changes.load(Relaxed);
+        let is_current = |last: &Arc<Sample>| last.changes >= changes;
+        let last = self.last.read().clone().filter(is_current);
         let mut reading = match (self.reading.try_lock(), last) {
             (Ok(reading), _) => reading,
             (Err(_), Some(last)) => return last,
             (Err(_), None) => self.reading.lock().await,
         };
 
-        if self.is_stale.swap(false, Relaxed) {
-            reading.next = None;
-        }
         let last = self.last.read().clone();
         if let Some(last) = &last
+            && is_current(last)
             && reading.next.is_some_and(|next| Instant::now() < next)
         {
             return Arc::clone(last);
         }
 
-        let last = last.as_deref().cloned().unwrap_or_default();
+        let mut last = last.as_deref().cloned().unwrap_or_default();
+        last.changes = self.changes.load(Relaxed);
         let sample = Arc::new(self.read(&mut reading, last).await);
         *self.last.write() = Some(Arc::clone(&sample));
         sample
@@ -121,7 +124,7 @@ impl Sampler {
 
     /// Makes the next call read the counts, because they were changed.
     pub(crate) fn expire(&self) {
-        self.is_stale.store(true, Relaxed);
+        self.changes.fetch_add(1, Relaxed);
     }
 
     async fn read(&self, reading: &mut Reading, mut sample: Sample) -> Sample {

@@ -37,7 +37,7 @@ pub(crate) const MAX_CHOSEN: u64 = 10_000;
 /// asks about them.
 const MAX_SET_ASIDE: usize = 1_000;
 /// The fields that say which jobs an action is for. Each step repeats them.
-const SCOPE: [&str; 5] = ["queue", "state", "name", "error", "member_of"];
+const SCOPE: [&str; 6] = ["queue", "state", "name", "error", "member_of", "shown"];
 
 /// The buttons, each with its action and whether that is for all jobs of a list.
 const BUTTONS: [(&str, Action, bool); 7] = [
@@ -64,6 +64,8 @@ pub(crate) struct Run<'a> {
     /// The job, if the action is for one.
     single: Option<(QueueName, JobId)>,
     pub(crate) action: Action,
+    /// Whether a free text selects the jobs.
+    pub(crate) is_by_text: bool,
     pub(crate) change: Change,
     /// The jobs that the free text finds only as a part of a word.
     pub(crate) left_out: u64,
@@ -266,8 +268,9 @@ impl<'a> Run<'a> {
 
         let is_confirmed = match action {
             Action::RunNow if !is_all => true,
-            // The button of a cause stands beside the number of its jobs, so a question would add
-            // nothing.
+            // `is_as_shown` decides once the jobs are counted.
+            _ if form.has("shown") && !form.has("confirmed") => false,
+            // The button of a problem is for whichever jobs have its cause.
             Action::RunNow if form.has("error") && form.get("state") == Some("retrying") => true,
             // A retry destroys nothing, so it needs a confirmation only if a filter has selected
             // the jobs.
@@ -278,6 +281,7 @@ impl<'a> Run<'a> {
         Ok(Self {
             form,
             button,
+            is_by_text: is_all && filter.search.is_some(),
             filter,
             queue,
             is_confirmed,
@@ -296,6 +300,13 @@ impl<'a> Run<'a> {
         !self.is_confirmed && !self.change.is_choosing()
     }
 
+    /// Returns whether the button has stood beside a number that covers all jobs that it changes. A
+    /// question would then add nothing. A page reads only a part of a long list, so there may be more.
+    fn is_as_shown(&self) -> bool {
+        let shown = self.form.get("shown").and_then(|shown| shown.parse().ok());
+        shown.is_some_and(|shown| self.change.left() <= shown && !self.change.is_searching())
+    }
+
     async fn step(&mut self, by: Option<&str>) -> Result<()> {
         let started = Instant::now();
         let checked = self.change.checked();
@@ -311,6 +322,7 @@ impl<'a> Run<'a> {
             let before = self.change.changed();
             let queue = self.change.next_queue().cloned();
             self.one_step().await?;
+            self.is_confirmed |= self.must_ask() && self.is_as_shown();
 
             // A later search would find the jobs that have failed again, and use up their attempts.
             if self.action == Action::RunNow
@@ -367,6 +379,7 @@ impl<'a> Run<'a> {
 
         html! {
             input type="hidden" name="action" value=(self.button);
+            (crate::sent::new_id())
             @if is_confirmed { input type="hidden" name="confirmed" value="yes"; }
             @for name in SCOPE { @if self.form.has(name) {
                 input type="hidden" name=(name) value=(self.form.get(name).unwrap_or_default());

@@ -19,6 +19,7 @@ use http_body::Body;
 use http_body_util::{BodyExt, Full, Limited};
 use tokio::time::timeout;
 use tower::Service;
+use tracing::Instrument;
 
 use crate::{
     access::{Access, Right, is_own_form, user},
@@ -166,9 +167,10 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let shared = Arc::clone(&self.0);
-        Box::pin(async move {
+        let is_action = request.method() == Method::POST;
+        let work = async move {
             let (parts, body) = request.into_parts();
-            let limit = if parts.method == Method::POST {
+            let limit = if is_action {
                 ACTION_TIMEOUT
             } else {
                 PAGE_TIMEOUT
@@ -181,7 +183,22 @@ where
             });
 
             secure(&mut response);
-            Ok(response)
+            response
+        };
+
+        Box::pin(async move {
+            if !is_action {
+                return Ok(work.await);
+            }
+            // A second click makes the browser drop the first request. Its action has to end all the
+            // same, so that the second request finds its reply.
+            match tokio::spawn(work.in_current_span()).await {
+                Ok(response) => Ok(response),
+                Err(error) => Ok(failure(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    &error.to_string(),
+                )),
+            }
         })
     }
 }
@@ -254,7 +271,11 @@ where
 
     let reply = match &form {
         None => pages::show(&cx).await,
-        Some(form) => change::run(&cx, form, user(&parts.headers).as_deref()).await,
+        Some(form) => {
+            let by = user(&parts.headers);
+            let action = Box::pin(change::run(&cx, form, by.as_deref()));
+            shared.sent.once(&cx, form, action).await
+        }
     };
     match reply {
         Ok(Reply::Page(page)) => text(StatusCode::OK, HTML, page.into_string()),

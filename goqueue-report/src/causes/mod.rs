@@ -22,10 +22,14 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 pub use self::{seen_job::SeenJob, text::constant_part};
-use crate::{can_page, job::content, json::QueueLine};
+use crate::{can_page, human::plain, job::content, json::QueueLine, secrets::hide_text};
 
 /// The number of dead letters that are read of each queue, newest first.
 const MAX_READ: usize = 2_000;
+/// The most different errors that are kept of one cause.
+pub const MAX_VARIANTS: usize = 20;
+/// The most characters of each.
+const VARIANT: usize = 400;
 /// The largest page.
 const PAGE: usize = 200;
 /// The number of scheduled jobs of each queue that are checked for failures.
@@ -59,6 +63,22 @@ pub struct Cause {
     #[serde(flatten)]
     pub all: FailureCounts,
     pub queues: BTreeMap<String, FailureCounts>,
+    /// The first [`MAX_VARIANTS`] different errors, each with the number of its jobs.
+    #[serde(skip)]
+    pub variants: BTreeMap<String, u64>,
+}
+
+impl Cause {
+    fn add_variant(&mut self, error: &str) {
+        // Hides the secrets first, since a cut may remove the name that tells one.
+        let error = hide_text(error);
+        let words = Vec::from_iter(error.split_whitespace().take(VARIANT));
+        let error = String::from_iter(plain(&words.join(" ")).chars().take(VARIANT));
+
+        if self.variants.len() < MAX_VARIANTS || self.variants.contains_key(&error) {
+            *self.variants.entry(error).or_default() += 1;
+        }
+    }
 }
 
 /// The number of failures, and when they happened. Times are milliseconds since the Unix epoch.
@@ -162,6 +182,7 @@ pub async fn read(queue: &Queue, lines: &[&QueueLine], now: u64) -> Result<Cause
         for letter in letters.iter().filter_map(SelectedJob::dead) {
             let cause = cause(&mut found, CauseKey::of(letter));
             cause.all.add(letter.died_at, now);
+            cause.add_variant(&letter.error);
             let queue = cause.queues.entry(letter.queue.to_string()).or_default();
             queue.add(letter.died_at, now);
         }
@@ -217,6 +238,7 @@ async fn read_retries(
                 let name = job.name.clone();
                 let cause = cause(found, CauseKey { name, error });
                 cause.all.retrying += 1;
+                cause.add_variant(info.last_error.as_deref().unwrap_or_default());
                 cause.queues.entry(one.name.into()).or_default().retrying += 1;
             }
             seen.push(job);
@@ -236,6 +258,7 @@ fn cause(found: &mut HashMap<CauseKey, Cause>, key: CauseKey) -> &mut Cause {
         error: key.error,
         all: FailureCounts::default(),
         queues: BTreeMap::new(),
+        variants: BTreeMap::new(),
     })
 }
 

@@ -51,13 +51,16 @@ function say(problem) {
 // Replaces the elements with `data-live` by those of the same page as it is now, until they lose that attribute.
 const live = () => document.querySelectorAll('[id][data-live]');
 
+// Each copy of a form has another id, which is no reason to replace the one that a visitor is filling in.
+const withoutFormIds = (element) => element.outerHTML.replace(/name="form" value="[^"]*"/g, '');
+
 function refresh(text) {
   const page = new DOMParser().parseFromString(text, 'text/html');
   localize(page);
   for (const element of live()) {
     const fresh = page.getElementById(element.id);
     if (!fresh) delete element.dataset.live;
-    else if (!fresh.isEqualNode(element)) element.replaceWith(fresh);
+    else if (withoutFormIds(fresh) !== withoutFormIds(element)) element.replaceWith(fresh);
   }
   const problem = page.getElementById('notice');
   say(!problem.hidden && problem.textContent);
@@ -88,6 +91,11 @@ async function poll() {
   setTimeout(poll, Date.now() - touched < 60000 ? 2000 : 15000);
 }
 if (counts.length || live().length) setTimeout(poll, 2000);
+
+// Ignores the second click of a double click, which might reach another process than the first.
+addEventListener('click', (event) => {
+  if (event.detail > 1 && event.target.matches('form[method=post] button')) event.preventDefault();
+});
 
 // On a phone the tabs are one row, which scrolls.
 for (const tab of document.querySelectorAll(':is(nav, .tabs) [aria-current]')) {

@@ -59,6 +59,9 @@ pub(crate) fn question(
         p.lead { (effect) }
         (selected(&summary))
         @if change.workflows_tag().is_some() { p { "Batches and workflows with this tag are cancelled too." } }
+        @if run.is_by_text && *action == Action::Cancel { p {
+            "A text cancels single jobs, so a workflow of theirs goes on or fails. To cancel workflows too, select by their tag."
+        } }
         @if change.is_searching() { p.notice {
             "These are the first matches. The action goes on with all others that were there when you pressed the button."
         } }

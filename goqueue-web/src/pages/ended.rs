@@ -62,6 +62,11 @@ impl Ended {
         self.finished.is_empty() && self.batches.is_empty() && self.workflows.is_empty()
     }
 
+    pub(super) fn batch_tags(&self) -> impl Iterator<Item = &String> {
+        let all = self.found.batches.iter().chain(&self.found.workflows);
+        all.flat_map(|status| &status.tags)
+    }
+
     /// Leaves out the finished jobs that are shown elsewhere.
     pub(super) fn without(&mut self, is_shown: impl Fn(&str) -> bool) {
         self.finished.retain(|job| !is_shown(&job.id.to_string()));

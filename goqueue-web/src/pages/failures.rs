@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::parts::{ago, button, cell, count, time};
 use crate::{
-    causes::Cause,
+    causes::{Cause, MAX_VARIANTS},
     dashboard::{Reply, RequestContext},
     link::link,
     report::can_page,
@@ -36,7 +36,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             }
         }
         @if causes.read < causes.all {
-            p.faint { "The newest " (count(causes.read)) " of " (count(causes.all)) " dead letters:" }
+            p.notice { "The newest " (count(causes.read)) " of " (count(causes.all)) " dead letters. Older ones may have these causes or others:" }
         }
         @if !causes.causes.is_empty() { (table(cx, &causes.causes, None)) }
     }))
@@ -63,15 +63,20 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
                 th.wide { "First died" } th { "Last died" } th {}
             }
             @for cause in causes.iter().take(ROWS) {
-                @let first = only.or(cause.queues.keys().next().map(String::as_str)).unwrap_or_default();
+                @let address = match (only, Vec::from_iter(cause.queues.keys()).as_slice()) {
+                    (Some(queue), _) => open(cause, queue),
+                    (None, [queue]) => open(cause, queue),
+                    (None, _) => link(&[("view", "search"), ("name", &cause.name), ("error", &cause.error)]),
+                };
                 tr data-row {
                     td.number.bad[cause.all.count > 0] data-label="Dead" { (count(cause.all.count)) }
                     td.number data-label="Retrying" { (count(cause.all.retrying)) }
                     td.wrap.cause {
-                        a href=(open(cause, first)) {
+                        a href=(address) {
                             b { @if cause.name.is_empty() { "(unreadable)" } @else { (cell(&cause.name)) } }
                         }
                         div { (cause.error) }
+                        @if cause.variants.len() > 1 { (variants(cause)) }
                     }
                     @if only.is_none() { td.wrap data-label="Queue" {
                         @for (queue, counts) in &cause.queues {
@@ -84,10 +89,10 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
                     td { @if cx.can_change { div.actions {
                         @let fields = [("name", &*cause.name), ("error", &cause.error), ("queue", only.unwrap_or_default())];
                         @if cause.all.retrying > 0 {
-                            (button("Run retries now", "run-now-all", &[&fields[..], &[("state", "retrying")]].concat()))
+                            (button("Run retries now", "run-now-all", &[&fields[..], &[("state", "retrying"), ("shown", &cause.all.retrying.to_string())]].concat()))
                         }
                         @if cause.all.count > 0 {
-                            (button("Run again", "retry-all", &[&fields[..], &[("before", &*before)]].concat()))
+                            (button("Run again", "retry-all", &[&fields[..], &[("before", &*before), ("shown", &cause.all.count.to_string())]].concat()))
                         }
                     } } }
                 }
@@ -95,4 +100,20 @@ pub(super) fn table(cx: &RequestContext<'_>, causes: &[Cause], only: Option<&str
         } }
         @if causes.len() > ROWS { p.faint { (count((causes.len() - ROWS) as u64)) " more causes" } }
     }
+}
+
+/// Lists the different errors of a cause, since its buttons are for all of them.
+fn variants(cause: &Cause) -> Markup {
+    let mut all = Vec::from_iter(&cause.variants);
+    all.sort_by_key(|(_, jobs)| std::cmp::Reverse(**jobs));
+    let least = if all.len() == MAX_VARIANTS {
+        "At least "
+    } else {
+        ""
+    };
+
+    html! { details {
+        summary { (least) (all.len()) " different errors" }
+        @for (error, jobs) in all { div { b { (count(*jobs)) } " " (error) } }
+    } }
 }

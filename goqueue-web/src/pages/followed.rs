@@ -64,6 +64,7 @@ pub(crate) async fn question(
         } }
         @if jobs.len() > LISTED { p.faint { "And " (count((jobs.len() - LISTED) as u64)) " more." } }
         div.actions { form method="post" {
+            (crate::sent::new_id())
             input type="hidden" name="confirmed" value="yes";
             @for (queue, id) in jobs { input type="hidden" name="jobs" value=(format!("{queue} {id}")); }
             button name="action" value=(RETRY) { "Retry only the failed steps" }

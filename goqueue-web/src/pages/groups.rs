@@ -21,7 +21,7 @@ const QUEUES: usize = 50;
 /// The most groups of each of these queues, not counting held groups.
 const OF_EACH: usize = 20;
 /// The choices for the length of a hold, with their labels.
-const HOLDS: [(&str, &str); 4] = [
+pub(super) const HOLDS: [(&str, &str); 4] = [
     ("10m", "10 minutes"),
     ("1h", "1 hour"),
     ("1d", "1 day"),
@@ -142,12 +142,19 @@ fn row(cx: &RequestContext<'_>, line: &GroupLine) -> Markup {
         td { @if cx.can_change {
             @if group.hold.is_some() { (button("Resume", "resume-group", &fields)) }
             @else { form.actions method="post" {
+                (crate::sent::new_id())
                 @for (name, value) in fields { input type="hidden" name=(name) value=(value); }
                 select name="for" aria-label="Length of the hold" { @for (value, label) in HOLDS { option value=(value) { (label) } } }
                 button name="action" value="hold-group" { "Hold" }
             } }
         } }
     } }
+}
+
+pub(super) fn length_of_hold(text: &str) -> Result<Duration> {
+    let time = humantime::parse_duration(text).ok();
+    let time = time.filter(|time| !time.is_zero());
+    time.ok_or_else(|| invalid("length of a hold", Some(text), "a time such as `10m`"))
 }
 
 /// Holds or resumes the group that a form names.
@@ -159,13 +166,7 @@ pub(crate) async fn change(
 ) -> Result<Reply> {
     let [queue, group] = ["queue", "group"].map(|name| form.get(name).unwrap_or_default());
     if action == "hold-group" {
-        let parse = |text| {
-            let time = humantime::parse_duration(text)
-                .ok()
-                .filter(|time| !time.is_zero());
-            time.ok_or_else(|| invalid("length of a hold", Some(text), "a time such as `10m`"))
-        };
-        let time: Option<Duration> = form.get("for").map(parse).transpose()?;
+        let time = form.get("for").map(length_of_hold).transpose()?;
         cx.queue().hold_group(queue, group, time).await?;
     } else {
         cx.queue().resume_group(queue, group).await?;

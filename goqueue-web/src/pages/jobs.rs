@@ -86,6 +86,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
         (summary("dead letter", is_filtered, &found))
         @if !found.dead_letters.is_empty() {
             form method="post" {
+                (crate::sent::new_id())
                 // Pressing Enter in a checkbox triggers the first button of the form.
                 @if cx.can_change { button name="action" value="retry" hidden {} }
                 input type="hidden" name="queue" value=(name);
@@ -97,7 +98,7 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
                                 input type="checkbox" name="id" value=(letter.id) aria-label="Select";
                             } }
                             (job_name(name.as_str(), &letter.id, &letter.content))
-                            td.text title=(cell(&letter.error)) { (cell(&letter.error)) }
+                            td.wrap.reason { (cell(&letter.error)) }
                             td { (time(letter.died_at, cx.now)) }
                             td.number data-label="Attempts" { (letter.attempts) }
                             (payload(&letter.content))
@@ -111,20 +112,20 @@ pub(super) async fn dead(cx: &RequestContext<'_>, name: &QueueName) -> Result<Li
                 } }
             }
         }
-        @if cx.can_change && (!found.dead_letters.is_empty() || !found.complete) { (all(cx, name, &filter)) }
+        @if cx.can_change && (!found.dead_letters.is_empty() || !found.complete) { (all(cx, name, &filter, found.matches())) }
     };
 
     Ok(List {
         rows,
-        command: format!("goqueue dead list {name}{}", filter.exact.arguments()),
+        command: command(&filter, &format!("dead list {name}")),
         next,
         json: None,
     })
 }
 
 /// Buttons for all dead letters of the queue that match the filter.
-fn all(cx: &RequestContext<'_>, name: &QueueName, filter: &Filter<'_>) -> Markup {
-    let before = cx.now.to_string();
+fn all(cx: &RequestContext<'_>, name: &QueueName, filter: &Filter<'_>, found: usize) -> Markup {
+    let (before, found) = (cx.now.to_string(), found.to_string());
     let fields = [("queue", name.as_str()), ("before", before.as_str())];
     let which = match (
         &filter.cause,
@@ -135,9 +136,14 @@ fn all(cx: &RequestContext<'_>, name: &QueueName, filter: &Filter<'_>) -> Markup
         (None, true) => "all",
     };
 
+    let mut of_retry = fields.to_vec();
+    if which == "all with this cause" {
+        of_retry.push(("shown", &found));
+    }
+
     html! {
         div.actions {
-            (button(&format!("Run {which} again"), "retry-all", &fields))
+            (button(&format!("Run {which} again"), "retry-all", &of_retry))
             (button(&format!("Delete {which}"), "delete-all", &fields))
         }
     }
@@ -170,14 +176,21 @@ pub(super) async fn live(cx: &RequestContext<'_>, name: &QueueName, state: State
 
     Ok(List {
         rows,
-        command: format!(
-            "goqueue peek {name} --state {}{}",
-            state.as_str(),
-            Filter::new(cx)?.exact.arguments()
+        command: command(
+            &Filter::new(cx)?,
+            &format!("peek {name} --state {}", state.as_str()),
         ),
         next,
         json: None,
     })
+}
+
+/// Returns the command that lists the same jobs, or nothing if it cannot select them.
+fn command(filter: &Filter<'_>, list: &str) -> String {
+    let command = filter
+        .arguments()
+        .map(|conditions| format!("goqueue {list}{conditions}"));
+    command.unwrap_or_default()
 }
 
 /// Says how many jobs were checked, or that there is none. `what` is the singular noun, such as

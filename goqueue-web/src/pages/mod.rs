@@ -16,7 +16,7 @@ pub(crate) mod groups;
 mod history;
 mod job;
 mod jobs;
-mod limits;
+pub(crate) mod limits;
 #[cfg(feature = "log")]
 pub(crate) mod log;
 pub(crate) mod parts;
@@ -129,6 +129,7 @@ pub(crate) fn layout(
                         @if cx.shared.is_configured() { (cx.queue().config().driver.to_string()) }
                         @else { (cx.queue().capabilities().driver) }
                     }
+                    @if !cx.can_change { span { "read-only" } }
                     @if !has_own_search { form method="get" role="search" {
                         input type="hidden" name="view" value="search";
                         input type="search" name="search" aria-label="Search all queues" placeholder="Id, tag or text";

@@ -4,7 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use maud::{Markup, html};
 
-use crate::report::human::{self, plain};
+use crate::{
+    report::human::{self, plain},
+    sent,
+};
 
 /// The longest text of a table cell in characters.
 const CELL: usize = 200;
@@ -94,6 +97,7 @@ pub(crate) fn button(label: &str, action: &str, fields: &[(&str, &str)]) -> Mark
     let is_deletion = action.starts_with("delete") || action == "cancel-all";
     html! {
         form method="post" {
+            (sent::new_id())
             @for (name, value) in fields {
                 input type="hidden" name=(name) value=(value);
             }

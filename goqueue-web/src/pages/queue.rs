@@ -38,12 +38,13 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
         return Ok(json);
     }
 
+    let pause = pause(cx, queue).await;
     let last_hour = history::last_hour(history::read_last_hour(cx, Some(queue)).await, Some(queue));
     Ok(cx.page(
         queue,
         &list.command,
         &html! {
-            (pause(cx, queue))
+            (pause)
             (trend(cx, queue))
             (super::why::queue(cx, queue))
             div.wide { (last_hour) }
@@ -57,12 +58,15 @@ pub(super) async fn show(cx: &RequestContext<'_>, queue: &str) -> Result<Reply> 
     ))
 }
 
-fn pause(cx: &RequestContext<'_>, queue: &str) -> Markup {
-    let found = cx.sample.queue(queue);
-    let pause = found.and_then(|found| found.line.paused.as_ref());
+async fn pause(cx: &RequestContext<'_>, queue: &str) -> Markup {
+    // The counts lack a queue that has had no job, and may be from before a pause in another process.
+    let pause = cx.queue().paused(queue).await.unwrap_or_else(|_| {
+        let found = cx.sample.queue(queue)?;
+        found.line.paused.clone()
+    });
 
     html! {
-        @if let Some(pause) = pause {
+        @if let Some(pause) = &pause {
             p.notice {
                 "Paused since " (time(pause.since, cx.now))
                 @if let Some(author) = &pause.by { " by " (cell(author)) }

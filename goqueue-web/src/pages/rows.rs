@@ -35,6 +35,7 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
 
     html! {
         form method="post" {
+            (crate::sent::new_id())
             // The first button is disabled, so that pressing Enter in a checkbox does nothing.
             @if cx.can_change { button disabled hidden {} }
             div.scroll { table.stack {
@@ -61,7 +62,7 @@ pub(super) fn table(cx: &RequestContext<'_>, rows: &[Row], all: Option<State>) -
                             _ => { "in " (age(job.due_in_ms)) }
                         } }
                         td.number data-label="Attempts" { (job.attempts) }
-                        td.text title=(error) { (error) }
+                        td.wrap.reason { (error) }
                         (payload(&job.content))
                         td { @if cx.can_change {
                             @if can_run_now(*now) { button name="run-now" value=(value) { "Run now" } }
@@ -105,7 +106,7 @@ pub(super) fn all(cx: &RequestContext<'_>, state: Option<State>, with_dead: bool
 
 pub(super) fn job_name(queue: &str, id: &str, content: &Content) -> Markup {
     html! {
-        td { a href=(link(&[("queue", queue), ("job", id)])) {
+        td.wrap { a href=(link(&[("queue", queue), ("job", id)])) {
             (cell(content.name.as_deref().unwrap_or("(unreadable)")))
         } }
     }

@@ -58,7 +58,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
                         (info.name)
                         @if let Some(job) = &info.job { br; span.faint { (job.name) " in " (job.queue) } }
                     }
-                    td { code { (info.schedule.to_string()) } }
+                    td.wrap { code { (info.schedule.to_string()) } }
                     td.when data-label="Next" {
                         @if info.is_paused { span.faint { "paused" } }
                         @else if let Some(next) = info.next { (time(next, cx.now)) }

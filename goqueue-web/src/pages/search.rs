@@ -48,6 +48,15 @@ struct Tracked {
     name: String,
 }
 
+impl Search {
+    fn has_tag(&self, text: &str) -> bool {
+        let live = self.found.jobs.iter().map(|row| &row.job.content);
+        let dead = self.found.dead_letters.iter().map(|one| &one.content);
+        let mut tags = live.chain(dead).flat_map(|job| &job.tags);
+        tags.any(|tag| tag == text) || self.ended.batch_tags().any(|tag| tag == text)
+    }
+}
+
 pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
     let filter = Filter::new(cx)?;
     let mut search = Search::default();
@@ -92,12 +101,19 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         });
     }
 
-    if let Some(key) = text {
+    // A tag is often the key of a signal too.
+    let tag = filter.exact.tag.as_deref();
+    if let Some(key) = text.or(tag) {
         search.waiters = waiters(cx, key).await;
     }
 
     if cx.wants_json {
         return Ok(Reply::json(&search));
+    }
+
+    // A selection by tag also cancels its workflows, and leaves out the jobs that only quote it.
+    if let Some(text) = text.filter(|text| search.has_tag(text) && !cx.params.has("anywhere")) {
+        return Ok(Reply::Goto(link(&[("view", "search"), ("tag", text)])));
     }
 
     let found = &search.found;
@@ -132,7 +148,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         @if has_scanned && has_filter && (found.matches() > 0 || !found.complete) {
             (all(cx, state, state.is_none_or(|state| state == State::Dead) && (!found.dead_letters.is_empty() || !found.complete)))
         }
-        @if !search.waiters.is_empty() { (waiter_table(cx, text.unwrap_or_default(), &search.waiters)) }
+        @if !search.waiters.is_empty() { (waiter_table(cx, text.or(tag).unwrap_or_default(), &search.waiters)) }
         (ended.batch_tables(cx))
         @if !found.jobs.is_empty() { @if !ended.is_empty() || !search.waiters.is_empty() { h2 { "Waiting and running jobs" } } (table(cx, &found.jobs, None)) }
         @if !found.dead_letters.is_empty() { (dead_letters(cx, &found.dead_letters)) }
@@ -141,6 +157,9 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
             @if search.looked_up > 0 {
                 p { "Looked up this id in " (counted(search.looked_up, "queue")) ": no job has it. A job is found after its end if it is tracked, or finished jobs are kept." }
             }
+            @if let Some(tag) = tag { p.faint {
+                a href=(link(&[("view", "search"), ("search", tag), ("anywhere", "yes")])) { "Search payloads, errors and keys for this tag too" }
+            } }
             (ended.coverage())
             (coverage(cx, found, "job"))
         }
@@ -148,6 +167,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
 
     let queue = cx.params.typed("in").map_or("--all-queues".into(), quoted);
     let command = match (filter.arguments().filter(|_| is_narrowed), state) {
+        (None, _) if has_scanned => String::new(),
         (None, _) => "goqueue show QUEUE ID".into(),
         (Some(conditions), Some(State::Dead)) => format!("goqueue dead list {queue}{conditions}"),
         (Some(conditions), state) => format!(
@@ -251,7 +271,7 @@ fn dead_letters(cx: &RequestContext<'_>, letters: &[DeadLetter]) -> Markup {
                 tr data-row {
                     (job_name(&letter.queue, &letter.id, &letter.content))
                     td { a href=(link(&[("queue", &letter.queue), ("state", "dead")])) { (letter.queue) } }
-                    td.text title=(cell(&letter.error)) { (cell(&letter.error)) }
+                    td.wrap.reason { (cell(&letter.error)) }
                     td { (time(letter.died_at, cx.now)) }
                     (payload(&letter.content))
                 }

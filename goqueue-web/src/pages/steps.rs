@@ -75,6 +75,7 @@ pub(super) fn signal_forms(cx: &RequestContext<'_>, steps: &[Step]) -> Markup {
 
     html! { @for key in keys.filter(|key| reserved::check_signal(key).is_ok()) {
         form.actions method="post" {
+            (crate::sent::new_id())
             input type="hidden" name="signal" value=(key);
             label { "Value of " code { (plain(key)) } " as JSON " input name="value" required; }
             button.primary name="action" value="signal" { "Send signal" }

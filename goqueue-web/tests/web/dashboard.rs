@@ -6,6 +6,7 @@
 )]
 
 mod advice;
+mod buttons;
 mod costs;
 mod fan_outs;
 mod finished;

@@ -61,7 +61,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
 
     let params = &cx.params;
     let state = params.get("state").map(str::parse).transpose()?;
-    let labels = ["tag", "name"].map(|name| params.get(name).map(String::from));
+    let labels = ["tag", "name"].map(|name| params.typed(name).map(String::from));
     let ages = [
         filter::age(params, "older_than")?,
         filter::age(params, "newer_than")?,
@@ -99,7 +99,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         Some(format!(
             " --{} {}",
             name.replace('_', "-"),
-            quoted(params.get(name)?)
+            quoted(params.typed(name)?)
         ))
     };
     let conditions: String = ["state"]

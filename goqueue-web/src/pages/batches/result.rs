@@ -65,6 +65,7 @@ pub(super) fn rerun_form(
     let has_ended = status.has_ended() && status.pending == 0;
     html! { @if cx.can_change && has_ended && !jobs.is_empty() {
         form.actions method="post" {
+            (crate::sent::new_id())
             input type="hidden" name="batch" value=(status.id);
             input type="hidden" name="reruns" value=(status.reruns);
             label { "Run again from " input name="from" list="job-names" required placeholder="name of a job"; }

@@ -49,7 +49,11 @@ async fn one_search_finds_all_with_a_tag_an_id_or_a_name_and_says_how_far_it_loo
             expected,
             "{text}"
         );
-        says(&browser.see(&link).await, how_far);
+        let page = browser.get(&link).await;
+        match page.response.headers().get("location") {
+            Some(by_tag) => says(&browser.see(by_tag.to_str().unwrap()).await, how_far),
+            None => says(&page.text, how_far),
+        }
     }
     for (filter, jobs) in [
         ("", 4),

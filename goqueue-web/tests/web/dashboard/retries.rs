@@ -207,6 +207,11 @@ async fn cancelling_asks_first_and_says_what_happened() {
     }
     assert_eq!(browser.waiting("mail").await, [0, 1]);
 
+    // With another id, the dashboard does not repeat its reply.
+    let mut question = question;
+    question.text = question
+        .text
+        .replace(r#"name="form" value=""#, r#"name="form" value="2"#);
     browser.queue.close().await.unwrap();
     let failed = browser.submit(link, &question).await.text;
     says(&failed, "4 jobs left");
