@@ -266,3 +266,37 @@ async fn its_retry_requeues_the_dead_jobs_although_a_fan_out_is_lost() {
     app.drain().await;
     assert_eq!(app.count("b"), 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_job_that_has_joined_the_batch_requeues_its_dead_jobs() {
+    let app = app();
+    let mut outer = Vec::new();
+    for name in ["first", "second"] {
+        let batch = app.queue.batch("inner").key("k");
+        let inner = batch.into_job([app.queue.enqueue(tag("b")).queue("other")]);
+        let mut flow = app.queue.workflow(name);
+        flow.add(
+            "inner",
+            app.queue.enqueue(inner.unwrap()).queue("default").tag(name),
+        );
+        outer.push(flow.enqueue().await.unwrap());
+        app.drain().await;
+    }
+    app.drain_queue("other").await;
+    app.drain().await;
+    assert_eq!(
+        (app.count("b"), outer[1].status().await.unwrap().state),
+        (1, Failed)
+    );
+
+    app.note("fixed");
+    let second = app.queue.jobs().state(Dead).tag("second");
+    assert_eq!(second.retry().await.unwrap().done, 1);
+    for queue in ["default", "other", "default"] {
+        app.drain_queue(queue).await;
+    }
+    assert_eq!(
+        (app.count("b"), outer[1].status().await.unwrap().state),
+        (2, Succeeded)
+    );
+}

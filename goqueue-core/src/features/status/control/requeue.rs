@@ -89,16 +89,21 @@ pub(crate) async fn only_runnable(
     let note = |letter: DeadLetterInfo| {
         let job = Envelope::decode(&letter.body).ok();
         let packed = job.as_ref().and_then(Envelope::packed_id);
-        let member = job.and_then(|job| job.batch).map(|of| *of);
-        letters.push((letter.id, queue.has_expired(&letter.body), member, packed));
+        let member = job.as_ref().and_then(|job| job.batch.as_deref().cloned());
+        let late = job
+            .filter(|job| queue.lateness(job).is_some())
+            .map(Box::new);
+        letters.push((letter.id, late, member, packed));
     };
     dead.visit(which, note).await?;
 
     let mut heads = BTreeMap::new();
     let mut permits = BTreeMap::new();
     let mut runnable = Runnable::default();
-    for (id, has_expired, member, packed) in letters {
-        if has_expired {
+    for (id, late, member, packed) in letters {
+        if let Some(job) = late
+            && queue.expired(&job).await?.is_some()
+        {
             runnable.refusal.get_or_insert(Error::Expired(id));
             continue;
         }

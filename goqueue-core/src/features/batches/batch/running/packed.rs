@@ -122,6 +122,7 @@ impl PackedJobs {
                     (own, head, Counted::AsSuccess)
                 } else {
                     let ledger = self.0.ledger(batch);
+                    let head = ledger.pass_retry_on(head).await?;
                     let (head, counted) = join(&ledger, head, &place).await?;
                     (ledger, head, counted)
                 }

@@ -43,8 +43,8 @@ const BLOCKED_POLL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
-    /// Its dead letter was retried, so it requeues the dead jobs. 0.1.8 sets this when it stores
-    /// that dead letter.
+    /// Its dead letter was retried, so it requeues the dead jobs. 0.1.8 sets this earlier, when it
+    /// stores that dead letter. So a retry of such a letter finds it set already.
     #[serde(rename = "possible")]
     Asked,
     /// 0.1.8 has requeued dead jobs, and has left the batch failed. The packed job waits for them.
@@ -82,9 +82,11 @@ impl Ledger {
     /// Notes that the dead letter of the packed job is about to be requeued.
     /// Test: `only_a_retry_makes_it_requeue_the_dead_jobs`.
     pub(crate) async fn ask_for_retry(&self) -> Result<()> {
-        match self.head().await? {
+        let joined = self.joined().await?;
+        let batch = joined.as_ref().unwrap_or(self);
+        match batch.head().await? {
             Some(head) if head.state == BatchState::Failed && self.queue.can_look_up() => {
-                self.set_retry(Some(Retry::Asked)).await
+                batch.set_retry(Some(Retry::Asked)).await
             }
             _ => Ok(()),
         }
