@@ -76,10 +76,10 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
     if life.place == Place::Scheduled && !life.is_requeued {
         due = Duration::from_millis(key.round);
     }
-    let expires = life
+    let mut expires = life
         .spec
         .expires
-        .map(|time| model.first(key).unwrap_or(life).offered.1 + time.0);
+        .map(|time| model.first(key).unwrap_or(life).offered.1 + life.spec.delay.0 + time.0);
     // The clocks of a real server and of this process advance a little differently.
     let tick = model.by_clock([TICK, TICK * 25]);
     for run in life.runs() {
@@ -121,6 +121,11 @@ fn check_times(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
                 "starts after expiry",
                 format!("{key:?} started at {}", at(run.start)),
             );
+        }
+        // A job that has begun a wait or has started afresh goes on.
+        let restarts = (life.spec.journal).is_some_and(|journal| journal.restarts > 0);
+        if !life.spec.waits.is_empty() || restarts {
+            expires = None;
         }
         // After a lost reply, the report may be of a settlement that came too late.
         is_unsure = model.is_disturbed(run.pid, (run.start, run.over()));

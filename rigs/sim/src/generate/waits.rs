@@ -19,7 +19,15 @@ impl Generator {
                 3 => WaitSpec::Signal(self.rng.u8(..self.keys * 2), self.wait_time()),
                 _ => WaitSpec::Message(self.rng.u8(..self.keys * 2), self.wait_time()),
             };
-            job.waits.push(wait);
+            // A job that has got a signal fails if it waits for it again.
+            let has_signal = |key| {
+                (job.waits.iter())
+                    .any(|other| matches!(other, WaitSpec::Signal(own, _) if *own == key))
+            };
+            job.waits.push(match wait {
+                WaitSpec::Signal(key, time) if has_signal(key) => WaitSpec::Message(key, time),
+                wait => wait,
+            });
         }
         job.joins = self.chance(40);
     }

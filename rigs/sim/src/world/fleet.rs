@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Durat
 use futures_util::FutureExt;
 use goqueue::{
     Mover, Queue, Result, Schedule, Worker, WorkerBuilder,
-    middleware::{CircuitBreakerLayer, ConcurrencyLimitLayer, DeadlineLayer, LogLayer, from_fn},
+    middleware::{CircuitBreakerLayer, ConcurrencyLimitLayer, LogLayer, from_fn},
     schedule::{self, CatchUp, Slot},
 };
 use parking_lot::Mutex;
@@ -249,8 +249,7 @@ impl Process {
                     id: run.id,
                     outcome: run.outcome,
                 });
-            })
-            .layer(DeadlineLayer::new());
+            });
         let is_new = self.world.known.lock().deployed.contains(&number);
         builder = if is_new {
             self.world.known.lock().new_workers.insert(self.pid);

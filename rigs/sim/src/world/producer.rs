@@ -73,7 +73,7 @@ impl World {
         };
         let mut request = request.queue(QUEUES[spec.queue]).delay(spec.delay.0);
         if let Some(time) = spec.expires {
-            request = request.expires_in(time.0);
+            request = request.expires_in(spec.delay.0 + time.0);
         }
         if spec.replace {
             request.replace()
