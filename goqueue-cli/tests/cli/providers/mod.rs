@@ -154,6 +154,7 @@ recipes! {
     azure_enterprise: stand_ins::azure_enterprise(), "Redis" 6;
     azure_without_shards: stand_ins::azure_without_shards(), "Redis" 6;
     upstash: stand_ins::upstash(), "Redis" 7;
+    heroku: stand_ins::heroku(), "Redis" 8;
     memorystore_with_tls: stand_ins::memorystore(true), "Memorystore" 0;
     memorystore_cluster_with_tls: stand_ins::memorystore_cluster(true), "Memorystore" 1;
 }

@@ -58,7 +58,7 @@ pub(super) fn local(recipe: &str, stand_in: &StandIn) -> String {
 fn with_local_address(line: &str, stand_in: &StandIn) -> Option<String> {
     let (before, rest) = line.split_once("://")?;
     let (login, rest) = rest.split_at(rest.find('@').map_or(0, |at| at + 1));
-    let (address, rest) = rest.split_at(rest.find(['/', '"'])?);
+    let (address, rest) = rest.split_at(rest.find(['/', '"', '#'])?);
 
     let (host, port) = match address.split_once(':') {
         Some((host, port)) => (host, port.parse().unwrap()),

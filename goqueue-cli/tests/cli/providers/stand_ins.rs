@@ -254,3 +254,16 @@ pub(super) async fn upstash() -> StandIn {
     };
     redis.start(Public, NAME, "ENDPOINT", 6379).await
 }
+
+/// Its certificate is neither from a known authority nor for its host.
+pub(super) async fn heroku() -> StandIn {
+    let redis = Redis {
+        policy: "noeviction",
+        ..Redis::default()
+    };
+    let mut stand_in = redis.start(Provider, NAME, "HOST", 6380).await;
+    for (.., local) in &mut stand_in.addresses {
+        *local = local.replace(NAME, "127.0.0.1");
+    }
+    stand_in
+}
