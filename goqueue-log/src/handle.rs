@@ -61,7 +61,7 @@ impl Inner {
             setting: "encryption.write",
             given: "a key".into(),
             allowed: "none for the message log, which stores messages as they are published; if \
-                      that is what you want, connect it with `Config::default().with_driver(url)`",
+                      that is what you want, publish through `log.unencrypted()`",
         })
     }
 }
@@ -146,6 +146,13 @@ impl Log {
             log.encrypts = encrypts(&config);
             log.config = config;
         })
+    }
+
+    /// Returns a handle that publishes in plain text although its configuration encrypts the jobs.
+    /// The log cannot encrypt, so any other handle with such a configuration refuses to publish.
+    #[must_use]
+    pub fn unencrypted(&self) -> Self {
+        self.changed(|log| log.encrypts = false)
     }
 
     /// Returns a handle to the same backend with one more observer. The observer sees only calls

@@ -167,8 +167,8 @@ impl PostgresDriver {
         }
         let mut taken = Vec::from_iter(rows.iter().map(|row| holders::id_in(row).is_some()));
 
-        // An old snapshot lacks the holders that have come since. Asking for such a key lets the
-        // server fail the transaction, as it does for a key under the present name.
+        // An old snapshot lacks the holders that have come since. A job that then takes such a key
+        // makes the server fail the transaction, as a key under the present name does.
         if taken.contains(&false)
             && runner.values(LEVEL, &[]).await? != ["read committed"]
             && let Some(rows) =

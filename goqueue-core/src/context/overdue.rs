@@ -1,4 +1,4 @@
-//! What a run knows of a deadline that has passed. `wait/deadlines.rs` decides that.
+//! Refuses the run of an expired job. `wait/deadlines.rs` finds those jobs, and marks their runs.
 
 use std::time::Duration;
 
@@ -8,7 +8,11 @@ use crate::{job::JobError, queue::EXPIRES_AT};
 /// Marks a run whose handler must not be called.
 #[derive(Debug)]
 pub(crate) enum Overdue {
-    By(Duration),
+    Late {
+        by: Duration,
+        /// Whether earlier runs have done a part of the work.
+        has_steps: bool,
+    },
     /// The header of the deadline has this value, which is no time.
     Invalid(String),
 }
@@ -21,8 +25,8 @@ impl JobContext {
     #[doc(hidden)]
     #[must_use]
     pub fn refusal_if_expired(&self, keeps: bool) -> Option<JobError> {
-        let late = match self.running().attachments.get()? {
-            Overdue::By(late) => late,
+        let (late, has_steps) = match self.running().attachments.get()? {
+            Overdue::Late { by, has_steps } => (by, *has_steps),
             Overdue::Invalid(header) => {
                 return Some(JobError::permanent(format!(
                     "invalid header `{EXPIRES_AT}: {header}`: expected whole milliseconds since the \
@@ -31,11 +35,17 @@ impl JobContext {
             }
         };
 
+        let keeps = keeps || has_steps;
         tracing::warn!(
             job = %self.id(), name = self.name(), queue = self.queue(), ?late,
             dead_letter = keeps, "job expired before it could run"
         );
-        let reason = format!("expired {late:?} ago");
+        let half = if has_steps {
+            ", after some of its steps had run"
+        } else {
+            ""
+        };
+        let reason = format!("expired {late:?} ago{half}");
         Some(if keeps {
             JobError::permanent(reason)
         } else {

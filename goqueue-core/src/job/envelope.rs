@@ -124,6 +124,9 @@ pub struct Envelope {
     /// When the latest signal was sent that the job has received before it started afresh.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last_signal: Option<u64>,
+    /// Hashes of the signals that the job has received before it last started afresh.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) had_signals: Vec<u32>,
     /// The keys of a job that waits until its unique key is free. It does not have them yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) awaits_key: Option<Box<AwaitedKeys>>,
@@ -310,6 +313,7 @@ impl Envelope {
             from_type: FromType::default(),
             restarts: 0,
             last_signal: None,
+            had_signals: Vec::new(),
             awaits_key: None,
         }
     }

@@ -22,12 +22,13 @@ pub(crate) fn to_json<T: Serialize>(value: &T) -> serde_json::Result<Box<RawValu
     checked_json(value, |_| 0)
 }
 
-/// Like [`to_json`], for a value that is read as the same type. Such a type may tell `Some(None)`
-/// from `None` by leaving the latter out.
+/// Like [`to_json`], for a value that is read as the same type. Such a type may write `null` for
+/// `Some(None)`, no field for `None`, and read both back.
 pub(crate) fn to_own_json<T: Serialize + DeserializeOwned>(
     value: &T,
 ) -> serde_json::Result<Box<RawValue>> {
     checked_json(value, |json| {
+        // The check uses up one of these for each `Some(None)` that it finds in the copy.
         let left = Cell::new(usize::MAX);
         if let Ok(copy) = serde_json::from_str::<T>(json) {
             let _ = copy.serialize(Check::new(&left));

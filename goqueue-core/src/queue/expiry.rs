@@ -6,10 +6,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::{Enqueue, EnqueueAll, IncomingJob, Queue};
+use super::{Enqueue, EnqueueAll, IncomingJob};
 use crate::{
     error::{Error, Result},
-    job::{Envelope, Headers},
+    job::Headers,
 };
 
 /// The header with the deadline of a job, in milliseconds since the Unix epoch.
@@ -71,15 +71,6 @@ impl EnqueueAll {
     #[must_use]
     pub fn time_of_queue(&self) -> SystemTime {
         self.queue.now()
-    }
-}
-
-impl Queue {
-    /// Returns whether a stored job has a deadline that has passed.
-    pub(crate) fn has_expired(&self, body: &[u8]) -> bool {
-        let deadline = |job: Envelope| job.headers.get(EXPIRES_AT)?.parse::<u64>().ok();
-        let deadline = Envelope::decode(body).ok().and_then(deadline);
-        deadline.is_some_and(|time| time <= self.now_millis())
     }
 }
 

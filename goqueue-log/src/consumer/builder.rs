@@ -216,7 +216,7 @@ impl ConsumerBuilder {
         let layers = self.layers.into_iter();
         Ok(Consumer {
             patience: self.log.config().worker.unknown_job_timeout,
-            warned_at: Mutex::default(),
+            unreadable: Mutex::default(),
             log: self.log,
             checked: Arc::new(checked),
             service: layers.rfold(handler, |inner, wrap| wrap(inner)),

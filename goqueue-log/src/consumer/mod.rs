@@ -19,10 +19,7 @@ use goqueue_core::{
     worker::{StopSignal, second_signal},
 };
 use parking_lot::Mutex;
-use tokio::{
-    select,
-    time::{Instant, sleep},
-};
+use tokio::{select, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
@@ -95,8 +92,7 @@ pub struct Consumer {
     shutdown_grace: Duration,
     /// How long a message that this consumer cannot read waits for another one.
     patience: Duration,
-    /// When the consumer has last warned of such a message.
-    warned_at: Mutex<Option<Instant>>,
+    unreadable: Mutex<unreadable::Unreadable>,
     /// Cancelled when the consumer takes no more messages.
     stop: CancellationToken,
     /// Cancelled when the running handlers are dropped.

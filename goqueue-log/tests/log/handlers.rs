@@ -159,14 +159,16 @@ async fn an_unreadable_message_holds_its_key_for_a_newer_consumer() {
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_message_dies_after_the_timeout_and_at_once_in_a_drain() {
     for drains in [false, true] {
-        let config = goqueue_core::Config::from_toml("worker.unknown_job_timeout = '0s'");
+        let config = goqueue_core::Config::from_toml("worker.unknown_job_timeout = '30s'");
         let (mut log, notes) = (with_a_new_variant().await, Notes::new());
         if drains {
             let consumer = noting(&log, &notes, Duration::ZERO).build().unwrap();
             consumer.drain().await.unwrap();
         } else {
             log = log.with_config(config.unwrap());
-            run_for(noting(&log, &notes, Duration::ZERO), 10).await;
+            run_for(noting(&log, &notes, Duration::ZERO), 29).await;
+            assert_eq!(dead_letters(&log).await, [""; 0]);
+            run_for(noting(&log, &notes, Duration::ZERO), 200).await;
         }
 
         let error = "a1 x1: failed to deserialize payload as `u32`";

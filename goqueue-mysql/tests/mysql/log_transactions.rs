@@ -94,6 +94,11 @@ async fn a_collection_does_not_wait_for_a_transaction_with_the_next_key() {
     at_each_level::<Database>(async |app| {
         let backend = MysqlLog::connect(&app.database.config()).await.unwrap();
         let log = Log::new(backend.clone());
+        let (admin, topic) = (log.admin(), TopicName::new("orders").unwrap());
+        admin
+            .set_keep_acked(&topic, std::time::Duration::ZERO)
+            .await
+            .unwrap();
         let messages = [("1", "a"), ("2", "a"), ("3", "c")].map(|(id, key)| message(id, key));
         log.publish("orders", messages).await.unwrap();
         let config = SubscriptionConfig::new("s", "g");
@@ -108,7 +113,7 @@ async fn a_collection_does_not_wait_for_a_transaction_with_the_next_key() {
         let open = [message("4", "b"), message("5", "d")];
         log.publish_in(&mut tx, "orders", open).await.unwrap();
         let request = CollectRequest {
-            topic: TopicName::new("orders").unwrap(),
+            topic,
             retention: None,
             max: 100,
         };

@@ -107,7 +107,10 @@ async fn behind_pgbouncer_a_handler_has_an_effect_once() {
         let mut connection = PgConnection::connect(&url).await?;
         for is_first in [true, false] {
             let mut tx = connection.begin().await?;
-            assert_eq!(cx.once_in(&mut tx, "charge").await?, is_first);
+            match cx.once_in(&mut tx, "charge").await {
+                Err(goqueue_core::Error::RepeatedEffect { .. }) => assert!(!is_first),
+                answer => assert!(answer? && is_first),
+            }
             tx.commit().await?;
         }
         JobResult::Ok(())

@@ -120,3 +120,55 @@ async fn a_job_that_starts_afresh_has_its_effect_once_more() {
     let answers = Vec::from_iter(std::iter::from_fn(|| answers.try_recv().ok()).flatten());
     assert_eq!(answers, [true, false].repeat(3));
 }
+
+/// Credits in two steps with one name, and a later run skips the first. With `true`, it only has the
+/// second step, as after a deploy that has renamed the first.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "once.credits", register = false)]
+struct Credits(bool);
+
+impl Handler for Credits {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let credit = || async {
+            let mut db = PgConnection::connect(&url("GOQUEUE_TEST_POSTGRES_URL")).await?;
+            let mut tx = db.begin().await?;
+            let answer = cx.once_in(&mut tx, "credit").await;
+            let answer = answer.map_err(|error| error.to_string());
+            cx.state::<Answers>()?.send(answer)?;
+            JobResult::Ok(tx.commit().await?)
+        };
+
+        if cx.attempt() == 1 || !self.0 {
+            cx.step("january", credit).await?;
+        }
+        if cx.attempt() == 1 {
+            return Err(JobError::retry_in(std::time::Duration::ZERO, "once more"));
+        }
+        cx.step("february", credit).await
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn a_later_step_cannot_use_the_name_again_but_a_renamed_one_finds_its_receipt() {
+    let repeated = "`once_in` was called twice with the name `credit`";
+    for (is_renamed, second) in [(false, Err(repeated.into())), (true, Ok(false))] {
+        let config = patient(&url("GOQUEUE_TEST_POSTGRES_URL"), "");
+        let (queue, name) = (Queue::connect(&config).await.unwrap(), unique());
+        queue
+            .enqueue(Credits(is_renamed))
+            .queue(&name)
+            .await
+            .unwrap();
+
+        let (sender, mut answers) = mpsc::unbounded_channel();
+        let worker = Worker::builder(&queue).only_registered();
+        let worker = worker.register::<Credits>().queue(&name, 1);
+        let worker = worker.state::<Answers>(sender).build().unwrap();
+        let check = async {
+            assert_eq!(answers.recv().await, Some(Ok(true)));
+            assert_eq!(answers.recv().await, Some(second));
+        };
+        worker.run_until(check).await.unwrap();
+    }
+}

@@ -93,6 +93,63 @@ async fn a_deadline_ends_the_retries_of_a_job_but_not_its_wait() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_pause_of_a_step_is_no_wait_and_a_half_done_job_leaves_a_dead_letter() {
+    for (charges, letters) in [(false, 0), (true, 1)] {
+        let (test, total) = (TestQueue::new(), Arc::default());
+        let job = test.queue().enqueue(Work).tag(charges.to_string());
+        job.expires_in(MINUTE).await.unwrap();
+
+        let worker = adding(&test, &total, async |cx: JobContext| {
+            if cx.tags() == ["true"] {
+                cx.step("charge", async || JobResult::Ok(())).await?;
+            }
+            let is_late = cx.now() > cx.enqueued_at() + MINUTE;
+            let send =
+                move || async move { is_late.then_some(1).ok_or(JobError::retry_in(HOUR, "busy")) };
+            cx.step_with("send").attempts(3).run(send).await
+        });
+        test.run_for_with(HOUR * 4, worker).await.unwrap();
+        assert_eq!(
+            (total.load(Relaxed), test.dead_letters().len()),
+            (0, letters)
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_dies_after_its_wait_and_its_deadline_can_be_retried() {
+    let (test, total) = (TestQueue::new(), Arc::default());
+    test.queue().enqueue(Work).expires_in(MINUTE).await.unwrap();
+    let worker = adding(&test, &total, async |cx: JobContext| {
+        cx.sleep("pack", HOUR).await?;
+        Err(JobError::permanent("no box"))
+    });
+    test.run_for_with(HOUR * 2, worker).await.unwrap();
+
+    let letters = test.queue().jobs().state(goqueue::select::State::Dead);
+    assert_eq!(letters.name(Work::NAME).retry().await.unwrap().done, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_job_is_no_duplicate_of_an_expired_one() {
+    let test = TestQueue::new();
+    let code = || test.queue().enqueue(Work).unique_by(7).expires_in(MINUTE);
+    code().await.unwrap();
+    assert!(code().await.unwrap().is_duplicate());
+
+    test.advance(HOUR);
+    assert!(!code().await.unwrap().is_duplicate());
+    test.advance(HOUR);
+    let both = test
+        .queue()
+        .enqueue_each(vec![code(), code()])
+        .await
+        .unwrap();
+    assert!(!both[0].is_duplicate() && both[1].is_duplicate());
+    assert_eq!(test.enqueued::<Work>().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_that_would_expire_before_it_is_due_is_refused() {
     let test = TestQueue::new();
     let delayed = || test.queue().enqueue(Work).delay(HOUR);
@@ -141,6 +198,35 @@ async fn one_signal_does_not_count_in_each_round_of_a_loop() {
     };
     assert_eq!(paid(with_steps).await, (0, 1));
 
+    let inside_steps = async |cx: JobContext| {
+        let mut total = 0;
+        for round in ["a", "b", "c"] {
+            total += cx.step(round, || payment(&cx)).await?;
+            cx.sleep(format!("after {round}"), MINUTE).await?;
+        }
+        Ok(total)
+    };
+    assert_eq!(paid(inside_steps).await, (0, 1));
+
+    let joined_with_sleeps = async |cx: JobContext| {
+        let mut total = 0;
+        for round in ["a", "b", "c"] {
+            total += tokio::try_join!(payment(&cx), cx.sleep(round, MINUTE * 10))?.0;
+        }
+        Ok(total)
+    };
+    assert_eq!(paid(joined_with_sleeps).await, (0, 1));
+
+    let restarting =
+        async |cx: JobContext| match (payment(&cx).await?, cx.now() < cx.enqueued_at() + HOUR) {
+            (_, true) => cx
+                .sleep("month", MINUTE * 10)
+                .await
+                .and_then(|()| cx.restart(Work)),
+            (paid, false) => Ok(paid),
+        };
+    assert_eq!(paid(restarting).await, (0, 1));
+
     let beside_a_sleep = async |cx: JobContext| {
         let mut total = 0;
         while total < 15 {
@@ -164,6 +250,16 @@ async fn several_branches_and_a_retried_step_may_get_one_signal() {
         Ok(try_join_all([0, 5, 10].map(branch)).await?.iter().sum())
     };
     assert_eq!(paid(branches).await, (15, 0));
+
+    let after_other_awaits = async |cx: JobContext| {
+        let branch = async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            payment(&cx).await
+        };
+        cx.sleep("until it is paid", HOUR).await?;
+        Ok(try_join_all([1, 2, 3].map(branch)).await?.iter().sum())
+    };
+    assert_eq!(paid(after_other_awaits).await, (15, 0));
 
     let retried = async |cx: JobContext| {
         let fail = async || payment(&cx).await.and(Err::<u64, _>("busy".into()));

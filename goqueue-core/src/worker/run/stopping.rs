@@ -18,9 +18,9 @@ pub enum StopReason {
     Shutdown,
     /// The job was cancelled, and will not run again.
     Cancelled,
-    /// The run has reached its timeout, or has been silent for too long. It counts as a failure, whatever the handler returns. A
-    /// [thread](JobContext::blocking) also gets this reason if its handler has ended without
-    /// waiting for it.
+    /// The run has reached its timeout, or has been silent for too long. It counts as a failure,
+    /// whatever the handler returns. A [thread](JobContext::blocking) also gets this reason if its
+    /// handler has ended without waiting for it.
     TimedOut,
     /// The worker could not renew the lease of the job, or its place in a limit. Another worker may
     /// be running it already. Also if the worker releases it to

@@ -158,6 +158,7 @@ async fn expired_dead_letters_stay_on_every_driver() {
             Err(JobError::permanent("a bug"))
         });
         worker
+            .layer(DeadlineLayer::new().dead_letter())
             .queue(name.as_str(), 1)
             .build()
             .unwrap()

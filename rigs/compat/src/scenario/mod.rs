@@ -130,7 +130,7 @@ pub(crate) async fn until<F: Future<Output = Result<bool>>>(
 /// # Errors
 /// If the request fails.
 pub async fn openapi() -> Result<String> {
-    let api = goqueue::serve::Api::local(&Queue::connect(&config("")?).await?);
+    let api = goqueue::serve::Api::local(&Queue::connect(&config("driver = 'memory://'")?).await?);
     let request = axum::http::Request::get("/v1/openapi.json").body(String::new())?;
     let reply = tower::ServiceExt::oneshot(api, request).await?;
     let body = axum::body::to_bytes(reply.into_body(), usize::MAX).await?;

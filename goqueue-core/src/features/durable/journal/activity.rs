@@ -159,6 +159,11 @@ impl Activity {
         self.unpolled_awaits_before = self.unpolled_awaits;
     }
 
+    /// Returns whether the handler awaited anything besides its leaves before its last result.
+    pub(super) fn awaited_others(&self) -> bool {
+        self.others_before > 0
+    }
+
     pub(super) fn note_unpolled_awaits(&mut self, count: usize) {
         self.unpolled_awaits = count;
     }

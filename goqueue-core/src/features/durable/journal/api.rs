@@ -129,6 +129,17 @@ impl JobContext {
         Ok((is_stored && is_done) || state.log.has_step(id, is_stored, history.as_ref()))
     }
 
+    /// Returns whether this run has come to any step or wait.
+    pub(crate) fn has_steps(&self) -> bool {
+        let journal = self.running().attachments.get::<Journal>();
+        journal.is_some_and(|journal| journal.lock().leaves.count_used() > 0)
+    }
+
+    /// Returns whether this run has come to the step with this stored name, and it has not failed.
+    pub(crate) fn has_passed_step(&self, name: &str) -> bool {
+        Journal::of(self).lock().leaves.is_used(name)
+    }
+
     /// Returns whether a step is stored, and also the history if the journal has not loaded it yet.
     async fn read_step(&self, name: &str) -> Result<(bool, Option<History>)> {
         let history_key = history::key(self.id());

@@ -23,15 +23,12 @@ use crate::{
         shown,
     },
     store::{Store, Write, decode},
-    wait::record::{On, START, Start, start_key},
+    wait::record::{On, PAUSE, START, Start, is_pause, start_key},
     worker::{Shared, panic_message},
 };
 
 /// The most attempts of one step. The pause after each counts as a step of the job.
 const MAX_ATTEMPTS: u32 = MAX_STEPS as u32 / 10;
-/// Begins the name of the sleep between two attempts. The name of the step, `#` and the number of
-/// the attempt follow.
-const PAUSE: &str = "retry:";
 
 tokio::task_local! {
     static HAS_TIMEOUT: bool;
@@ -208,11 +205,6 @@ pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
         }))
     };
     store.update_all(&mut starts, RecordKey::clone, end).await
-}
-
-fn is_pause(name: &str) -> bool {
-    let parts = name.rsplit_once('#').filter(|_| name.starts_with(PAUSE));
-    parts.is_some_and(|(_, attempt)| attempt.parse::<u32>().is_ok())
 }
 
 /// Runs one attempt. The error of the last one is permanent.

@@ -103,6 +103,7 @@ impl JobContext {
         // The new run must not take a signal for new that it has had in this one.
         let received = Journal::of(self).lock().received_signals().max();
         envelope.last_signal = envelope.last_signal.max(received);
+        envelope.had_signals = Journal::of(self).lock().received.fingerprints();
 
         // `seal` adds `CODEC` again if it encodes the new payload.
         envelope.requires.retain(|word| word != CODEC);

@@ -629,7 +629,7 @@ impl State {
         let result = match mem::replace(&mut leaf.phase, Phase::Running) {
             Phase::Ready(result, rank) => {
                 self.note_result(cx, name, &leaf, result.as_ref().err(), rank);
-                self.refuse_repeat(name, &leaf).and(result)
+                self.refuse_repeat(cx, name, &leaf).and(result)
             }
             Phase::Broken(error) => {
                 self.leaves.free(name);

@@ -1,8 +1,9 @@
 //! Effects that happen once: see [`JobContext::once_in`].
 //!
 //! A *receipt* is a record that the program's own transaction inserts. Its key is unique in the
-//! table, so the database lets one such transaction commit, at any isolation level. No worker reads
-//! a receipt to decide anything.
+//! table, so the database lets one such transaction commit, at any isolation level. A receipt names
+//! the step that has written it. A later run skips that step, and could otherwise not tell that the
+//! next round of a loop uses the same name.
 //!
 //! Receipts expire, and the maintenance of the backend removes them. A receipt is written with a
 //! long expiry, since it is unknown how long its job will wait. The worker that settles the job
@@ -12,12 +13,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     context::{Attachment, JobContext},
     driver::{Lifetime, Record, RecordKey},
     error::{Error, Result, capability},
     job::JobError,
+    journal::current_step,
     queue::Queue,
     step::stored_name,
     store::{Labels, OnMove, Owner, RecordKind, Store},
@@ -44,6 +47,13 @@ const KEEP: Duration = Duration::from_secs(400 * 24 * 3600);
 /// Longer waits count as this one, since backends cannot store any time.
 const LONGEST_WAIT: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
+#[derive(Serialize, Deserialize)]
+struct Receipt {
+    /// The stored name of the step around the call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    step: Option<String>,
+}
+
 /// The backend that has a receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
@@ -61,8 +71,8 @@ impl Place {
     }
 }
 
-/// The receipts that one run has written or found, each with whether the handler has asked for it
-/// since it last began anew.
+/// The receipts that one run has written or found, each with whether a further call for it is a
+/// mistake. It is none after a step has failed, or when a layer calls the handler again.
 #[derive(Debug, Default)]
 struct Receipts(Mutex<BTreeMap<(Place, RecordKey), bool>>);
 
@@ -139,7 +149,9 @@ impl JobContext {
         let stored = stored_name(self.envelope().own_restarts(), &name);
         let key = RECEIPT.key(format!("{}/{stored}", self.id()));
         let queue = self.queue_handle();
-        let record = Record::new("{}");
+        let step = current_step();
+        let receipt = Receipt { step: step.clone() };
+        let record = Record::new(serde_json::to_vec(&receipt).unwrap_or_default());
 
         for place in [Place::Jobs, Place::State] {
             let Some(store) = place.store(queue) else {
@@ -159,8 +171,16 @@ impl JobContext {
                 }
                 Ok(is_new) => {
                     let receipts = self.running().attachments.get_or_default::<Receipts>();
-                    let was_asked = receipts.0.lock().insert((place, key), true) == Some(true);
-                    if was_asked && !is_new {
+                    let was_asked =
+                        receipts.0.lock().insert((place, key.clone()), true) == Some(true);
+                    let is_of_other_step = async {
+                        let first = store.get_in::<Receipt>(&mut connection, &key).await?;
+                        let other = first.and_then(|first| first.step);
+                        let other = other.filter(|other| Some(other) != step.as_ref());
+                        // The former name of a renamed step is not passed, and its effect counts.
+                        Result::<_>::Ok(other.is_some_and(|other| self.has_passed_step(&other)))
+                    };
+                    if !is_new && (was_asked || (self.has_steps() && is_of_other_step.await?)) {
                         let cure = "give each effect its own name, also in each round of a loop";
                         let source = JobError::permanent(cure).into_boxed();
                         return Err(Error::RepeatedEffect { name, source });
@@ -185,8 +205,12 @@ impl AtEnd for ReceiptKeeper {
             if let Some(receipts) = run.running.attachments.get::<Receipts>()
                 && let Some(keep) = new_expiry(&shared.queue, run)
             {
-                let receipts = std::mem::take(&mut *receipts.0.lock()).into_keys();
-                changes.extend(receipts.map(|(place, key)| (place, keep, key)));
+                let receipts = receipts.0.lock();
+                changes.extend(
+                    receipts
+                        .keys()
+                        .map(|(place, key)| (*place, keep, key.clone())),
+                );
             }
         }
 

@@ -280,10 +280,13 @@ impl Queue {
         let store = self.store(capability::STEPS)?;
         let inspect = self.inspect()?;
 
-        match inspect.dead_letter(&queue, job).await? {
-            None => return Ok(false),
-            Some(letter) if self.has_expired(&letter.body) => return Err(Error::Expired(job)),
-            Some(_) => {}
+        let Some(letter) = inspect.dead_letter(&queue, job).await? else {
+            return Ok(false);
+        };
+        if let Ok(letter) = crate::job::Envelope::decode(&letter.body)
+            && self.expired(&letter).await?.is_some()
+        {
+            return Err(Error::Expired(job));
         }
 
         let forgotten = self.steps_from(job, step).await?;

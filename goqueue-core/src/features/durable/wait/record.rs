@@ -49,6 +49,16 @@ pub(crate) fn start_name(name: &str) -> String {
     format!("{name}{START}")
 }
 
+/// Begins the name of the sleep between two attempts. The name of the step, `#` and the number of
+/// the attempt follow.
+pub(crate) const PAUSE: &str = "retry:";
+
+/// Returns whether this is the name of the wait between two attempts of a step.
+pub(crate) fn is_pause(name: &str) -> bool {
+    let parts = name.rsplit_once('#').filter(|_| name.starts_with(PAUSE));
+    parts.is_some_and(|(_, attempt)| attempt.parse::<u32>().is_ok())
+}
+
 /// Returns the name of the record for the success of a child whose call has ended with its death.
 pub(crate) fn second_chance_name(name: &str) -> String {
     format!("{name}{START}{START}")

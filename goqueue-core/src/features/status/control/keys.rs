@@ -39,8 +39,8 @@ use crate::{
     driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
     ending::{Cause, Ties},
     error::{Error, Result, capability},
-    job::{JobId, QueueName},
-    queue::{Queue, hurry::Change},
+    job::{Envelope, JobId, QueueName},
+    queue::{EXPIRES_AT, Queue, hurry::Change},
     store::decode,
 };
 
@@ -73,9 +73,17 @@ struct Known {
     has_recent_names: bool,
     /// The heads of the cancelled batches that were asked for.
     batches: Vec<(BatchId, Head)>,
+    /// Whether to look for expired holders too. A new job with a deadline suggests that the holder of
+    /// its key has one.
+    minds_deadlines: bool,
 }
 
 impl Known {
+    /// Returns whether the holder of a key may be one that will never run.
+    fn may_end(&self, id: JobId) -> bool {
+        self.has_recent_names || self.minds_deadlines || self.cause_of(id).is_some()
+    }
+
     /// Returns why a job is cancelled, if its id is enough to tell.
     fn cause_of(&self, id: JobId) -> Option<Cause> {
         if self.list.has_job(id) {
@@ -137,7 +145,7 @@ impl Queue {
         let mut duplicates = BTreeMap::<_, Vec<_>>::new();
         for (at, job) in with_keys {
             if let Some(&PushOutcome::Duplicate(holder)) = outcomes.get(at)
-                && may_yield_for_batch(holder, &job)
+                && (may_yield_for_batch(holder, &job) || self.minds_deadline_of(&job))
             {
                 let of_queue = duplicates.entry(job.queue.clone()).or_default();
                 of_queue.push(Duplicate {
@@ -150,8 +158,12 @@ impl Queue {
 
         for (queue, mut again) in duplicates {
             let holders = Vec::from_iter(again.iter().map(|one| one.holder));
-            let known = self.cancellations(&queue, &holders).await;
-            again.retain(|one| known.cause_of(one.holder) == Some(Cause::BatchCancelled));
+            let mut known = self.cancellations(&queue, &holders).await;
+            again.retain(|one| {
+                let has_deadline = self.minds_deadline_of(&one.job);
+                known.minds_deadlines |= has_deadline;
+                has_deadline || known.cause_of(one.holder) == Some(Cause::BatchCancelled)
+            });
             if again.is_empty() {
                 continue;
             }
@@ -192,8 +204,9 @@ impl Queue {
             && holder != job.id
         {
             let member = may_yield_for_batch(holder, &job).then_some(holder);
-            let known = self.cancellations(&job.queue, member.as_slice()).await;
-            if known.has_recent_names || known.cause_of(holder).is_some() {
+            let mut known = self.cancellations(&job.queue, member.as_slice()).await;
+            known.minds_deadlines = self.minds_deadline_of(&job);
+            if known.may_end(holder) {
                 let keys = Vec::from_iter(key_of(&job));
                 self.end_holders(&known, &job.queue, keys).await?;
                 return self.push_job(job).await;
@@ -203,11 +216,19 @@ impl Queue {
         Ok(outcome)
     }
 
+    fn can_find_holders(&self) -> bool {
+        self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some()
+    }
+
+    fn minds_deadline_of(&self, duplicate: &NewJob) -> bool {
+        let has_deadline = |job: Envelope| job.headers.contains_key(EXPIRES_AT);
+        self.can_find_holders() && Envelope::decode(&duplicate.body).is_ok_and(has_deadline)
+    }
+
     /// Reads the cancellations of a queue, and in the same call the batches of these jobs. Returns
     /// an empty result if the read fails, or if the backend cannot find the holder of a key.
     async fn cancellations(&self, queue: &QueueName, jobs: &[JobId]) -> Known {
-        let can_find = self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some();
-        if !can_find {
+        if !self.can_find_holders() {
             return Known::default();
         }
         let Some(store) = self.optional_store() else {
@@ -241,6 +262,7 @@ impl Queue {
                 .is_some_and(|at| at + RECENT > self.now_millis()),
             list,
             batches: cancelled,
+            minds_deadlines: false,
         }
     }
 
@@ -300,7 +322,7 @@ impl Queue {
         })
     }
 
-    /// Returns the job that has a key, if it is cancelled.
+    /// Returns the job that has a key, if it is cancelled or has expired.
     async fn cancelled_holder(
         &self,
         known: &Known,
@@ -311,8 +333,7 @@ impl Queue {
         let routing = routing.ok_or_else(|| self.unsupported("unique_key"))?;
 
         let holder = routing.key_holder(queue, key).await?;
-        let may_be_cancelled = |id: &JobId| known.has_recent_names || known.cause_of(*id).is_some();
-        let Some(id) = holder.filter(may_be_cancelled) else {
+        let Some(id) = holder.filter(|id| known.may_end(*id)) else {
             return Ok(None);
         };
         let Some(holder) = self.look_up(queue, id).await? else {
@@ -321,6 +342,17 @@ impl Queue {
 
         if let Some(cause) = known.cause_of(id) {
             return Ok(Some((holder, cause)));
+        }
+
+        // A worker would discard an expired job, and the new one would be lost with it. The deadline of
+        // a packed job is for the jobs inside it.
+        // Test: `a_new_job_is_no_duplicate_of_an_expired_one`.
+        if holder.state != JobState::Running
+            && let Ok(job) = Envelope::decode(&holder.body)
+            && !job.is_packed()
+            && self.expired(&job).await?.is_some_and(|job| !job.has_steps)
+        {
+            return Ok(Some((holder, Cause::Cancelled)));
         }
 
         // A dead letter that was requeued after the cancellation of its name keeps its key.

@@ -2,7 +2,7 @@
 
 use goqueue::{
     Priority,
-    middleware::{DeadlineLayer, ExpireExt},
+    middleware::ExpireExt,
     queue::{Enqueue, hook_fn},
 };
 use tokio::time::Instant;
@@ -210,7 +210,7 @@ async fn expires_in(cell: &mut Cell) -> Check {
     let has_passed = async || Ok(cell.queue.now() > deadline);
     cell.until("the deadline has passed", has_passed).await?;
 
-    cell.start_with(cell.worker().layer(DeadlineLayer::new()))?;
+    cell.start_with(cell.worker())?;
     cell.run_all().await?;
     cell.never_started(&work, work.kind.tasks())?;
 

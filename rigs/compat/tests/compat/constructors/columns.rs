@@ -64,7 +64,10 @@ impl Place {
 
     /// Returns the configuration of the backend, with the setting that stands for a table.
     pub(super) fn config(&self, table: &str) -> Result<Config> {
-        let own = self.jobs.as_ref().map_or_else(String::new, Store::settings);
+        let own = self
+            .jobs
+            .as_ref()
+            .map_or("driver = 'memory://'\n".into(), Store::settings);
         let other = self.other_config()?.driver;
         let setting = setting_of(table, other.expose());
         // TOML refuses a dotted key for a table that also has a header.

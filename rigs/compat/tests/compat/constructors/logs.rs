@@ -36,6 +36,7 @@ async fn check_row(place: &Place, connect: &Constructor) -> Result {
         match log.publish("topic", message()).await {
             Err(error) if table.starts_with("encryption") => {
                 assert!(error.to_string().contains("`encryption.write`"), "{error}");
+                log.unencrypted().publish("topic", message()).await?;
             }
             published => {
                 published?;
