@@ -310,6 +310,7 @@ fn check_attempts(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             // A job whose death was only recorded in its batch is like one that is requeued.
             let was_dead = life.is_requeued || (is_touched && life.runs().count() > 0);
             life.runs().any(is_permanent)
+                || has_expired_half_done(life)
                 || model.may_fail_with_rival(life)
                 || model.excuses(DeadInCancelledBatch, was_dead && is_cancelled())
         }
@@ -386,4 +387,15 @@ fn check_errors(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {
             );
         }
     }
+}
+
+/// Returns whether a job is dead because its deadline has passed between two runs with steps.
+fn has_expired_half_done(life: &Life<'_>) -> bool {
+    let (Some(time), Some((seen, letter))) = (life.spec.expires, &life.letter) else {
+        return false;
+    };
+    let has_steps = life.spec.steps > 0 || life.spec.journal.is_some();
+    let has_run = life.is_requeued || life.runs().count() > 0;
+    let is_late = life.is_requeued || *seen > life.offered.0 + time.0;
+    has_steps && has_run && is_late && letter.error.starts_with("expired")
 }
