@@ -47,7 +47,7 @@ impl Faults {
         }
         let moves = model.ops.iter().filter(|op| op.call == Call::Move);
         all.absences.extend(moves.map(|op| (op.from, op.to)));
-        let mut next_delivery = BTreeMap::new();
+        let mut later_deliveries = BTreeMap::<_, Vec<(Pid, Time)>>::new();
         for contact in model.history.traffic.contacts.iter().rev() {
             let Some(key) = model.keys.get(&contact.id) else {
                 continue;
@@ -59,10 +59,11 @@ impl Faults {
                     .into_iter()
                     .flatten();
                 let report = reports.find(|at| **at >= contact.at).copied();
-                until = report
-                    .or(next_delivery.get(&contact.id).copied())
-                    .unwrap_or(model.end);
-                next_delivery.insert(contact.id, contact.at);
+                // A delivery to the same worker may be that of a second copy, so it may hold both.
+                let later = later_deliveries.entry(contact.id).or_default();
+                let to_other = later.iter().rfind(|(pid, _)| *pid != contact.pid);
+                until = report.or(to_other.map(|(_, at)| *at)).unwrap_or(model.end);
+                later.push((contact.pid, contact.at));
             }
             let period = (contact.at, until + FOLLOW_UP);
             all.contacts
