@@ -119,6 +119,21 @@ pub(crate) async fn insert_record_in(
     }
 }
 
+/// Reads a record whose value is text, since a client returns nothing else.
+pub(crate) async fn text_record_in(
+    connection: &mut Connection<'_>,
+    key: &RecordKey,
+) -> Result<Option<Record>> {
+    let Connection::Client(client) = connection else {
+        return Err(Connection::mismatch(NAME));
+    };
+
+    let read =
+        "SELECT CAST(value AS TEXT) AS value FROM goqueue_records WHERE kind = ?1 AND id = ?2";
+    let mut rows = run(*client, read, &[Text(key.kind), Text(&key.id)]).await?;
+    Ok(rows.pop().map(|text| Record::new(text.into_bytes())))
+}
+
 async fn check_client(client: &mut dyn SqlClient, path: &Path) -> Result<()> {
     let main = "SELECT file AS value FROM pragma_database_list WHERE name = 'main'";
     match &run(client, main, &[]).await?[..] {

@@ -68,6 +68,17 @@ impl StateStore for SqliteDriver {
         crate::client::insert_record_in(self.path(), connection, key, record, lifetime).await
     }
 
+    /// The transaction has the write lock, so it must not wait for anything. Another task may block
+    /// its thread until it gets that lock.
+    /// Test: `a_found_receipt_is_read_without_waiting`.
+    async fn read_found_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        key: &RecordKey,
+    ) -> Result<Option<Record>> {
+        crate::client::text_record_in(connection, key).await
+    }
+
     async fn scan(&self, request: PageRequest) -> Result<Page<RecordWrite>> {
         let scan = move |connection: &Connection| {
             let after = request.after.unwrap_or_default();

@@ -229,6 +229,14 @@ impl StateStore for FaultyDriver {
         self.records()?.read_in(connection, key).await
     }
 
+    async fn read_found_in(
+        &self,
+        connection: &mut goqueue_core::transaction::Connection<'_>,
+        key: &RecordKey,
+    ) -> Result<Option<Record>> {
+        self.records()?.read_found_in(connection, key).await
+    }
+
     async fn scan(&self, page: PageRequest) -> Result<Page<RecordWrite>> {
         self.through(Op::State, self.records()?.scan(page)).await
     }

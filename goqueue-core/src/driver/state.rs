@@ -78,6 +78,16 @@ pub trait StateStore: Send + Sync {
         Ok(self.read(vec![key.clone()]).await?.pop().flatten())
     }
 
+    /// Reads the record that [`insert_in`](StateStore::insert_in) has just found in this
+    /// transaction. The default is [`read_in`](StateStore::read_in).
+    async fn read_found_in(
+        &self,
+        connection: &mut Connection<'_>,
+        key: &RecordKey,
+    ) -> Result<Option<Record>> {
+        self.read_in(connection, key).await
+    }
+
     /// Deletes records whose keys are never written again. A store that keeps a separate list for
     /// [`list`](StateStore::list) can then remove them from it without a race.
     async fn forget(&self, keys: Vec<RecordKey>) -> Result<()> {

@@ -236,6 +236,16 @@ impl<'a> Store<'a> {
         decode(key, self.backend.read_in(connection, key).await?.as_ref())
     }
 
+    /// Reads the value that has kept [`insert_in`](Self::insert_in) from storing another.
+    pub(crate) async fn get_found_in<T: serde::de::DeserializeOwned>(
+        self,
+        connection: &mut crate::driver::transaction::Connection<'_>,
+        key: &RecordKey,
+    ) -> Result<Option<T>> {
+        let record = self.backend.read_found_in(connection, key).await?;
+        decode(key, record.as_ref())
+    }
+
     /// Like [`write`](Self::write), but no write takes effect before those of the earlier steps.
     /// Steps share a call if the backend keeps their order.
     pub(crate) async fn write_in_order(

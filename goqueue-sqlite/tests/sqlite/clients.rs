@@ -1,12 +1,19 @@
 //! Enqueueing in a transaction of any client.
 
+use std::{
+    pin::pin,
+    sync::{Arc, mpsc},
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
+
 use goqueue_conformance::{
     databases::{cancellations, copies, receipts::two_deliveries},
     receipts,
     transactions::{check, enqueue},
 };
 use goqueue_core::{
-    BoxError, Enqueued, Job, JobContext, JobId, async_trait,
+    BoxError, Enqueued, Job, JobContext, JobError, JobId, JobResult, Worker, async_trait,
     transaction::{SqlClient, Statement},
 };
 use goqueue_sqlite::rusqlite::{Connection, params_from_iter};
@@ -168,6 +175,46 @@ async fn one_name_in_a_loop_fails_for_good_in_each_delivery() -> Result {
         assert_eq!(error.kind(), goqueue_core::JobErrorKind::Permanent);
         assert!(error.message().contains("`debit`: give each"), "{error}");
     }
+    Ok(())
+}
+
+#[derive(Serialize, Deserialize)]
+struct Credit;
+
+impl Job for Credit {
+    const NAME: &'static str = "clients.credit";
+}
+
+/// Another job may block the thread in `BEGIN IMMEDIATE`, so the holder of the lock must not yield.
+#[tokio::test]
+async fn a_found_receipt_is_read_without_waiting() -> Result {
+    let folder = Arc::new(Folder::new());
+    let queue = folder.queue().await;
+    queue.enqueue(Credit).await?;
+
+    let (sender, answers) = mpsc::channel();
+    let file = folder.clone();
+    let credit = move |_: Credit, cx: JobContext| {
+        let (file, sender) = (file.clone(), sender.clone());
+        async move {
+            cx.step("first", async || JobResult::Ok(())).await?;
+            let mut tx = begin(&file).unwrap();
+            let answer =
+                pin!(cx.once_in(&mut tx, "credit")).poll(&mut Context::from_waker(Waker::noop()));
+            sender.send(answer.map(Result::unwrap))?;
+            tx.0.execute_batch("COMMIT")?;
+            match cx.attempt() {
+                1 => Err(JobError::retry_in(Duration::ZERO, "once more")),
+                _ => JobResult::Ok(()),
+            }
+        }
+    };
+    let worker = Worker::builder(&queue).only_registered().handle(credit);
+    worker.build()?.drain().await?;
+    assert_eq!(
+        Vec::from_iter(answers.try_iter()),
+        [true, false].map(Poll::Ready)
+    );
     Ok(())
 }
 

@@ -174,7 +174,7 @@ impl JobContext {
                     let was_asked =
                         receipts.0.lock().insert((place, key.clone()), true) == Some(true);
                     let is_of_other_step = async {
-                        let first = store.get_in::<Receipt>(&mut connection, &key).await?;
+                        let first = store.get_found_in::<Receipt>(&mut connection, &key).await?;
                         let other = first.and_then(|first| first.step);
                         let other = other.filter(|other| Some(other) != step.as_ref());
                         // The former name of a renamed step is not passed, and its effect counts.
