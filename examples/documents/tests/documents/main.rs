@@ -147,7 +147,7 @@ fn an_approved_document_is_archived_and_a_rejected_one_is_not() {
     assert_eq!(service.events(&progress).last().unwrap()["state"], "failed");
     assert_eq!(archived(&database), [(7, 36)]);
 
-    let found = service.send("GET /jobs?view=search&search=document:7", "");
+    let found = service.send("GET /jobs?view=search&tag=document:7", "");
     for name in ["page.count", "document.review", "document.store"] {
         assert!(found.contains(name), "the search does not find {name}");
     }
