@@ -32,7 +32,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `multiplier = 2.0` | the factor between consecutive delays, at least 1 | `2.0` |
 /// | `max_delay = "10m"` | the longest delay | `"6h"` |
 /// | `jitter = 0.1` | shortens each delay by up to this fraction, 0 to 1 | `0.0` |
-/// | `unique` | at most one live job of this type per payload and queue. Payloads are compared as JSON, so use a `BTreeSet` instead of a `HashSet`, whose order changes | no key |
+/// | `unique` | at most one live job of this type per payload and queue. Payloads are compared as JSON, in which the order of maps and sets does not count | no key |
 /// | `unique_by = "self.user_id"` | an expression: at most one live job of this type per value and queue. Stored as the key `NAME#VALUE`; a long value is hashed | no key |
 /// | `unique_key = "self.path"` | instead of `unique_by`, a key that all job types of the queue share | no key |
 /// | `unique_for = "1h"` | the minimum time after enqueuing for which the key stays taken | until the job is done |

@@ -13,7 +13,7 @@ pub(crate) enum Overdue {
         /// Whether earlier runs have done a part of the work.
         has_steps: bool,
     },
-    /// The header of the deadline has this value, which is no time.
+    /// The header of the deadline has this value, which is not a valid time.
     Invalid(String),
 }
 

@@ -129,7 +129,7 @@ async fn the_result_a_panic_or_a_timeout_decides() {
     assert_eq!(report.acked, 1);
 }
 
-/// Returns a log whose first message is no number, with another message behind it.
+/// Returns a log whose first message is not a number, with another message behind it.
 async fn with_a_new_variant() -> Log {
     let log = Log::new(MemoryLog::new());
     let new = NewMessage::new("a1", "{}", "a");

@@ -331,7 +331,7 @@ impl Declared {
             && !start.is_multiple_of(1000)
             && start + timetable::ON_TIME > queue.now_millis()
         {
-            let allowed = "a fixed start in whole seconds, since each worker declares it anew";
+            let allowed = "a fixed start in whole seconds, since each worker declares it again";
             return Err(invalid(&self.name, "a start from the clock", allowed));
         }
         self.schedule.check(&self.name, queue)

@@ -137,7 +137,7 @@ impl Drop for Run {
 
 /// The innermost layer, which records each run.
 pub(super) async fn watch(process: Process, request: JobRequest, next: Next) -> JobResult {
-    // The worker refuses an expired job after the last layer, so this is no run.
+    // The worker refuses an expired job after the last layer, so this is not a run.
     let is_expired = request.context().refusal_if_expired(false).is_some();
     if is_expired || request.context().name() == Awaiting::NAME {
         return next.run(request).await;

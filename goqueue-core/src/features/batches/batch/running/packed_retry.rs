@@ -39,7 +39,7 @@ use crate::{
 const BLOCKED_POLL: Duration = Duration::from_secs(5);
 
 /// What a packed job does that finds its batch failed. Its delivery looks the same whether it was
-/// woken by the failure, delivered twice or retried, so whoever retries it notes that in the head.
+/// woken by the failure, delivered twice or retried, so a retry is first noted in the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
