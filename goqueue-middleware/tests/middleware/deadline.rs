@@ -43,7 +43,7 @@ async fn a_job_runs_until_its_time_has_passed() {
     .await;
     assert_eq!(seen.count("succeeded"), 1);
 
-    let past = SystemTime::now() - 3600 * SECOND;
+    let past = SystemTime::now() - 3600 * SECOND - SECOND / 10;
     let seen = run(|queue| queue.enqueue(Act::Succeed).expires_at(past), new()).await;
     assert!(seen.starts().is_empty());
     let [(outcome, reason)] = seen.ends().try_into().unwrap();

@@ -6,6 +6,7 @@ use std::{
     env, fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    time::Duration,
 };
 
 use goqueue::{
@@ -49,6 +50,9 @@ pub async fn log_side_by_side(settings: &str, program: &str) -> Result {
         rounds: 0,
     };
     fs::write(&run.ledger, "")?;
+    // A round ends when the topic is empty.
+    let (admin, topic) = (run.log.admin(), TopicName::new(TOPIC)?);
+    admin.set_keep_acked(&topic, Duration::ZERO).await?;
     // Also alone, since a subscriber would hide that the other one misses a partition.
     for subscribers in [&[OLD][..], &[NEW], &[OLD], &[OLD, NEW], &[NEW]] {
         run.with(subscribers).await?;

@@ -348,10 +348,9 @@ impl OutputHandler for Suspended {
             }
             "receipt" => {
                 let of_writer = once(&cx, &side.state_url, "writer").await?;
-                format!(
-                    "{of_writer} {}",
-                    once(&cx, &side.state_url, side.role).await?
-                )
+                // A run may ask for each name only once.
+                let own = side.role == "writer" || once(&cx, &side.state_url, side.role).await?;
+                format!("{of_writer} {own}")
             }
             _ => {
                 let value = cx.wait_for::<String>(&side.name(kind), time).await?;
