@@ -80,6 +80,12 @@ impl Run {
     /// Returns the outcome that statistics and metrics show, if they show this run.
     pub(crate) fn counted_outcome(&self) -> Option<JobOutcome> {
         match (self.counted, self.decision.outcome) {
+            // A delivery loses its lease without a fault if another run ends the job in place.
+            (Counted::Not, JobOutcome::LeaseLost)
+                if self.running.envelope().is_ok_and(|job| job.is_packed()) =>
+            {
+                None
+            }
             (Counted::ByOutcome, outcome) | (_, outcome @ JobOutcome::LeaseLost) => Some(outcome),
             (Counted::AsSuccess, _) => Some(JobOutcome::Succeeded),
             (Counted::Not, _) => None,

@@ -230,6 +230,8 @@ enum FollowUp {
     WakeIfEnded,
     /// This packed job has ended on a backend without lookups, and no longer needs the head.
     Leave(JobId),
+    /// This packed job has died in place. A retry of its batch may have counted on it meanwhile.
+    ReviveIfRetried(JobId),
 }
 
 impl FollowUp {
@@ -237,7 +239,9 @@ impl FollowUp {
         let (job, outcome) = (&run.running, run.decision.outcome);
         let unpacked = job.attachments.get()?;
 
-        if can_wake {
+        if job.is_in_place() && matches!(outcome, JobOutcome::Dead(_)) {
+            Some((Self::ReviveIfRetried(job.lease().id), unpacked))
+        } else if can_wake {
             (outcome == JobOutcome::Released).then_some((Self::WakeIfEnded, unpacked))
         } else {
             (outcome.is_final()).then_some((Self::Leave(job.lease().id), unpacked))
@@ -248,6 +252,11 @@ impl FollowUp {
         if let Self::Leave(job) = self {
             let leave = |head: &mut Head| head.awaited_by.retain(|(_, id)| *id != job);
             return ledger.update_head(leave).await.map(drop);
+        }
+        if let Self::ReviveIfRetried(job) = self
+            && !ledger.revive_if_retried(job).await?
+        {
+            return Ok(());
         }
 
         let Some(head) = ledger.head().await? else {

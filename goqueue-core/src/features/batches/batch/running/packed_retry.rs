@@ -117,12 +117,34 @@ impl Ledger {
         if found.is_some() {
             return Ok(());
         }
+        self.bring_back(&head, queue, *job).await
+    }
 
-        if head.caller.is_some() && self.queue.has_job_in(queue, *job).await? {
+    /// Brings back a packed job that has died in place while its batch was retried, and returns
+    /// whether it did. Such a run has no lease, so `check_packed_job` has not waited for it.
+    /// Test: the column `retry_and_finished_job` of the table of operations.
+    pub(super) async fn revive_if_retried(&self, id: JobId) -> Result<bool> {
+        let retried = [BatchState::Running, BatchState::Succeeded];
+        let head = self.head().await?;
+        let Some(head) = head.filter(|head| retried.contains(&head.state)) else {
+            return Ok(false);
+        };
+
+        match &head.unpacked_by {
+            Some((queue, job)) if *job == id && self.look_up(queue, id).await?.is_none() => {
+                self.bring_back(&head, queue, id).await.map(|()| true)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Requeues the dead letter of the packed job, or pushes the job if it has left none.
+    async fn bring_back(&self, head: &Head, queue: &QueueName, id: JobId) -> Result<()> {
+        if head.caller.is_some() && self.queue.has_job_in(queue, id).await? {
             self.set_retry(None).await?;
-            self.requeue(&[(queue.clone(), *job)]).await
+            self.requeue(&[(queue.clone(), id)]).await
         } else {
-            self.push_again(&head, queue, *job).await.map(drop)
+            self.push_again(head, queue, id).await.map(drop)
         }
     }
 
