@@ -10,16 +10,34 @@ use super::{
 };
 use crate::driver::DriverUrl;
 
+/// The default and the upper bound of `finished.max_payload`. The bound leaves room for encryption
+/// within the 4 MiB that a MySQL server may allow for one statement.
+const DEFAULT_PAYLOAD: usize = 256 * 1024;
+const LARGEST_PAYLOAD: usize = 1024 * 1024;
+
 /// Whether finished jobs are kept, and where.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct FinishedConfig {
     /// How long finished jobs are kept. `None` keeps none.
     pub keep: Option<Duration>,
     /// The maximum number of finished jobs to keep. Each earlier attempt of a job counts as well.
     pub max_jobs: Option<u64>,
+    /// The largest payload that is kept whole, in bytes.
+    pub max_payload: usize,
     /// The URL of another backend that keeps them. Needed for SQS.
     pub url: Option<DriverUrl>,
+}
+
+impl Default for FinishedConfig {
+    fn default() -> Self {
+        Self {
+            keep: None,
+            max_jobs: None,
+            max_payload: DEFAULT_PAYLOAD,
+            url: None,
+        }
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -32,6 +50,10 @@ pub(super) struct RawFinished {
     /// How many finished jobs are kept; the oldest go first. Each attempt before a job's last one
     /// counts as another job. It needs `finished.keep`. Default: no limit.
     max_jobs: Option<u64>,
+    /// The largest payload that is kept whole, so that its job [can run
+    /// again](finished-jobs.md#running-a-job-again): 0 to 1048576 bytes. Of a larger one, at most the
+    /// first 4 KiB are kept. Default: `262144`.
+    max_payload: Option<usize>,
     /// A separate backend for finished jobs. SQS needs it. Default: none.
     url: Option<String>,
     /// A [file with the password](hosted-services.md#credentials-that-change) for `finished.url`.
@@ -56,6 +78,12 @@ impl RawFinished {
             _ => {}
         }
 
+        let max_payload = self.max_payload.unwrap_or(DEFAULT_PAYLOAD);
+        if max_payload > LARGEST_PAYLOAD {
+            let problem = format!("expected at most {LARGEST_PAYLOAD} bytes, got {max_payload}");
+            return refuse("finished.max_payload", &problem);
+        }
+
         let key = "finished.password_file";
         let url = self.url.map(DriverUrl::new);
         match (&url, &self.password_file) {
@@ -67,6 +95,7 @@ impl RawFinished {
         Ok(FinishedConfig {
             keep: self.keep,
             max_jobs: self.max_jobs,
+            max_payload,
             url,
         })
     }

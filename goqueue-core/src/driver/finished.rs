@@ -139,7 +139,7 @@ pub struct StoredRun {
     pub tags: Vec<String>,
     /// A JSON object without the character NUL: the attempt, its worker, error and log.
     pub details: String,
-    /// The beginning of the payload, if the run has ended its job.
+    /// The payload or its beginning, if the run has ended its job.
     pub payload: Option<Bytes>,
     /// The output of the handler.
     pub output: Option<Bytes>,

@@ -297,7 +297,7 @@ async fn old_runs_are_deleted_in_steps_also_by_a_program_that_only_drains() {
 async fn payloads_outputs_and_attempts_are_bounded_and_fail_no_job() {
     let (queue, _) = kept();
     let long = queue
-        .enqueue(Work::Text("é".repeat(3_000)))
+        .enqueue(Work::Text("é".repeat(140_000)))
         .await
         .unwrap()
         .id();
@@ -322,7 +322,7 @@ async fn payloads_outputs_and_attempts_are_bounded_and_fail_no_job() {
     };
     assert_eq!(
         (long.payload.as_ref().unwrap().len(), long.payload_size),
-        (4_095, 6_011)
+        (4_095, 280_011)
     );
     assert!(long.is_payload_cut() && queue.enqueue_again(long).is_none());
     assert!(large.outcome == FinishedOutcome::Succeeded && large.output.is_none());
@@ -338,6 +338,30 @@ async fn payloads_outputs_and_attempts_are_bounded_and_fail_no_job() {
             && broken.name.is_empty()
             && !broken.can_run_again()
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_payload_up_to_the_bound_runs_again_whole() {
+    for (setting, bound) in [("", 262_144), ("max_payload = 9000", 9_000)] {
+        let (queue, _) = with(&format!("[finished]\nkeep = '1h'\n{setting}"));
+        let of_size = |bytes: usize| Work::Text("x".repeat(bytes - r#"{"Text":""}"#.len()));
+        let fits = queue.enqueue(of_size(bound)).await.unwrap().id();
+        let too_large = queue.enqueue(of_size(bound + 1)).await.unwrap().id();
+        drain(&queue).await;
+
+        let jobs = queue.finished_jobs(&[fits, too_large]).await.unwrap();
+        let again = queue.enqueue_again(&jobs[0]).unwrap().await.unwrap().id();
+        assert!(jobs[1].is_payload_cut() && queue.enqueue_again(&jobs[1]).is_none());
+        drain(&queue).await;
+
+        let again = &queue.finished_jobs(&[again]).await.unwrap()[0];
+        assert_eq!(again.outcome, FinishedOutcome::Succeeded);
+        assert_eq!(again.payload.as_ref().unwrap().len(), bound);
+    }
+
+    let refused = Config::from_toml("[finished]\nkeep = \"1h\"\nmax_payload = 1048577");
+    let error = refused.unwrap_err().to_string();
+    assert!(error.contains("finished.max_payload"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -451,7 +475,7 @@ async fn payloads_and_outputs_are_stored_encrypted_and_read_only_with_the_key() 
     let mut ids = Vec::new();
     for job in [
         Work::Output(20),
-        Work::Text("x".repeat(5_000)),
+        Work::Text("x".repeat(300_000)),
         Work::Text("x".repeat(20)),
     ] {
         ids.push(queue.enqueue(job).max_attempts(2).await.unwrap().id());

@@ -1,6 +1,10 @@
 //! Stores the end of jobs that are removed while they wait, which no worker sees.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use serde_json::value::RawValue;
@@ -10,7 +14,7 @@ use super::{
     FinishedOutcome,
     run::{Details, Draft},
     steps::stored_steps,
-    writer::{PATIENCE, RUNS_PER_CALL},
+    writer::{PATIENCE, RUNS_PER_CALL, take_call},
 };
 use crate::{
     driver::StoredRun,
@@ -98,7 +102,11 @@ async fn add(queue: &Queue, ends: &Ends, jobs: &[Ties]) -> Result<()> {
 
     let mut steps = stored_steps(queue, &Vec::from_iter(new.iter().map(|job| job.id))).await;
     let run = |job: &&Ties| run(queue, ends, job, steps.remove(&job.id).unwrap_or_default());
-    queue.add_runs(&Vec::from_iter(new.iter().map(run))).await
+    let mut runs = VecDeque::from_iter(new.iter().map(run));
+    while !runs.is_empty() {
+        queue.add_runs(&take_call(&mut runs)).await?;
+    }
+    Ok(())
 }
 
 fn run(queue: &Queue, ends: &Ends, ties: &Ties, steps: Vec<StepSummary>) -> StoredRun {
@@ -139,5 +147,5 @@ fn run(queue: &Queue, ends: &Ends, ties: &Ties, steps: Vec<StepSummary>) -> Stor
         },
         output: None,
     };
-    draft.into_run(queue.codecs())
+    draft.into_run(queue)
 }

@@ -156,8 +156,8 @@ pub struct FinishedJob {
     /// Its steps and waits, in the order in which they began. Values of up to 1 KiB are kept, and
     /// 32 KiB of them in all.
     pub steps: Vec<StepInfo>,
-    /// The first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes of the payload's JSON. `None` if it
-    /// cannot be read.
+    /// The payload's JSON, or its first [`MAX_PAYLOAD`](super::MAX_PAYLOAD) bytes if it is larger than
+    /// `finished.max_payload`. `None` if it cannot be read.
     pub payload: Option<String>,
     /// The length of the whole payload, in bytes.
     pub payload_size: u64,

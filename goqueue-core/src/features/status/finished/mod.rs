@@ -22,6 +22,9 @@
 //!
 //! # What is stored
 //!
+//! A payload is kept whole up to `finished.max_payload`, 256 KiB by default, so that the job can run
+//! again. Of a larger one, the first [`MAX_PAYLOAD`] bytes are kept.
+//!
 //! Workers delete old entries, at most 1,000 at a time. Without `finished.keep`, they delete none.
 //!
 //! These leave no entry:
@@ -67,7 +70,7 @@ pub use layer::JobLogs;
 pub use log::LogLine;
 pub use query::FinishedQuery;
 
-/// How much of a payload is kept, in bytes.
+/// How many bytes are kept of a payload that is larger than `finished.max_payload`.
 pub const MAX_PAYLOAD: usize = 4 * 1024;
 /// How many of the last attempts of a job are returned, out of its last 4,096 runs. Runs that ended
 /// in a snooze are left out first.

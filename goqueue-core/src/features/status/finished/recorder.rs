@@ -150,9 +150,7 @@ impl FinishedJobs {
             output: trace.output.lock().take(),
         };
 
-        let number = self
-            .writer
-            .add(&self.queue, draft.into_run(self.queue.codecs()));
+        let number = self.writer.add(&self.queue, draft.into_run(&self.queue));
         trace.added.get_or_init(|| Added {
             number,
             run: token,

@@ -13,6 +13,7 @@ use crate::{
         Envelope, JobId, MAX_JOB_NAME, MAX_WITH_INHERITED, QueueName, TRACEPARENT, is_tag,
         membership::BatchId,
     },
+    queue::Queue,
     telemetry::JobOutcome,
     wait::summary::StepSummary,
 };
@@ -102,7 +103,8 @@ pub(super) struct Draft<'a> {
 }
 
 impl Draft<'_> {
-    pub(super) fn into_run(self, codecs: &Codecs) -> StoredRun {
+    pub(super) fn into_run(self, queue: &Queue) -> StoredRun {
+        let codecs = queue.codecs();
         let mut details = self.details;
         let mut payload = None;
         // The errors of children are still encrypted here. Decrypt them, so that they can be shortened.
@@ -115,7 +117,7 @@ impl Draft<'_> {
             details.enqueued_at = Some(job.enqueued_at);
             details.batch = job.batch.as_ref().map(|of| of.workflow.unwrap_or(of.id));
             if self.has_payload {
-                payload = details.keep_payload(job, codecs);
+                payload = details.keep_payload(job, codecs, queue.config().finished.max_payload);
             }
         }
 
@@ -165,16 +167,20 @@ fn bytes(text: &str) -> Bytes {
 }
 
 impl Details {
-    /// Returns the beginning of the payload as it is stored. `None` without the key, or if a codec
+    /// Returns the payload as it is stored, or its beginning if it has more than `most` bytes. `None` without the key, or if a codec
     /// fails. A packed batch has the payloads of other jobs, with other tags, and keeps none.
-    fn keep_payload(&mut self, job: &Envelope, codecs: &Codecs) -> Option<Bytes> {
+    fn keep_payload(&mut self, job: &Envelope, codecs: &Codecs, most: usize) -> Option<Bytes> {
         if job.is_packed() {
             return None;
         }
 
         let decoded = codecs.open(job).ok()?;
         let text = decoded.as_deref().unwrap_or(job.payload.get());
-        let start = &text[..text.floor_char_boundary(MAX_PAYLOAD)];
+        let start = if text.len() <= most {
+            text
+        } else {
+            &text[..text.floor_char_boundary(most.min(MAX_PAYLOAD))]
+        };
         let encoded = codecs.encode_text(start).ok()?;
 
         (self.payload_size, self.payload_is_encoded) = (text.len() as u64, encoded.is_some());
@@ -211,6 +217,7 @@ impl Details {
             || job.unique_key.is_some()
             || job.tracked_for.is_some()
             || job.group.is_some()
+            || job.on_dead.is_some()
             || !job.priority.is_normal();
 
         if has_options && !self.is_once {

@@ -78,7 +78,8 @@ impl Writer {
     /// A run that does not fit into memory gets 0, which needs no wait.
     pub(super) fn add(&self, queue: &Queue, run: StoredRun) -> u64 {
         let mut state = self.state.lock();
-        if state.bytes + run.size() > MAX_WAITING {
+        // While jobs wait for the store, their number bounds the runs.
+        if state.is_away && state.bytes + run.size() > MAX_WAITING {
             let missed = queue.miss_runs(1);
             let may_warn = state.may_warn();
             drop(state);
@@ -192,18 +193,24 @@ impl Writer {
     /// there are any.
     fn fill(&self, runs: &mut Vec<StoredRun>) -> bool {
         if runs.is_empty() {
-            let mut state = self.state.lock();
-            let mut bytes = 0;
-            while runs.len() < RUNS_PER_CALL
-                && bytes < BYTES_PER_CALL
-                && let Some(run) = state.runs.pop_front()
-            {
-                bytes += run.size();
-                runs.push(run);
-            }
+            *runs = take_call(&mut self.state.lock().runs);
         }
         !runs.is_empty()
     }
+}
+
+/// Takes as many runs as one call stores.
+pub(super) fn take_call(waiting: &mut VecDeque<StoredRun>) -> Vec<StoredRun> {
+    let mut runs = Vec::new();
+    let mut bytes = 0;
+    while runs.len() < RUNS_PER_CALL
+        && bytes < BYTES_PER_CALL
+        && let Some(run) = waiting.pop_front()
+    {
+        bytes += run.size();
+        runs.push(run);
+    }
+    runs
 }
 
 /// Counts the runs that a worker leaves behind.
