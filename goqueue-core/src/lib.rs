@@ -45,7 +45,7 @@ use features::{
     admin::erase,
     durable::{attempts, journal, once},
     flow::{group_hold, group_rate, unique, window},
-    status::{control, outcome},
+    status::{control, follow_up, outcome},
 };
 
 #[doc(hidden)]
@@ -57,7 +57,7 @@ pub use batch::{Batch, BatchId, BatchState, BatchStatus};
 pub use bulk::{BulkHandler, Jobs};
 pub use config::Config;
 pub use context::JobContext;
-pub use dead_letter::{DeadLetter, DeadLetterMode, DeadLetters};
+pub use dead_letter::{Dead, DeadLetter, DeadLetterMode, DeadLetters};
 #[doc(hidden)]
 pub use ending::Cause as EndCause;
 pub use erase::Erased;

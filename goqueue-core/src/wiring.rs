@@ -23,11 +23,12 @@ use crate::{
     ending::OnEnd,
     error::Result,
     finished::{cancelled::CancelledJobs, recorder::FinishedJobs},
+    follow_up::FollowUps,
     group_hold::HeldGroups,
     group_rate::admission::GroupRates,
     history::reporter::Reporter,
     journal::Journals,
-    limit::Limits,
+    limit::{Budgets, Limits},
     middleware::JobService,
     once::ReceiptKeeper,
     outcome::ReturnedOutputs,
@@ -79,6 +80,8 @@ impl RecordKind {
         crate::group_hold::GROUP_HOLDS,
         crate::group_rate::KIND,
         crate::history::KIND,
+        crate::history::requeued::RETRIED,
+        crate::limit::BUDGET,
         crate::limit::CATALOG,
         crate::limit::UNITS,
         crate::limit::USAGE,
@@ -117,6 +120,7 @@ impl RecordKind {
         crate::wait::wake::TIMER,
         crate::worker::SUSPECT,
         crate::worker::UNRUN,
+        crate::workflow::REPAIR,
     ];
 }
 
@@ -188,6 +192,7 @@ impl WorkerBuilder {
         let attempts = Arc::new(AttemptWriter::new(&self.queue));
         let controls = Arc::new(Controls::default());
         let outcomes = Arc::new(Outcomes::default());
+        let follow_ups = Arc::new(FollowUps::new(&self.queue, &registry, &outcomes));
         let held_groups = Arc::new(HeldGroups::default());
         let group_rates = Arc::new(GroupRates::default());
         let key_starts = Arc::new(KeyStarts::new(&self.queue, &self.settings));
@@ -208,6 +213,7 @@ impl WorkerBuilder {
             before_any_run: vec![
                 history.clone(),
                 outcomes.clone(),
+                follow_ups.clone(),
                 children.clone(),
                 batches.clone(),
                 controls.clone(),
@@ -219,9 +225,11 @@ impl WorkerBuilder {
                 Arc::new(IfPacked(StoredEndings)),
                 packed.clone(),
             ],
+            // A job whose group is out of budget takes no start from the group's rate.
             before_own_run: vec![
                 Arc::new(LastCallbacks),
                 replaced.clone(),
+                Arc::new(Budgets(limits.clone())),
                 group_rates.clone(),
                 Arc::new(StoredOutcomes),
                 Arc::new(StoredEndings),
@@ -241,10 +249,18 @@ impl WorkerBuilder {
                 Arc::new(ReturnedOutputs),
                 packed.clone(),
                 outcomes.clone(),
+                follow_ups.clone(),
             ],
-            // A job keeps to an outcome that another worker has stored, so its batch has to record
-            // that one.
-            recorders: vec![outcomes, packed, Arc::new(MemberEnds), children, key_starts],
+            // A job keeps to an outcome that another worker has stored, so its follow-up and its
+            // batch have to go by that one.
+            recorders: vec![
+                outcomes,
+                follow_ups,
+                packed,
+                Arc::new(MemberEnds),
+                children,
+                key_starts,
+            ],
             watches: vec![
                 limits.clone(),
                 controls.clone(),

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// All attributes, each with an example.
-const ALLOWED: [(&str, &str); 29] = [
+const ALLOWED: [(&str, &str); 30] = [
     ("name", r#"name = "mail.welcome""#),
     ("aliases", r#"aliases = ["mail.hello"]"#),
     ("queue", r#"queue = "mail""#),
@@ -44,6 +44,7 @@ const ALLOWED: [(&str, &str); 29] = [
     ("cron", r#"cron = "0 3 * * *""#),
     ("timezone", r#"timezone = "Europe/Berlin""#),
     ("output", "output = Receipt"),
+    ("on_dead", "on_dead = OpenTicket"),
     ("tracked", r#"tracked = "1h""#),
     ("bulk", "bulk = 500"),
     ("bulk_wait", r#"bulk_wait = "200ms""#),
@@ -72,6 +73,8 @@ pub(crate) struct Attributes {
     pub(crate) timezone: Option<Setting<LitStr>>,
     /// A type, as verbatim tokens.
     pub(crate) output: Option<Setting<Expr>>,
+    /// A type, as verbatim tokens.
+    pub(crate) on_dead: Option<Setting<Expr>>,
     pub(crate) tracked: Option<Setting<Duration>>,
     pub(crate) bulk: Bulk,
     pub(crate) register: Option<Setting<bool>>,
@@ -157,6 +160,7 @@ impl Attributes {
             "cron" => put(&mut self.cron, key, value.text().cloned()),
             "timezone" => put(&mut self.timezone, key, value.text().cloned()),
             "output" => put(&mut self.output, key, Ok(value.expr)),
+            "on_dead" => put(&mut self.on_dead, key, Ok(value.expr)),
             "tracked" => put(&mut self.tracked, key, value.positive_duration()),
             "bulk" => put(&mut self.bulk.most, key, value.bulk_size()),
             "bulk_wait" => put(&mut self.bulk.wait, key, value.duration()),
@@ -240,8 +244,8 @@ impl Parse for Entry {
         let (attribute, example) = known.ok_or_else(|| unknown(&key))?;
 
         let has_value = input.parse::<Option<Token![=]>>()?.is_some();
-        let expr = if has_value && key == "output" {
-            output::parse_type(input)?
+        let expr = if has_value && (key == "output" || key == "on_dead") {
+            output::parse_type(input, example)?
         } else if has_value {
             input.parse::<Expr>()?
         } else if key == "unique" || key == "unique_until_started" {

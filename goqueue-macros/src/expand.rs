@@ -63,6 +63,14 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
         )
     });
 
+    let on_dead = attributes.on_dead.as_ref().map(|Setting { value, .. }| {
+        quote! {
+            fn on_dead() -> ::core::option::Option<#krate::job::FollowUp> {
+                ::core::option::Option::Some(#krate::job::FollowUp::of::<#value>())
+            }
+        }
+    });
+
     let ident = &input.ident;
     let generics = generics(input, &krate);
     let (impl_generics, type_generics, where_clause) = generics.split_for_impl();
@@ -102,6 +110,7 @@ pub(crate) fn job(input: &DeriveInput) -> Result<TokenStream> {
             #shares_keys
             #has_output
             #schedule
+            #on_dead
             #options
         }
         #bulk

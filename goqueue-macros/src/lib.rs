@@ -46,6 +46,7 @@ use syn::{DeriveInput, parse_macro_input};
 /// | `cron = "0 3 * * *"` | runs the job at these times, with the type's `Default` value | no schedule |
 /// | `timezone = "Europe/Berlin"` | the time zone of `cron` | UTC |
 /// | `output = Receipt` | the type that the job returns. Its `OutputHandler` replaces its `Handler`. Not with `bulk` | no output |
+/// | `on_dead = OpenTicket` | the type of the job that is enqueued when a job of this type dies. It wraps `Dead<T>` | no follow-up |
 /// | `tracked = "1h"` | how long the status and the output of a job are kept after its end | not kept |
 /// | `bulk = 500` | passes up to this many jobs, 1 to 10,000, to one call of the type's `BulkHandler`, which replaces its `Handler` | one job per call |
 /// | `bulk_wait = "200ms"` | how long the first job of such a call waits for others | `"100ms"` |

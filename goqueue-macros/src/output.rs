@@ -6,8 +6,8 @@ use syn::{Error, Expr, Generics, Ident, Path, Result, Type, parse::ParseStream, 
 
 use crate::attributes::Attributes;
 
-pub(crate) fn parse_type(input: ParseStream<'_>) -> Result<Expr> {
-    let problem = "expected a type without quotes: write it as `output = Receipt`";
+pub(crate) fn parse_type(input: ParseStream<'_>, example: &str) -> Result<Expr> {
+    let problem = format!("expected a type without quotes: write it as `{example}`");
     let output: Type = input
         .parse()
         .map_err(|error| Error::new(error.span(), problem))?;

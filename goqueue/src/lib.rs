@@ -159,12 +159,12 @@ pub mod prelude;
 
 #[doc(inline)]
 pub use goqueue_core::{
-    BoxError, Config, DeadLetter, DeadLetterMode, DeadLetters, EnqueueHook, Enqueued, Envelope,
-    Error, Handler, HasOutput, Job, JobContext, JobError, JobErrorKind, JobId, JobMetrics,
-    JobOptions, JobOutcome, JobRef, JobResult, JobStatus, OutputHandler, OutputOf, Priority, Queue,
-    QueueName, Report, Result, RetryPolicy, Schedule, StopReason, Worker, WorkerBuilder,
-    WorkerHandle, WorkerStats, async_trait, config, context, dead_letter, driver, error, job,
-    queue, registry, retry, schedule, shutdown_signal, state, telemetry, worker,
+    BoxError, Config, Dead, DeadLetter, DeadLetterMode, DeadLetters, EnqueueHook, Enqueued,
+    Envelope, Error, Handler, HasOutput, Job, JobContext, JobError, JobErrorKind, JobId,
+    JobMetrics, JobOptions, JobOutcome, JobRef, JobResult, JobStatus, OutputHandler, OutputOf,
+    Priority, Queue, QueueName, Report, Result, RetryPolicy, Schedule, StopReason, Worker,
+    WorkerBuilder, WorkerHandle, WorkerStats, async_trait, config, context, dead_letter, driver,
+    error, job, queue, registry, retry, schedule, shutdown_signal, state, telemetry, worker,
 };
 /// Makes a type a job:
 ///

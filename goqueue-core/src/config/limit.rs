@@ -13,11 +13,11 @@ use crate::{
     telemetry::warn_if_misspelt,
 };
 
-/// The longest window of [`Limit::units`]. Handlers wait for units in their slots.
-pub(crate) const LONGEST_UNITS_WINDOW: Duration = Duration::from_secs(5 * 60);
+/// The longest window of [`Limit::units`] and [`Limit::budget`].
+pub(crate) const LONGEST_WINDOW: Duration = Duration::from_secs(31 * 24 * 3600);
 
 /// A limit on the jobs of some queues, counted together over all workers. It needs a concurrency, a
-/// rate, or both.
+/// rate or both, unless it is a [budget](Self::budget).
 ///
 /// ```
 /// # use goqueue_core::{Queue, Result, limit::Limit};
@@ -41,6 +41,9 @@ pub struct Limit {
     /// [spend](crate::JobContext::spend) in any window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub units: Option<Rate>,
+    /// The maximum number of units that the jobs of each group spend in any window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub budget: Option<Rate>,
 }
 
 impl Limit {
@@ -71,10 +74,20 @@ impl Limit {
     }
 
     /// Sets the maximum number of units that handlers [spend](crate::JobContext::spend) in any
-    /// window, which may be up to five minutes long. The limit also needs a concurrency.
+    /// window, which may be up to 31 days long. The limit also needs a concurrency.
     #[must_use]
     pub fn units(mut self, units: Rate) -> Self {
         self.units = Some(units);
+        self
+    }
+
+    /// Sets the maximum number of units that the jobs of each [group](crate::queue::Enqueue::group)
+    /// [spend](crate::JobContext::spend) in any window, which may be up to 31 days long. Such a limit
+    /// has nothing else. [`Queue::set_budget`](crate::Queue::set_budget) gives one group another
+    /// budget.
+    #[must_use]
+    pub fn budget(mut self, units: Rate) -> Self {
+        self.budget = Some(units);
         self
     }
 
@@ -113,6 +126,21 @@ impl Limit {
             return Err(fail(".queues", "expected at least one queue, got none"));
         }
 
+        for (key, units) in [(".units", self.units), (".budget", self.budget)] {
+            if let Some(units) = units.filter(|units| units.window() > LONGEST_WINDOW) {
+                let problem = format!("expected a window of at most 31 days, got {units}");
+                return Err(fail(key, &problem));
+            }
+        }
+        if self.budget.is_some() {
+            if self.concurrency.is_some() || self.rate.is_some() || self.units.is_some() {
+                let problem = "expected only `queues` beside it; put `concurrency`, `rate` and \
+                               `units` into another limit";
+                return Err(fail(".budget", problem));
+            }
+            return Ok(());
+        }
+
         if self.concurrency == Some(0) {
             let problem = "expected at least 1, got 0; to stop all jobs, pause their queues";
             return Err(fail(".concurrency", problem));
@@ -122,19 +150,10 @@ impl Limit {
                            slots and would take all of them";
             return Err(fail(".units", problem));
         }
-        if let Some(units) = self.units
-            && units.window() > LONGEST_UNITS_WINDOW
-        {
-            let problem = format!(
-                "expected a window of at most 5m, got {units}; when a longer quota is used up, \
-                 hold the limit"
-            );
-            return Err(fail(".units", &problem));
-        }
         if self.concurrency.is_none() && self.rate.is_none() {
             return Err(fail(
                 "",
-                "expected `concurrency`, `rate` or both, got neither",
+                "expected `concurrency`, `rate` or both, or a `budget`, got neither",
             ));
         }
 

@@ -25,9 +25,13 @@ pub(super) struct RawLimit {
     /// Default: no limit.
     rate: Option<Rate>,
     /// How many units, such as tokens, handlers may take with `cx.spend`: `"60000/1m"` allows
-    /// 60,000 in any minute. The window may be up to 5 minutes long. Needs `concurrency`. Default:
+    /// 60,000 in any minute. The window may be up to 31 days long. Needs `concurrency`. Default:
     /// none, and `cx.spend` fails.
     units: Option<Rate>,
+    /// How many units the jobs of [each group](limits.md#a-budget-for-each-tenant) may take with
+    /// `cx.spend`, as in `"1000000/30d"`. The window may be up to 31 days long. A limit with a budget
+    /// has only `queues` beside it. Default: none.
+    budget: Option<Rate>,
 }
 
 #[derive(Deserialize)]
@@ -56,6 +60,7 @@ pub(super) fn read(
         concurrency: raw.concurrency,
         rate: raw.rate,
         units: raw.units,
+        budget: raw.budget,
     };
 
     let limits = raw

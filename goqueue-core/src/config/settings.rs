@@ -159,6 +159,9 @@ impl Config {
         if let Some(keep) = self.finished.keep {
             list.put("finished.keep", &written(keep));
         }
+        if self.finished.keep.is_some() {
+            list.put("finished.max_payload", &self.finished.max_payload);
+        }
         if let Some(most) = self.finished.max_jobs {
             list.put("finished.max_jobs", &most);
         }
@@ -178,6 +181,7 @@ impl Config {
                 concurrency,
                 rate,
                 units,
+                budget,
             } = limit;
 
             list.put(&format!("limits.{name}.queues"), &queues.join(", "));
@@ -189,6 +193,9 @@ impl Config {
             }
             if let Some(units) = units {
                 list.put(&format!("limits.{name}.units"), units);
+            }
+            if let Some(budget) = budget {
+                list.put(&format!("limits.{name}.budget"), budget);
             }
         }
     }

@@ -12,11 +12,12 @@
 //! # Ok(()) }
 //! ```
 //!
-//! To store them elsewhere, pass a [`sink_fn()`] or your own [`DeadLetters`] to
+//! To act on a death, give the job a follow-up; see [`Dead`]. To store dead letters elsewhere, pass a [`sink_fn()`] or your own [`DeadLetters`] to
 //! [`WorkerBuilder::dead_letters`](crate::WorkerBuilder::dead_letters).
 //!
 //! Guides: `docs/src/retries-and-dead-letters.md` and `docs/src/fixing-failing-jobs.md`.
 
+mod dead;
 mod sink_fn;
 
 use async_trait::async_trait;
@@ -29,6 +30,7 @@ use crate::{
 };
 
 pub use crate::job::status::DeadReason;
+pub use dead::Dead;
 pub use sink_fn::{SinkFn, sink_fn};
 
 /// What a worker does with dead letters.

@@ -101,6 +101,8 @@ pub struct BatchStatus {
     /// How often the workflow was rerun. For the dashboard; not part of the public API.
     #[doc(hidden)]
     pub reruns: u32,
+    /// For a batch that a job of a workflow has added with `cx.batch()`: that workflow.
+    pub workflow: Option<BatchId>,
     /// The jobs that a workflow's handlers have added with `cx.batch()`. They are in none of the
     /// other counts.
     pub fan_out: FanOut,

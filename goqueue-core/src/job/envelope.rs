@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
 use super::{
-    FromType, Group, JobId, Priority, QueueName, Route,
+    FollowUp, FromType, Group, JobId, Priority, QueueName, Route,
     membership::{Membership, Role},
     parent::Parent,
 };
@@ -130,6 +130,9 @@ pub struct Envelope {
     /// The keys of a job that waits until its unique key is free. It does not have them yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) awaits_key: Option<Box<AwaitedKeys>>,
+    /// The job that is enqueued if this one dies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) on_dead: Option<Box<FollowUp>>,
 }
 
 /// The fields of an envelope that a job gets back when its unique key is free.
@@ -176,6 +179,9 @@ pub(crate) const RERUN: &str = "rerun";
 /// The word for a job that waits until its unique key is free.
 pub(crate) const AWAITS_KEY: &str = "awaits_key";
 
+/// The word for a job that has a follow-up.
+pub(crate) const ON_DEAD: &str = "on_dead";
+
 /// What a job with a requirement needs in the state store. A move has to take that along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Records {
@@ -191,7 +197,7 @@ pub(crate) enum Records {
 
 /// All words in [`Envelope::requires`] that this version understands. A new word has to say here
 /// what a move does with its jobs.
-const UNDERSTOOD: [(&str, Records); 11] = [
+const UNDERSTOOD: [(&str, Records); 12] = [
     (TRACKED, Records::Outcome),
     (BATCH, Records::Batch),
     (BATCH_KEY, Records::Batch),
@@ -201,6 +207,7 @@ const UNDERSTOOD: [(&str, Records); 11] = [
     (UNTIL_STARTED, Records::None),
     (RERUN, Records::Batch),
     (AWAITS_KEY, Records::None),
+    (ON_DEAD, Records::None),
     // No longer written, but stored jobs have them.
     ("awaited_batch", Records::Batch),
     ("restarted", Records::None),
@@ -227,6 +234,7 @@ impl Envelope {
             && self.parent.is_none()
             && self.group.is_none()
             && self.unique_key.is_none()
+            && self.on_dead.is_none()
             && self.restarts == 0
     }
 
@@ -239,17 +247,22 @@ impl Envelope {
         keeps_key || self.batch.is_some() || self.parent.is_some()
     }
 
-    /// Returns two ids that link a job to the jobs inside it. The first is its own id, or that of its batch
-    /// if it is packed. The second is that of its parent, batch or workflow, which is the first id of the
-    /// job that waits for it. For the test of health; not part of the public API.
+    /// Returns the id by which the jobs inside this one name it: its own, or that of its batch if it is
+    /// packed. For the reports; not part of the public API.
     #[doc(hidden)]
     #[must_use]
-    pub fn nesting(&self) -> (JobId, Option<JobId>) {
-        let own = self.packed_id().map_or(self.id, |batch| batch.0.into());
+    pub fn stands_for(&self) -> JobId {
+        self.packed_id().map_or(self.id, |batch| batch.0.into())
+    }
+
+    /// Returns the id of its parent, batch or workflow. For the reports; not part of the public API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn inside(&self) -> Option<JobId> {
         let batch = self.batch.as_ref().filter(|of| of.role != Role::Start);
         let batch = batch.map(|of| of.workflow.unwrap_or(of.id).0.into());
         let parent = self.parent.as_ref().map(|parent| parent.id);
-        (own, parent.or(batch))
+        parent.or(batch)
     }
 
     pub(crate) fn is_unique_until_started(&self) -> bool {
@@ -315,6 +328,7 @@ impl Envelope {
             last_signal: None,
             had_signals: Vec::new(),
             awaits_key: None,
+            on_dead: None,
         }
     }
 

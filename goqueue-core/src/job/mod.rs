@@ -33,6 +33,7 @@ pub(crate) mod duration;
 pub(crate) mod enqueued;
 mod envelope;
 mod error;
+mod follow_up;
 mod foreign;
 mod group;
 mod id;
@@ -63,11 +64,13 @@ use crate::{context::JobContext, schedule::Declared};
 
 pub(crate) use enqueued::Enqueued;
 pub(crate) use envelope::{
-    AWAITS_KEY, AwaitedKeys, BATCH, BATCH_KEY, CHILD, CODEC, GROUP, RERUN, Records, Remains,
-    TRACKED, UNTIL_STARTED, is_zero,
+    AWAITS_KEY, AwaitedKeys, BATCH, BATCH_KEY, CHILD, CODEC, GROUP, ON_DEAD, RERUN, Records,
+    Remains, TRACKED, UNTIL_STARTED, is_zero,
 };
 pub use envelope::{ENVELOPE_VERSION, Envelope, EnvelopeError, Headers, TRACEPARENT};
 pub use error::{JobError, JobErrorKind, JobResult};
+pub use follow_up::FollowUp;
+pub(crate) use follow_up::{ReadOptions, options_of, read_options};
 pub(crate) use foreign::into_job_error;
 pub use group::{DEFAULT_GROUP_CONCURRENCY, Group, MAX_GROUP_CONCURRENCY};
 pub(crate) use group::{hash_key, hash_key_in, parse_group_rate};
@@ -149,6 +152,12 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// Returns the schedule of this type, if it has one. Workers that run the type enqueue its
     /// jobs.
     fn schedule() -> Option<Declared> {
+        None
+    }
+
+    /// Returns the type of the job that is enqueued when a job of this type dies. See
+    /// [`Dead`](crate::Dead).
+    fn on_dead() -> Option<FollowUp> {
         None
     }
 

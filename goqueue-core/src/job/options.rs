@@ -4,7 +4,7 @@ use std::{ops::Not, panic::catch_unwind, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Envelope, Priority, QueueName, membership::Membership};
+use super::{Envelope, FollowUp, Priority, QueueName, membership::Membership};
 use crate::{
     error::{Error, Result},
     retry::RetryPolicy,
@@ -50,6 +50,7 @@ pub struct JobOptions {
     /// Replaces the default queue of the type.
     pub(crate) queue: Option<QueueName>,
     pub(crate) batch: Option<Box<Membership>>,
+    pub(crate) on_dead: Option<Box<FollowUp>>,
 }
 
 impl JobOptions {
@@ -99,6 +100,7 @@ impl JobOptions {
             group: over.group.or(self.group),
             group_concurrency: over.group_concurrency.or(self.group_concurrency),
             group_rate: over.group_rate.or(self.group_rate),
+            on_dead: over.on_dead.or(self.on_dead),
             ..self
         }
     }

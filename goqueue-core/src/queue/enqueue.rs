@@ -168,6 +168,13 @@ macro_rules! setters {
                 self
             }
 
+            /// Sets the type of the job that is enqueued if this one dies, in place of the one that
+            /// its type names. See [`Dead`](crate::Dead).
+            pub fn on_dead<F: $crate::job::Job>(mut self) -> Self {
+                self.over.options.on_dead = Some(Box::new($crate::job::FollowUp::of::<F>()));
+                self
+            }
+
             /// Sets the retry policy.
             pub fn retry(mut self, policy: RetryPolicy) -> Self {
                 self.over.options.retry = Some(policy);

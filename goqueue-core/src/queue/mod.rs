@@ -26,6 +26,7 @@ mod encryption;
 mod enqueue;
 mod expiry;
 mod finished;
+mod follow_up;
 mod form;
 mod former_keys;
 mod full;

@@ -10,8 +10,8 @@ use crate::{
     error::{Error, Result, capability},
     job::{
         BATCH, BATCH_KEY, CODEC, Envelope, FromType, GROUP, Group, Headers, Job, JobId, JobOptions,
-        QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
-        check_whole_millis, membership::Role, note_instance, note_shared_key,
+        ON_DEAD, QueueName, TRACKED, UNTIL_STARTED, check_header, check_job_name, check_key,
+        check_whole_millis, membership::Role, note_instance, note_shared_key, options_of,
         reserved::BATCH_START, shorten_key, to_own_json,
     },
     system::unix_millis,
@@ -35,7 +35,7 @@ impl Draft {
     pub(super) fn of<J: Job>(job: J) -> Self {
         let name = job.name_of_variant();
         let payload = to_own_json(&job);
-        let options = job.options();
+        let options = options_of(&job);
         drop(job);
 
         note_instance::<J>();
@@ -134,6 +134,7 @@ impl Due {
 }
 
 /// A job for the driver, and the data to pass to the hooks later.
+#[derive(Clone)]
 pub(crate) struct Prepared {
     pub(crate) job: NewJob,
     pub(super) noted: Option<EnqueuedJob>,
@@ -195,6 +196,11 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
         is_deferred: over.is_deferred || packed.is_some(),
     };
 
+    let on_dead = job.options.on_dead.take();
+    if let Some(follow_up) = &on_dead {
+        job.check_follow_up(follow_up)?;
+    }
+
     let before_hooks = job.options.of_runs();
     queue.hooks().before(&mut job)?;
     let from_type = from_type.unless_changed(before_hooks, job.options.of_runs());
@@ -223,6 +229,7 @@ pub(super) fn prepare(queue: &Queue, mut draft: Draft, over: &Overrides) -> Resu
     job.check_deadline()?;
 
     job.options.batch = batch;
+    job.options.on_dead = on_dead;
     encode(queue, job, over, from_type)
 }
 
@@ -266,6 +273,11 @@ fn encode(
     envelope.tracked_for = options.tracked_for;
     if options.tracked_for.is_some() {
         envelope.requires.push(TRACKED.into());
+    }
+
+    envelope.on_dead = options.on_dead;
+    if envelope.on_dead.is_some() {
+        envelope.requires.push(ON_DEAD.into());
     }
 
     if let Some(of) = &options.batch {

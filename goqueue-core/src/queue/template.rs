@@ -70,6 +70,7 @@ impl Enqueue {
         options.unique_until_started = until_started;
         options.tracked_for = template.tracked_for;
         options.tags = template.tags;
+        options.on_dead = template.on_dead;
         options.priority = (!template.from_type.priority).then_some(template.priority);
         if let Some(group) = template.group {
             options.group = Some(group.key);

@@ -46,8 +46,8 @@ use crate::{
     context::JobContext,
     error::{BoxError, Error, Result},
     job::{
-        Envelope, Handler, Job, JobError, JobOptions, JobResult, QueueName, check_job_name,
-        into_job_error, note_instance, note_shared_key,
+        Envelope, FollowUp, Handler, Job, JobError, JobOptions, JobResult, QueueName, ReadOptions,
+        check_job_name, into_job_error, note_instance, note_shared_key, read_options,
     },
     schedule::Declared,
 };
@@ -81,6 +81,8 @@ struct JobType {
     note_instance: fn(),
     options: fn(&str) -> JobOptions,
     declared_options: fn() -> Option<JobOptions>,
+    read_options: ReadOptions,
+    on_dead: fn() -> Option<FollowUp>,
     schedule: fn() -> Option<Declared>,
 }
 
@@ -98,6 +100,8 @@ impl JobType {
             note_instance: note_instance::<T>,
             options: T::options_of_payload,
             declared_options: T::declared_options,
+            read_options: read_options::<T>,
+            on_dead: T::on_dead,
             schedule: T::schedule,
         }
     }
@@ -398,6 +402,21 @@ impl Registry {
     /// Returns the options that all jobs with this name have from their type.
     pub(crate) fn declared_options(&self, name: &str) -> Option<JobOptions> {
         (self.0.get(name)?.of.declared_options)()
+    }
+
+    /// Returns the follow-up of the type with this name.
+    pub(crate) fn on_dead(&self, name: &str) -> Option<FollowUp> {
+        (self.0.get(name)?.of.on_dead)()
+    }
+
+    /// Returns the function that finds all options of a job with this name.
+    pub(crate) fn reader_of(&self, name: &str) -> Option<ReadOptions> {
+        Some(self.0.get(name)?.of.read_options)
+    }
+
+    /// Returns whether there is a handler for the jobs with this name.
+    pub(crate) fn handles(&self, name: &str, queue: &QueueName) -> bool {
+        self.0.contains_key(name) || self.pattern_of(name, queue).is_some()
     }
 
     /// Runs the handler for the job. Workers only call this for jobs that have one.

@@ -47,6 +47,7 @@ const FLOORS: &[(&str, &[&str])] = &[
             "control",
             "remote",
             "outcome",
+            "follow_up",
             "inspect",
             "backlog",
             "select",

@@ -100,6 +100,33 @@ async fn the_delay_of_a_job_is_no_waiting_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_time_as_a_dead_letter_is_no_waiting_time() {
+    let rig = Rig::new();
+    let enqueued_minutes_ago = |minutes: u64| {
+        let failing = rig.queue.enqueue(task(9)).timeout(Duration::from_secs(1));
+        let mut job = failing.max_attempts(1).into_new_job().unwrap();
+        let mut envelope = Envelope::decode(&job.body).unwrap();
+        envelope.enqueued_at -= minutes * 60_000;
+        job.body = envelope.encode();
+        rig.queue.driver().push(vec![job])
+    };
+    let worker = rig.start(|worker| worker);
+    enqueued_minutes_ago(7).await.unwrap();
+    // The first run leaves the history of the last hour.
+    pass(2 * 3_600).await;
+
+    assert_eq!(rig.queue.jobs().retry().await.unwrap().done, 1);
+    enqueued_minutes_ago(2).await.unwrap();
+    pass(10).await;
+    stop(worker).await;
+
+    let runs = rig.queue.history(Period::Hour).await.unwrap().total;
+    assert_eq!(runs.dead, 2);
+    let longest = runs.wait.unwrap().max.as_secs();
+    assert!((100..180).contains(&longest), "{longest}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_history_outlives_workers_and_expires() {
     let rig = Rig::new();
     run_one(&rig).await;

@@ -251,7 +251,7 @@ async fn bad_input_is_named_and_stores_nothing() {
     let without_concurrency = Limit::new(["default"]).units("5/s".parse().unwrap());
     for (limit, text) in [
         (without_concurrency, "`concurrency`"),
-        (limit("5/6m"), "5m"),
+        (limit("5/32d"), "31 days"),
     ] {
         let error = queue.set_limit("llm", limit).await.unwrap_err();
         assert!(error.to_string().contains(text), "{error}");

@@ -48,6 +48,8 @@ pub struct ScheduledJob {
     pub name: String,
     /// The queue.
     pub queue: QueueName,
+    /// The tags.
+    pub tags: Vec<String>,
     /// The payload, as JSON. `null` if it cannot be decoded.
     pub payload: String,
     /// Why the payload cannot be decoded.
@@ -71,6 +73,7 @@ impl ScheduleInfo {
                 ScheduledJob {
                     name: job.name.clone(),
                     queue: job.queue.clone(),
+                    tags: job.tags.clone(),
                     payload: payload.as_ref().map_or("null", |json| json.get()).into(),
                     unreadable: payload.err(),
                 }

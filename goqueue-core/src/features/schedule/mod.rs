@@ -61,6 +61,7 @@ mod record;
 mod renames;
 pub(crate) mod run_time;
 pub(crate) mod scheduler;
+mod shown;
 #[cfg(test)]
 mod tests;
 mod timetable;

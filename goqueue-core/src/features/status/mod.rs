@@ -2,6 +2,7 @@
 
 pub(crate) mod control;
 pub mod finished;
+pub(crate) mod follow_up;
 pub mod history;
 pub(crate) mod outcome;
 #[doc(hidden)]

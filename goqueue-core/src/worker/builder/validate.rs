@@ -38,6 +38,7 @@ impl WorkerBuilder {
         }
 
         check(settings)?;
+        check_follow_ups(&registry, are_named.then_some(&settings.queues))?;
         let idle_poll = self.queue.config().worker.idle_poll;
         if let Some(given) = idle_poll.filter(|time| !IDLE_POLLS.contains(time)) {
             return Err(Error::InvalidSetting {
@@ -54,6 +55,28 @@ impl WorkerBuilder {
         self.warn_of_unused(&registry, are_named);
         Ok(registry)
     }
+}
+
+/// Refuses a job type whose follow-up has no handler. If the worker's queues were `named`, other
+/// workers may serve the remaining ones, and have that handler.
+fn check_follow_ups(registry: &Registry, named: Option<&Vec<(QueueName, u32)>>) -> Result<()> {
+    for name in registry.type_names() {
+        let Some(follow_up) = registry.on_dead(name) else {
+            continue;
+        };
+
+        let queue = QueueName::new(&follow_up.queue)?;
+        let is_for_others = named.is_some_and(|all| all.iter().all(|(own, _)| *own != queue));
+        if !is_for_others && !registry.handles(&follow_up.name, &queue) {
+            return Err(Error::InvalidSetting {
+                setting: "on_dead",
+                given: format!("`{}` for `{name}`, without a handler", follow_up.name),
+                allowed: "a follow-up that this worker has a handler for; if another worker runs it, \
+                          give it its own queue, and name the queues of this worker",
+            });
+        }
+    }
+    Ok(())
 }
 
 fn queues(

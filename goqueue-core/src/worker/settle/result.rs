@@ -46,6 +46,8 @@ pub(crate) struct Timing {
     pub(crate) handler: Option<usize>,
     /// From when the job was due. Only known for its first delivery.
     pub(crate) wait: Option<u64>,
+    /// When the job was first due, in milliseconds since the Unix epoch.
+    pub(crate) due_at: u64,
     pub(crate) duration: u64,
 }
 
@@ -151,16 +153,17 @@ pub(in crate::worker) fn measure(
 
     if shared.settings.times_runs {
         let duration = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+        let due_at = job.map_or(0, |job| job.envelope().first_due_at());
         let wait = job
             .filter(|job| job.attempt() == 1 && !has_waited)
             .map(|job| {
-                let since_due =
-                    unix_millis(job.now()).saturating_sub(job.envelope().first_due_at());
+                let since_due = unix_millis(job.now()).saturating_sub(due_at);
                 since_due.saturating_mul(1_000).saturating_sub(duration)
             });
         run.timing = Some(Timing {
             handler,
             wait,
+            due_at,
             duration,
         });
     }

@@ -17,6 +17,7 @@ use crate::{
     driver::{Blocking, GroupCounts},
     error::Result,
     job::{DEFAULT_GROUP_CONCURRENCY, Envelope, Group, GroupId, QueueName, check_key},
+    limit::BudgetInfo,
     queue::Queue,
 };
 
@@ -48,7 +49,7 @@ pub struct GroupInfo {
     /// The key of the group.
     pub key: String,
     /// The jobs that count towards the group's concurrency: ready, running, or delayed by its rate
-    /// limit or hold.
+    /// limit, hold or budget.
     pub places: u64,
     /// The jobs that wait because the group's concurrency is used up.
     pub blocked: u64,
@@ -60,6 +61,8 @@ pub struct GroupInfo {
     pub rate: Option<String>,
     /// The hold, if there is one.
     pub hold: Option<GroupHold>,
+    /// What it has spent of each budget of the queue.
+    pub budgets: Vec<BudgetInfo>,
 }
 
 impl GroupInfo {
@@ -79,6 +82,7 @@ impl GroupInfo {
             concurrency: of.as_ref().map(concurrency),
             rate: of.and_then(|group| group.rate),
             hold,
+            budgets: Vec::new(),
         }
     }
 }
@@ -183,6 +187,7 @@ impl Queue {
             }
         }
 
+        self.add_budgets(queue, &mut groups).await?;
         groups.sort_by(|a, b| (b.jobs(), &a.key).cmp(&(a.jobs(), &b.key)));
         Ok(Groups {
             groups,
@@ -204,6 +209,20 @@ impl Queue {
         let group = describe(driver, queue, &[id]).await?.remove(&id);
         let hold = self.group_holds(queue).await?.remove(key);
         let counts = counts.unwrap_or_default();
-        Ok(GroupInfo::new(key.into(), counts, group, hold))
+
+        let mut info = GroupInfo::new(key.into(), counts, group, hold);
+        self.add_budgets(queue, std::slice::from_mut(&mut info))
+            .await?;
+        Ok(info)
+    }
+
+    async fn add_budgets(&self, queue: &QueueName, groups: &mut [GroupInfo]) -> Result<()> {
+        let keys = Vec::from_iter(groups.iter().map(|group| group.key.as_str()));
+        let budgets = self.budgets_of(queue, &keys).await?;
+
+        for (group, budgets) in iter::zip(groups, budgets) {
+            group.budgets = budgets;
+        }
+        Ok(())
     }
 }

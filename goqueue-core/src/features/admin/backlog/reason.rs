@@ -85,6 +85,16 @@ pub enum Reason {
         /// The job's `group_rate`.
         rate: String,
     },
+    /// Its group has used up a budget.
+    #[non_exhaustive]
+    GroupBudget {
+        /// The key of the group.
+        group: String,
+        /// The name of the limit with the budget.
+        limit: String,
+        /// When the group has room again.
+        until: u64,
+    },
     /// Its queue is paused.
     #[non_exhaustive]
     Paused {
@@ -235,6 +245,15 @@ impl fmt::Display for Reason {
             Self::GroupRate { group, rate } => {
                 write!(f, "Its group `{group}` has used up its rate of {rate}.")
             }
+            Self::GroupBudget {
+                group,
+                limit,
+                until,
+            } => write!(
+                f,
+                "Its group `{group}` has used up its budget `{limit}` until {}.",
+                time(*until)
+            ),
             Self::Paused { until } => write!(f, "Its queue is paused until {}.", end(until)),
             Self::LimitHeld { limit, until } => {
                 write!(f, "The limit `{limit}` is held until {}.", time(*until))

@@ -234,7 +234,20 @@ impl Queue {
         is_put_off: bool,
     ) -> Result<Option<Reason>> {
         let hold = self.group_holds(queue).await?.remove(&of.key);
+        let budgets = self.budgets_of(queue, &[&of.key]).await?.remove(0);
         let group = of.key;
+
+        let used_up = budgets.into_iter().max_by_key(|budget| budget.held_until);
+        if hold.is_none()
+            && let Some(budget) = used_up
+            && let Some(until) = budget.held_until
+        {
+            return Ok(Some(Reason::GroupBudget {
+                group,
+                limit: budget.limit,
+                until,
+            }));
+        }
 
         Ok(match (hold, of.rate) {
             (Some(hold), _) => Some(Reason::GroupHeld {

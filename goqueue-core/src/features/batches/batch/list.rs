@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The number of heads per call.
-pub(super) const CHUNK: usize = 250;
+pub(crate) const CHUNK: usize = 250;
 const AT_ONCE: usize = 8;
 /// How far the clock that has made an id may be ahead of the store's, in milliseconds.
 const SKEW: u64 = 60_000;
@@ -34,6 +34,8 @@ pub struct BatchFilter {
     pub tag: Option<String>,
     /// Its whole name.
     pub name: Option<String>,
+    /// A part of its name, ignoring case.
+    pub name_contains: Option<String>,
     /// It was created at this time or before.
     pub created_before: Option<u64>,
     /// It was created at this time or after.
@@ -41,12 +43,15 @@ pub struct BatchFilter {
 }
 
 impl BatchFilter {
-    fn matches(&self, head: &Head) -> bool {
+    pub(crate) fn matches(&self, head: &Head) -> bool {
+        let is_in_name = |text: &String| head.name.to_lowercase().contains(&text.to_lowercase());
+
         // A fan-out is shown as a part of its workflow.
         head.parent.is_none()
             && self.state.is_none_or(|state| state == head.state)
             && self.tag.as_ref().is_none_or(|tag| head.tags.contains(tag))
             && self.name.as_ref().is_none_or(|name| *name == head.name)
+            && self.name_contains.as_ref().is_none_or(is_in_name)
             && self.created_before.is_none_or(|at| head.created_at <= at)
             && self.created_after.is_none_or(|at| head.created_at >= at)
     }
@@ -123,7 +128,7 @@ impl Queue {
         Ok((Page { items, next }, read))
     }
 
-    pub(super) async fn next_heads(
+    pub(crate) async fn next_heads(
         &self,
         kind: Kind,
         pages: &mut Pages,

@@ -126,7 +126,7 @@
 pub(crate) mod creation;
 pub(crate) mod end;
 mod handle;
-mod list;
+pub(crate) mod list;
 pub(crate) mod records;
 pub(crate) mod running;
 mod search;

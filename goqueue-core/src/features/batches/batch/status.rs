@@ -101,6 +101,7 @@ impl BatchStatus {
             is_incomplete: !head.is_sealed || head.is_unstarted(),
             duplicates: head.duplicates(),
             reruns: head.run,
+            workflow: head.parent.map(|(workflow, _)| workflow),
             total: counts.total(),
             succeeded: counts.succeeded,
             dead: counts.dead,

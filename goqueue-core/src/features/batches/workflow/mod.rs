@@ -3,7 +3,7 @@
 //! Start with [`Queue::workflow`](crate::Queue::workflow), and add each job with
 //! [`wire`](WorkflowBuilder::wire). That says which jobs it waits for, and whose outputs it reads.
 //! [`Workflow::result`] returns an output at the end, and [`Workflow::rerun_from`] runs a workflow
-//! again.
+//! again. [`Queue::select_workflows`](crate::Queue::select_workflows) changes many at once.
 //!
 //! ```
 //! # use goqueue_core::{Job, Queue, Result};
@@ -39,8 +39,9 @@
 // The files:
 //
 // - `builder.rs` builds and validates a workflow. `wiring.rs` and `input.rs` add the types.
-// - `handle.rs` finds, inspects and cancels one. `result.rs` and `rerun.rs` follow its end.
+// - `handle.rs` finds, inspects and cancels one. `result.rs`, `retry.rs` and `rerun.rs` follow its end.
 //   `payloads.rs` finds the payloads for a rerun that 0.1.8 has not kept.
+// - `selection.rs` finds many workflows, and `repair.rs` changes them.
 // - `context.rs` has the calls of its running jobs.
 
 mod builder;
@@ -48,12 +49,18 @@ mod context;
 mod handle;
 mod input;
 mod payloads;
+mod repair;
 mod rerun;
 mod result;
+mod retry;
+mod selection;
 mod wiring;
 
 pub use crate::batch::records::graph::{MAX_JOBS, NodeState};
 pub use builder::{NodeBuilder, NodeId, WorkflowBuilder};
 pub use handle::{NodeStatus, Workflow};
 pub use input::{Input, Inputs};
+pub(crate) use repair::REPAIR;
+pub use repair::{Repair, RepairPlan, Repaired};
+pub use selection::WorkflowSelection;
 pub use wiring::{Node, Wiring};

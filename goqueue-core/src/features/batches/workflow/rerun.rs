@@ -31,7 +31,16 @@ use crate::{
 /// How long after the end of a workflow its workers may still be settling its jobs, or stopping the
 /// cancelled ones.
 const SETTLING: Duration = Duration::from_secs(3);
-const IS_RUNNING: &str = "it is still running; wait for its end, or cancel it";
+pub(super) const IS_RUNNING: &str = "it is still running; wait for its end, or cancel it";
+
+/// How a call for a rerun is recognized if it is repeated.
+#[derive(Clone, Copy)]
+pub(super) struct Repeat {
+    /// The number of reruns that the caller has seen. After a further one, the call does nothing.
+    pub(super) reruns: Option<u32>,
+    /// The token of the repair that makes the call, for the head.
+    pub(super) repair: Option<u64>,
+}
 
 impl Workflow {
     /// Runs this workflow again from the job with this name, and returns it. It keeps its id and its
@@ -64,19 +73,24 @@ impl Workflow {
     /// `reruns` of its status. For the dashboard; not part of the public API.
     #[doc(hidden)]
     pub async fn rerun_unless_done(&self, job: &str, reruns: Option<u32>) -> Result<Self> {
+        let repair = None;
+        self.rerun(job, Repeat { reruns, repair }).await
+    }
+
+    pub(super) async fn rerun(&self, job: &str, repeat: Repeat) -> Result<Self> {
         let (ledger, head) = self.0.read().await?;
         let from = CALLBACKS + ledger.position_of(job).await?;
         let own = ledger.queue.workflow_by_id(ledger.id);
 
         let is_under_way = (head.rerun.as_ref()).is_some_and(|rerun| rerun.from == Some(from));
         let is_under_way = is_under_way && head.cancelled_at.is_none();
-        if is_under_way || reruns.is_some_and(|seen| seen != head.run) {
+        if is_under_way || repeat.reruns.is_some_and(|seen| seen != head.run) {
             return Ok(own);
         }
 
         let run = head.run;
         let rerun = Rerun { ledger, head, from };
-        match Box::pin(rerun.begin()).await {
+        match Box::pin(rerun.begin(repeat.repair)).await {
             // Another caller was faster.
             Err(Error::NoRerun { .. }) if rerun.is_begun_since(run).await? => Ok(own),
             begun => begun.map(|()| own),
@@ -110,7 +124,7 @@ impl Rerun {
         Ok(self.ledger.head().await?.as_deref().is_some_and(is_same))
     }
 
-    async fn begin(&self) -> Result<()> {
+    async fn begin(&self, repair: Option<u64>) -> Result<()> {
         let Self { ledger, head, from } = self;
         if head.is_deleted {
             return Err(ledger.unknown(Kind::Workflow));
@@ -161,6 +175,7 @@ impl Rerun {
         let begin = |current: &mut Head| {
             if self.is_as_planned(current) {
                 current.begin_rerun(*from, &ways, now);
+                current.repaired_by = repair.or(current.repaired_by);
             }
         };
         let begun = ledger.advance(REPAIR, begin).await?;
@@ -242,13 +257,8 @@ impl Rerun {
             .letters_of(head, dead.map(Role::Dependent).collect())
             .await?;
 
-        // Each job refers only to earlier ones, so one pass finds all that wait for the named one.
-        let mut follows = Vec::new();
-        for (at, node) in (CALLBACKS..).zip(&ledger.graph().await?.0) {
-            let mut earlier = node.after.iter().chain(&node.after_end);
-            let is_afresh = at == self.from || earlier.any(|other| follows[*other]);
-            follows.push(is_afresh);
-
+        let afresh = ledger.graph().await?.at_or_after(self.from - CALLBACKS);
+        for (at, is_afresh) in (CALLBACKS..).zip(afresh) {
             let fan = fans
                 .iter()
                 .find(|(_, fan)| fan.parent == Some((ledger.id, at)));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use super::{NodeState, Workflow};
 use crate::{
@@ -64,6 +65,29 @@ impl Workflow {
 
         let what = format!("output of job `{job}` of workflow {}", status.id);
         output.unwrap_or_default().read(queue.codecs(), what)
+    }
+}
+
+impl Workflow {
+    /// Returns the stored output of each of these jobs, whatever the state of the workflow. A job that
+    /// has not succeeded has none. For the dashboard; not part of the public API.
+    #[doc(hidden)]
+    pub async fn outputs_of(&self, jobs: &[&str]) -> Result<Vec<Option<Result<Box<RawValue>>>>> {
+        let (ledger, head) = self.0.read().await?;
+        let states = ledger.graph().await?.states(&head);
+
+        let mut positions = Vec::new();
+        for job in jobs {
+            positions.push(ledger.position_of(job).await?);
+        }
+        let keys = positions.iter().map(|at| ledger.output_key(CALLBACKS + at));
+        let stored = ledger.store()?.get_all(&Vec::from_iter(keys)).await?;
+
+        let read = |(at, output): (usize, Option<StoredValue>)| {
+            let output = output.filter(|_| states[at] == NodeState::Succeeded)?;
+            Some(output.read(ledger.queue.codecs(), "output".to_owned()))
+        };
+        Ok(positions.into_iter().zip(stored).map(read).collect())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Lists, changes and holds limits.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
@@ -147,6 +147,13 @@ impl Queue {
         Ok(infos)
     }
 
+    /// Returns the definitions of the limits that [`limits`](Self::limits) lists.
+    pub(super) async fn listed_limits(&self) -> Result<BTreeMap<String, Limit>> {
+        let store = self.store(LIMITS)?;
+        let catalog = read_catalog(store, store.clock().estimate(store).await?).await?;
+        Ok(catalog.listed(&self.config().limits))
+    }
+
     /// Creates or replaces a limit. Workers follow within two seconds, and their running jobs
     /// continue. It survives restarts, and overrides a configured limit of the same name until
     /// [`reset_limit`](Queue::reset_limit). If it has no [`units`](Limit::units), the present ones
@@ -164,11 +171,10 @@ impl Queue {
             let now = store.now().await?;
             let change = |catalog: &mut Catalog| {
                 catalog.expire(now);
-                let units = limit.units.or_else(|| catalog.set.get(name)?.units);
-                let limit = Limit {
-                    units,
-                    ..limit.clone()
-                };
+                let mut limit = limit.clone();
+                if limit.budget.is_none() {
+                    limit.units = limit.units.or_else(|| catalog.set.get(name)?.units);
+                }
                 catalog.set.insert(name.into(), limit);
 
                 let all = catalog.listed(&self.config().limits);
@@ -196,7 +202,7 @@ impl Queue {
     /// apply the hold within two seconds. A longer hold is not shortened.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no such limit. Otherwise as for [`limits`](Queue::limits).
+    /// [`Error::Invalid`] if there is no such limit, or it is a budget. Otherwise as for [`limits`](Queue::limits).
     #[doc(alias("rateLimit"))]
     pub async fn hold_limit(&self, name: &str, duration: Duration) -> Result<()> {
         let hold = Box::pin(self.change_hold(name, Some(duration.min(LONGEST))));
@@ -225,6 +231,14 @@ impl Queue {
             given: name.into(),
             allowed: "the name of a limit that is configured or set",
         })?;
+
+        if limit.budget.is_some() {
+            return Err(Error::Invalid {
+                what: "limit",
+                given: name.into(),
+                allowed: "a limit that is no budget; hold a group, or pause a queue",
+            });
+        }
 
         // Rounded up, so that many jobs that fail together need few writes.
         let until = duration.map(|duration| (now + millis(duration)).next_multiple_of(100));

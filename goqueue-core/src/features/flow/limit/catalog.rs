@@ -47,7 +47,7 @@ pub(super) struct Declared {
 /// The stored form of the catalog.
 ///
 /// The units are also in fields of their own, which 0.1.8 reads. A stored catalog may have them only
-/// there.
+/// there. Budgets are apart from the other limits, since 0.1.8 would take permits for them.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {
@@ -57,10 +57,20 @@ struct Stored {
     set_units: BTreeMap<String, Rate>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     declared_units: BTreeMap<String, Rate>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    set_budgets: BTreeMap<String, Limit>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    declared_budgets: BTreeMap<String, Declared>,
 }
 
 impl From<Catalog> for Stored {
     fn from(Catalog { set, declared }: Catalog) -> Self {
+        let (set_budgets, set): (_, BTreeMap<_, _>) =
+            set.into_iter().partition(|(_, one)| one.budget.is_some());
+        let (declared_budgets, declared): (_, BTreeMap<_, _>) = declared
+            .into_iter()
+            .partition(|(_, one)| one.limit.budget.is_some());
+
         let units = |name: &String, limit: &Limit| Some((name.clone(), limit.units?));
         let set_units = set.iter().filter_map(|(name, one)| units(name, one));
         let declared_units = declared
@@ -72,6 +82,8 @@ impl From<Catalog> for Stored {
             declared_units: declared_units.collect(),
             set,
             declared,
+            set_budgets,
+            declared_budgets,
         }
     }
 }
@@ -85,6 +97,9 @@ impl From<Stored> for Catalog {
         for (name, one) in &mut declared {
             one.limit.units = stored.declared_units.get(name).copied();
         }
+
+        set.extend(stored.set_budgets);
+        declared.extend(stored.declared_budgets);
         Self { set, declared }
     }
 }
@@ -95,7 +110,9 @@ fn merged<'a>(limits: impl Iterator<Item = (&'a String, &'a Limit)>) -> BTreeMap
     let mut all = BTreeMap::<String, Limit>::new();
     for (name, limit) in limits {
         let mut limit = limit.clone();
-        limit.units = limit.units.or_else(|| all.get(name)?.units);
+        if limit.budget.is_none() {
+            limit.units = limit.units.or_else(|| all.get(name)?.units);
+        }
         all.insert(name.clone(), limit);
     }
     all

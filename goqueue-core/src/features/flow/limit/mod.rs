@@ -27,7 +27,8 @@
 //! counted.
 //!
 //! A limit can also count *units*, such as the tokens of a language model. Handlers take those with
-//! [`JobContext::spend`](crate::JobContext::spend).
+//! [`JobContext::spend`](crate::JobContext::spend). A [*budget*](Limit::budget) counts
+//! them for each group, such as a tenant.
 //!
 //! # Sharing a limit
 //!
@@ -97,11 +98,13 @@
 // - `worker.rs` keeps a pool for each limit of a worker, and `pool.rs` decides when an exchange is
 //   due.
 // - `backlog.rs` decides when to poll a limited queue.
-// - `units/` counts what handlers spend. It shares only the catalog and the holds with the rest.
+// - `units/` counts what handlers spend, and `budget/` what each group spends. They share only the
+//   catalog and the holds with the rest.
 
 mod admin;
 mod allowance;
 mod backlog;
+mod budget;
 mod catalog;
 mod exchange;
 mod permit;
@@ -115,9 +118,11 @@ mod worker;
 
 pub use crate::{config::limit::Limit, job::rate::Rate};
 pub use admin::{LimitHolder, LimitInfo};
+pub use budget::BudgetInfo;
 pub use units::Spent;
 
 use crate::{config::limit::check_all, error::capability::LIMITS};
+pub(crate) use budget::{BUDGET, Budgets};
 pub(crate) use catalog::CATALOG;
 use permit::Permit;
 pub(crate) use units::record::UNITS;

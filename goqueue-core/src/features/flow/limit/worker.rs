@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    LIMITS, Limit,
+    LIMITS, Limit, Rate,
     backlog::Backlog,
     catalog::{Catalog, RENEWAL, catalog_key, declare},
     check_all,
@@ -68,6 +68,8 @@ struct Known {
     has_declared: bool,
     /// The limits on the worker's queues.
     limits: BTreeMap<String, Limit>,
+    /// Those of them that are budgets, and need no pool.
+    budgets: BTreeMap<String, Limit>,
     /// Only grows: jobs may still run under a limit that was removed.
     pools: Vec<Arc<Pool>>,
 }
@@ -98,6 +100,13 @@ impl Limits {
         };
         limits.adopt(&mut limits.known.lock(), &Catalog::default());
         Ok(limits)
+    }
+
+    /// Returns the budgets of a queue, with the names of their limits.
+    pub(super) fn budgets_of(&self, queue: &QueueName) -> Vec<(String, Rate)> {
+        let known = self.known.lock();
+        let own = known.budgets.iter().filter(|(_, one)| one.covers(queue));
+        Vec::from_iter(own.filter_map(|(name, one)| Some((name.clone(), one.budget?))))
     }
 
     /// Applies the record of the catalog. Returns whether the limits of the worker's queues have
@@ -131,6 +140,9 @@ impl Limits {
 
         let mut limits = catalog.for_worker(own);
         limits.retain(|_, limit| served.iter().any(|queue| limit.covers(queue)));
+        known.budgets = limits
+            .extract_if(.., |_, limit| limit.budget.is_some())
+            .collect();
         if limits == known.limits {
             return false;
         }

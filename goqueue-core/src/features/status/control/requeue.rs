@@ -21,6 +21,7 @@ use crate::{
     },
     driver::{DeadLetterInfo, Inspect, RecordKey, Selection},
     error::{Error, Result},
+    history::requeued,
     job::{
         Envelope, JobId, QueueName,
         membership::{Membership, Role},
@@ -86,8 +87,10 @@ pub(crate) async fn only_runnable(
     which: &Selection,
 ) -> Result<Runnable> {
     let mut letters = Vec::new();
+    let mut last_due = None;
     let note = |letter: DeadLetterInfo| {
         let job = Envelope::decode(&letter.body).ok();
+        last_due = last_due.max(job.as_ref().map(Envelope::first_due_at));
         let packed = job.as_ref().and_then(Envelope::packed_id);
         let member = job.as_ref().and_then(|job| job.batch.as_deref().cloned());
         let late = job
@@ -96,6 +99,12 @@ pub(crate) async fn only_runnable(
         letters.push((letter.id, late, member, packed));
     };
     dead.visit(which, note).await?;
+
+    if let (Some(store), Some(due_at)) = (queue.optional_store(), last_due)
+        && let Err(error) = requeued::note(store, dead.name, due_at).await
+    {
+        tracing::debug!(%error, "failed to note a retry for the history");
+    }
 
     let mut heads = BTreeMap::new();
     let mut permits = BTreeMap::new();

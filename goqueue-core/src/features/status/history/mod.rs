@@ -29,7 +29,8 @@
 
 // A *step* is the time that one record covers, such as a minute (`period.rs`).
 // - `reporter.rs` counts runs, `refusal.rs` classifies those that were put back, `cuts.rs` follows
-//   those that were lost or interrupted, and `backlogs.rs` counts ready jobs.
+//   those that were lost or interrupted, and `backlogs.rs` counts ready jobs. `requeued.rs` finds the
+//   waits that do not count.
 // - `record.rs` and `histogram.rs` have the stored form, and `query.rs` reads it.
 
 mod backlogs;
@@ -40,6 +41,7 @@ mod query;
 mod record;
 mod refusal;
 pub(crate) mod reporter;
+pub(crate) mod requeued;
 
 pub use histogram::Percentiles;
 pub(crate) use period::KIND;

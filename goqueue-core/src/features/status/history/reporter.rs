@@ -15,6 +15,7 @@ use super::{
     cuts::{self, Cut, How},
     record::{OTHER, RunReport, Totals},
     refusal,
+    requeued::{self, HeldWaits, Wait},
 };
 use crate::{
     context::JobContext,
@@ -64,6 +65,7 @@ pub(crate) struct Reporter {
     counted: Mutex<BTreeMap<QueueName, BTreeMap<Option<usize>, Totals>>>,
     /// The jobs whose runs were cut short since the last report.
     cuts: Mutex<Vec<Cut>>,
+    held_waits: Mutex<HeldWaits>,
     began: Instant,
     /// The queues with runs since the ready jobs were last counted, and whether those began
     /// [`LATE`].
@@ -76,6 +78,7 @@ pub(crate) struct Reporter {
 impl AtEnd for Reporter {
     fn settled(&self, shared: &Shared, runs: &[Run]) {
         let mut counted = self.counted.lock();
+        let mut held_waits = self.held_waits.lock();
         for run in runs {
             let queue = &run.running.lease().queue;
             let Some(outcome) = run.counted_outcome() else {
@@ -139,8 +142,15 @@ impl AtEnd for Reporter {
             // Most cancelled jobs never reach their handler.
             if outcome != JobOutcome::Cancelled {
                 totals.duration.record(timing.duration);
-                if let Some(wait) = timing.wait {
-                    totals.wait.record(wait);
+                let wait = timing.wait.map(|micros| Wait {
+                    handler: timing.handler,
+                    due_at: timing.due_at,
+                    micros,
+                });
+                if let Some(wait) = wait
+                    && held_waits.admits(queue, wait)
+                {
+                    totals.wait.record(wait.micros);
                 }
             }
         }
@@ -207,6 +217,7 @@ impl Reporter {
             names: registry.names(),
             counted: Mutex::default(),
             cuts: Mutex::default(),
+            held_waits: Mutex::default(),
             began: Instant::now(),
             recent: Mutex::default(),
             unsent: tokio::sync::Mutex::default(),
@@ -272,6 +283,7 @@ impl Reporter {
         if !self.counted.lock().is_empty() || !self.cuts.lock().is_empty() {
             let at = store.now().await?;
             self.count_cuts(store, at).await?;
+            self.count_held_waits(store).await?;
 
             let (report, periods) = unsent.insert((self.take(at), Period::ALL.to_vec()));
             report.send(store, periods).await?;
@@ -317,6 +329,23 @@ impl Reporter {
             }
         }
 
+        Ok(())
+    }
+
+    async fn count_held_waits(&self, store: Store<'_>) -> Result<()> {
+        let queues = self.held_waits.lock().queues();
+        let notes = requeued::read(store, &queues).await?;
+
+        let mut counted = self.counted.lock();
+        let mut held_waits = self.held_waits.lock();
+        for (queue, due_at) in queues.into_iter().zip(notes) {
+            let waits = held_waits.release(&queue, due_at);
+            let names = counted.entry(queue).or_default();
+            for wait in waits {
+                let totals = names.entry(wait.handler).or_default();
+                totals.wait.record(wait.micros);
+            }
+        }
         Ok(())
     }
 

@@ -30,8 +30,10 @@ use crate::{
 /// The maximum number of outcomes per call.
 const CHUNK: usize = 200;
 
-/// A job, the number of the delivery that has died, and how long its outcome is kept.
-type Dead = (JobId, u32, Duration);
+/// A job, the number of the delivery that has died, and how long its outcome is kept. Without that
+/// time, the outcome was only stored for a follow-up, and is deleted in place of the note. It would
+/// otherwise outlast a retry that succeeds, which stores none.
+type Dead = (JobId, u32, Option<Duration>);
 
 /// Changes a record, given the number of the delivery that has died. Returns whether anything has
 /// changed.
@@ -63,7 +65,9 @@ impl AtEnd for Outcomes {
         let dead = |run: &Run| {
             let job = &run.running;
             matches!(run.decision.outcome, JobOutcome::Dead(_)).then_some(())?;
-            Some((job.lease().id, job.attempt(), job.tracked()?.keep()))
+            let keep = job.tracked()?.keep();
+            let is_asked_for = job.envelope().is_ok_and(|job| job.tracked_for.is_some());
+            Some((job.lease().id, job.attempt(), is_asked_for.then_some(keep)))
         };
         let jobs = Vec::from_iter(runs.iter().filter_map(dead));
 
@@ -135,8 +139,11 @@ pub(crate) async fn note_letters(
 
     let mut tracked = Vec::new();
     let add = |letter: DeadLetterInfo| {
-        let job = Envelope::decode(&letter.body).ok();
-        tracked.extend(job.and_then(|job| Some((letter.id, ANY_DELIVERY, job.tracked_for?))));
+        if let Ok(job) = Envelope::decode(&letter.body)
+            && (job.tracked_for.is_some() || job.on_dead.is_some())
+        {
+            tracked.push((letter.id, ANY_DELIVERY, job.tracked_for));
+        }
     };
     letters.visit(&which, add).await?;
 
@@ -154,8 +161,14 @@ async fn write_notes(store: Store<'_>, mut jobs: Vec<Dead>, note: Note) -> Resul
         let Some(mut found) = found else {
             return Ok(None);
         };
-        Ok(note(&mut found.value, delivery)
-            .then(|| Write::replace(key, stored, &found.value).expires_in(keep)))
+        if !note(&mut found.value, delivery) {
+            return Ok(None);
+        }
+
+        Ok(Some(match keep {
+            Some(keep) => Write::replace(key, stored, &found.value).expires_in(keep),
+            None => Write::delete_if(key, found.stored.version),
+        }))
     };
 
     store

@@ -16,9 +16,11 @@ use tokio::{
 use super::{JobRecord, Outcome, Tracked, outcome_key};
 use crate::{
     batch::running::packed::Unpacked,
+    codec::Codecs,
     context::{Attachment, Interruption, JobContext, RunningJob},
     driver::{RecordWrite, Verdict},
     error::{Error, Result, capability},
+    job::Envelope,
     retry::TransientBackoff,
     store::Versioned,
     telemetry::JobOutcome,
@@ -49,25 +51,37 @@ pub(crate) struct Outcomes {
     reported: Arc<Notify>,
 }
 
+impl Outcomes {
+    /// Stores the outcome of this delivery for this long, unless the job is tracked already.
+    pub(crate) fn track(
+        &self,
+        running: &RunningJob,
+        job: &Envelope,
+        keep: Duration,
+        codecs: &Codecs,
+    ) {
+        if running.tracked().is_some() {
+            return;
+        }
+
+        let tracked = Tracked::new(
+            &job.name,
+            &job.tags,
+            running.lease().queue.clone(),
+            keep,
+            Arc::clone(&self.reported),
+            codecs.clone(),
+        );
+        running.attachments.add(Box::new(tracked));
+    }
+}
+
 impl BeforeRun for Outcomes {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         // If this worker is lost before it acknowledges the job, the next one has to find the
         // outcome. It only gets the job once the lease has expired.
         let keep = job.envelope().tracked_for?.max(shared.settings.lease * 2);
-        let queue = job.running().lease().queue.clone();
-        let reported = Arc::clone(&self.reported);
-        let codecs = shared.queue.codecs().clone();
-
-        let tracked = Tracked::new(
-            job.name(),
-            &job.envelope().tags,
-            queue,
-            keep,
-            reported,
-            codecs,
-        );
-
-        job.running().attachments.add(Box::new(tracked));
+        self.track(job.running(), job.envelope(), keep, shared.queue.codecs());
         None
     }
 }

@@ -79,6 +79,17 @@ impl Graph {
         false
     }
 
+    /// Returns for each job whether it is this one, or waits for it.
+    pub(crate) fn at_or_after(&self, job: usize) -> Vec<bool> {
+        // Each job refers only to earlier ones, so one pass finds all.
+        let mut follows = Vec::with_capacity(self.0.len());
+        for (at, node) in self.0.iter().enumerate() {
+            let mut earlier = node.after.iter().chain(&node.after_end);
+            follows.push(at == job || earlier.any(|other| follows[*other]));
+        }
+        follows
+    }
+
     pub(crate) fn states(&self, head: &Head) -> Vec<NodeState> {
         Shape::of(self).states(head)
     }

@@ -179,6 +179,9 @@ pub(crate) struct Head {
     /// The last rerun of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rerun: Option<Box<Rerun>>,
+    /// The token of the last repair of many workflows that has changed this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) repaired_by: Option<u64>,
     /// In a cancelled workflow, whether the jobs that were never released have got their outcomes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_ended_unpushed: bool,

@@ -142,7 +142,7 @@ impl Ledger {
     async fn bring_back(&self, head: &Head, queue: &QueueName, id: JobId) -> Result<()> {
         if head.caller.is_some() && self.queue.has_job_in(queue, id).await? {
             self.set_retry(None).await?;
-            self.requeue(&[(queue.clone(), id)]).await
+            self.requeue(&[(queue.clone(), id)]).await.map(drop)
         } else {
             self.push_again(head, queue, id).await.map(drop)
         }

@@ -236,8 +236,9 @@ impl Ledger {
         Ok(if is_queued { Mark::Queued } else { Mark::Dead })
     }
 
-    /// Retries dead letters. Those that a worker would not run stay dead.
-    pub(super) async fn requeue(&self, jobs: &[(QueueName, JobId)]) -> Result<()> {
+    /// Retries dead letters. Those that a worker would not run stay dead. Returns the number of the others.
+    pub(crate) async fn requeue(&self, jobs: &[(QueueName, JobId)]) -> Result<u64> {
+        let mut all = 0;
         for (queue, ids) in by_queue(jobs) {
             match self
                 .queue
@@ -245,13 +246,12 @@ impl Ledger {
                 .requeue_dead(queue, Selection::Ids(ids))
                 .await
             {
-                Ok(_)
-                | Err(Error::Unsupported { .. } | Error::Expired(_) | Error::CancelledBatch(_)) => {
-                }
+                Ok(requeued) => all += requeued,
+                Err(Error::Unsupported { .. } | Error::Expired(_) | Error::CancelledBatch(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(all)
     }
 }
 

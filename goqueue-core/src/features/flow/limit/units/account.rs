@@ -9,6 +9,7 @@ use serde::Deserialize;
 use super::record::{Units, period, units_key};
 use crate::{
     error::{Error, Result},
+    job::JobError,
     limit::{
         LIMITS, Limit, Rate,
         catalog::{Catalog, catalog_key},
@@ -20,19 +21,23 @@ use crate::{
 };
 
 /// How long a reading of the store's clock is used.
-const FRESH: Duration = Duration::from_secs(1);
+pub(in crate::features::flow::limit) const FRESH: Duration = Duration::from_secs(1);
 /// How often waiters read the record, in microseconds, since a correction may free units early.
 const POLL: u64 = 1_000_000;
+/// The longest wait in a slot, in microseconds. It covers any wait in a window of five minutes.
+const LONGEST_WAIT: u64 = 330_000_000;
 
-/// The units of one limit.
+/// The units of one limit, or the budget of one group.
 #[derive(Clone, Debug)]
-pub(super) struct Account {
-    pub(super) queue: Queue,
-    pub(super) name: Arc<str>,
+pub(in crate::features::flow::limit) struct Account {
+    pub(in crate::features::flow::limit) queue: Queue,
+    pub(in crate::features::flow::limit) name: Arc<str>,
+    /// The group, if the limit is taken to be a budget.
+    pub(super) group: Option<Arc<str>>,
 }
 
 #[derive(Clone)]
-pub(super) enum Request {
+pub(in crate::features::flow::limit) enum Request {
     Spend(Claim),
     /// A waiter with this token no longer wants its units.
     Leave(u32),
@@ -42,17 +47,19 @@ pub(super) enum Request {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Claim {
+pub(in crate::features::flow::limit) struct Claim {
     pub(super) token: u32,
-    pub(super) units: u64,
+    pub(in crate::features::flow::limit) units: u64,
+    /// These units, and those that the job would spend again before this call if it were snoozed.
+    pub(in crate::features::flow::limit) needs: u64,
     /// Whether it takes a place among the waiters if its units are not free.
     pub(super) waits: bool,
 }
 
 /// The answer to a request. Only callers of [`Request::Spend`] look at it.
 #[derive(Clone)]
-pub(super) enum Answer {
-    /// The units count until this time.
+pub(in crate::features::flow::limit) enum Answer {
+    /// The units are in the entry with this time.
     Granted {
         until: u64,
         limit: Arc<Limit>,
@@ -63,14 +70,24 @@ pub(super) enum Answer {
         /// The time until the next read.
         pause: Duration,
     },
+    /// The wait would be long, because the limit is held.
+    HeldForLong,
+    /// The wait would be long, because the units are used up.
+    EmptyForLong,
+    /// The group has no room, and the job is to ask again after this time.
+    OutOfBudget(Duration),
+    /// The limit is a budget and the account has no group, or the other way round.
+    OtherKind,
     Refused(Refusal),
     Noted,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Refusal {
+pub(in crate::features::flow::limit) enum Refusal {
     NoLimit,
     NoUnits,
+    NoGroup,
+    TooMany { needs: u64, quota: Rate },
 }
 
 /// The one field of the record of permits that matters here.
@@ -93,6 +110,10 @@ struct Terms {
 
 impl Account {
     pub(super) async fn submit(&self, request: Request) -> Result<Answer> {
+        if let Some(group) = &self.group {
+            return self.submit_for(group, request).await;
+        }
+
         let store = self.queue.store(LIMITS)?.patient();
         let serve = |requests| until_written(requests, |requests| self.attempt(store, requests));
         let combiner = store.combiner(&units_key(&self.name));
@@ -116,10 +137,7 @@ impl Account {
 
         let terms = match self.terms(&catalog, hold, clock) {
             Ok(terms) => terms,
-            Err(refusal) => {
-                let answers = vec![Answer::Refused(refusal); requests.len()];
-                return Ok(Attempt::Done(answers));
-            }
+            Err(answer) => return Ok(Attempt::Done(vec![answer; requests.len()])),
         };
 
         entry.value.expire(terms.now);
@@ -142,10 +160,14 @@ impl Account {
         catalog: &Catalog,
         hold: Option<Hold>,
         clock: Reading,
-    ) -> Result<Terms, Refusal> {
+    ) -> Result<Terms, Answer> {
         let mut limits = catalog.for_worker(&self.queue.config().limits);
-        let limit = limits.remove(&*self.name).ok_or(Refusal::NoLimit)?;
-        let quota = limit.units.ok_or(Refusal::NoUnits)?;
+        let limit = limits.remove(&*self.name);
+        let limit = limit.ok_or(Answer::Refused(Refusal::NoLimit))?;
+        if limit.budget.is_some() {
+            return Err(Answer::OtherKind);
+        }
+        let quota = limit.units.ok_or(Answer::Refused(Refusal::NoUnits))?;
 
         let now = clock.earliest() * MICROS_PER_MILLI;
         let latest = clock.latest(tokio::time::Instant::now()) * MICROS_PER_MILLI;
@@ -161,16 +183,25 @@ impl Account {
         })
     }
 
-    pub(super) fn error(&self, refusal: Refusal) -> Error {
+    pub(super) fn error(&self, refusal: Refusal) -> JobError {
+        let name = &self.name;
         let allowed = match refusal {
             Refusal::NoLimit => "the name of a limit that is configured or set",
             Refusal::NoUnits => r#"a limit with `units`, such as `units = "60000/1m"`"#,
+            Refusal::NoGroup => "a limit with `units`, since a budget needs a job with a `group`",
+            Refusal::TooMany { needs, quota } => {
+                return JobError::from(format!(
+                    "this job needs {needs} units without a step in between, but limit `{name}` \
+                     allows only {quota}: raise that, or put each request into a step"
+                ));
+            }
         };
-        Error::Invalid {
+
+        JobError::from(Error::Invalid {
             what: "limit",
-            given: self.name.to_string(),
+            given: name.to_string(),
             allowed,
-        }
+        })
     }
 }
 
@@ -208,10 +239,25 @@ impl Terms {
             };
         };
 
+        let is_long = |time: u64| time > now + LONGEST_WAIT;
+        if is_long(turn) && claim.needs > claim.units.max(quota.count().into()) {
+            let needs = claim.needs;
+            return Answer::Refused(Refusal::TooMany { needs, quota });
+        }
+
         if claim.waits {
-            // A place is kept for at most one window. If an operator ends a long hold early, the
-            // waiter of a killed worker would otherwise block units until the planned end.
-            record.enlist(token, units, turn.min(now + period(quota)), now);
+            if self.held_until.is_some_and(is_long) {
+                return Answer::HeldForLong;
+            }
+            // A hold would also delay the earlier waiters, whose turns are near.
+            if is_long(turn) && record.is_first(token) {
+                return Answer::EmptyForLong;
+            }
+
+            // The turn may come sooner than planned. The waiter of a killed worker would then block
+            // units for long.
+            let latest = now + period(quota).min(LONGEST_WAIT);
+            record.enlist(token, units, turn.min(latest), now);
         }
 
         // All waiters read at whole seconds, so those of one process share a call.

@@ -1,34 +1,36 @@
 //! The units of a limit, such as tokens, which handlers spend and correct.
 //!
 //! A caller waits in its slot, so the backlog stays in its queue with its priorities and groups.
-//! The concurrency of the limit bounds the number of waiters.
+//! The concurrency of the limit bounds the number of waiters. A job whose wait would be long is
+//! snoozed instead, and its limit or its group is held, so that the backlog does not follow it.
 //!
-//! A task makes the calls for each waiter. Callers in one process share their calls, and a handler
-//! may leave a future unpolled, as a `buffered` stream does. Such a future would hold up the others.
-//!
-//! `record.rs` decides whose turn it is, and `account.rs` calls the store.
+//! `waiter.rs` makes the calls for each caller. `record.rs` decides whose turn it is, and
+//! `account.rs` calls the store. The units of single groups are in `../budget/`.
 
-mod account;
+pub(super) mod account;
 pub(super) mod record;
+mod waiter;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::join_all};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
+    task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
 
-use self::account::{Account, Answer, Claim, Request};
-use super::Limit;
+use self::{
+    account::{Account, Claim, Request},
+    waiter::Waiter,
+};
 use crate::{
-    config::limit::LONGEST_UNITS_WINDOW,
-    context::{Attachment, JobContext, longest_silence},
+    config::limit::LONGEST_WINDOW,
+    context::{Attachment, JobContext},
     job::JobError,
     retry::TransientBackoff,
     system::random_number,
-    telemetry::warn_once,
     window::Refund,
     worker::{Shared, StopReason},
 };
@@ -37,28 +39,51 @@ use crate::{
 const MOST_UNITS: u64 = u32::MAX as u64;
 /// How long `correct` awaits its write, which then goes on in the background.
 const CORRECTED_WITHIN: Duration = Duration::from_millis(250);
-/// The delay of a job that is released because its limit has a long hold.
-const WHILE_HELD: Duration = Duration::from_secs(60);
 
 /// Units that a handler has [spent](JobContext::spend). They stay spent if this is dropped.
 #[derive(Debug)]
 pub struct Spent {
     cx: JobContext,
-    account: Account,
     estimate: u64,
-    /// Until when the estimate counts.
+    grants: Vec<Grant>,
+}
+
+/// The estimate in one limit.
+#[derive(Debug)]
+struct Grant {
+    account: Account,
+    /// The time of its entry in the record, for a refund.
     until: u64,
 }
 
-/// How many steps a run had stored when it last got units.
+/// What a run has spent since its last step, and would spend again after a snooze.
 #[derive(Debug, Default)]
-struct LastGrant(Mutex<Option<u32>>);
+struct Tally(Mutex<Option<SinceStep>>);
 
-impl Attachment for LastGrant {}
+#[derive(Debug)]
+struct SinceStep {
+    stored_steps: u32,
+    /// By the name of the limit.
+    units: BTreeMap<Arc<str>, u64>,
+}
+
+impl Attachment for Tally {}
+
+/// The units that a call has got from its first limits. Gives them back unless it gets them from all.
+struct Unfinished(Option<Spent>);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some(spent) = self.0.take() {
+            spent.begin_corrections(0);
+        }
+    }
+}
 
 impl JobContext {
-    /// Waits until a limit has this many [`units`](Limit::units) free, and spends them. Call it
-    /// before each request to an API that counts tokens or points, with an estimate of the cost.
+    /// Waits until a limit has this many [`units`](super::Limit::units) free, and spends them. Call it
+    /// before each request to an API that counts tokens or points, with an estimate of the cost. If the
+    /// limit has a [`budget`](super::Limit::budget), it spends from that of the job's group.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobResult};
@@ -71,73 +96,103 @@ impl JobContext {
     /// # Ok(()) }
     /// ```
     ///
-    /// Callers on all workers are served in the order of their arrival. They wait in their slots,
-    /// also while the state store is unreachable or the limit is [held](Self::hold_limit). That
-    /// time does not count towards the timeout of the job or of a step. In a handler with
-    /// [steps](Self::step), call it inside the step, so that a later run does not spend again.
+    /// Callers on all workers are served in the order of their arrival. They wait in their slots for
+    /// up to about five minutes, also while the limit is [held](Self::hold_limit), and longer while the
+    /// state store is unreachable. That time does not count towards the timeout of the job or of a
+    /// step. For a longer wait, and for any wait for a budget, the job is snoozed. Its handler then
+    /// runs again from the start, so put each request into a [step](Self::step), together with this
+    /// call.
     ///
-    /// A call for more than the whole quota waits for an empty window, and logs a warning.
+    /// A call for more than all `units` waits for an empty window, and logs a warning.
     ///
     /// In the drain of a `TestQueue`, the job is snoozed until its turn, so that the test can move
     /// the clock. A run that has spent units since its last step waits in real time instead.
     ///
     /// # Errors
-    /// Return the error from the handler. If the worker shuts down or the limit is held for more
-    /// than five minutes, it puts the job back without spending an attempt. The wait also ends with
-    /// an error if the run is [cancelled](Self::cancelled). If there is no such limit or it has no
-    /// `units`, the error is retried, since an operator may still set them.
+    /// Return the error from the handler. If the job is snoozed or the worker shuts down, it puts the
+    /// job back without spending an attempt. The wait also ends with an error if the run is
+    /// [cancelled](Self::cancelled). These errors are retried, since an operator may cure them:
+    ///
+    /// - There is no such limit, or it has neither `units` nor a `budget`.
+    /// - The limit has a budget, and the job has no group.
+    /// - The job would be snoozed, and has needed more than the whole budget or quota since its last
+    ///   step. It could never finish.
     pub async fn spend(&self, limit: &str, units: u64) -> Result<Spent, JobError> {
+        self.spend_all(&[limit], units).await
+    }
+
+    /// Like [`spend`](Self::spend), from each of these limits in turn. If one refuses, the earlier ones
+    /// get their units back. Name the budget of a tenant first, so that its job does not wait for the
+    /// provider in vain.
+    ///
+    /// ```
+    /// # use goqueue_core::{JobContext, JobResult};
+    /// # async fn example(cx: JobContext) -> JobResult {
+    /// let spent = cx.spend_all(&["tenant", "llm"], 1_200).await?;
+    /// spent.correct(420).await; // in both limits
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`spend`](Self::spend).
+    pub async fn spend_all(&self, limits: &[&str], units: u64) -> Result<Spent, JobError> {
+        let estimate = units.min(MOST_UNITS);
+        let new = || Spent {
+            cx: self.clone(),
+            estimate,
+            grants: Vec::new(),
+        };
+
+        let mut unfinished = Unfinished(None);
+        for limit in limits {
+            let grant = self.wait_for_units(limit, estimate).await?;
+            unfinished.0.get_or_insert_with(new).grants.push(grant);
+        }
+
+        let spent = unfinished.0.take().unwrap_or_else(new);
+        self.running().note_sign_of_life();
+        spent.tally(|sum| sum + estimate);
+        Ok(spent)
+    }
+
+    async fn wait_for_units(&self, limit: &str, units: u64) -> Result<Grant, JobError> {
         let Some(worker) = Shared::of(self) else {
             return Err("cannot spend units: the worker of this job has ended".into());
         };
 
-        let account = Account {
-            queue: self.queue_handle().clone(),
-            name: limit.into(),
-        };
+        // A test moves the clock between its drains, so the job is snoozed. But a run that has spent
+        // units since its last step would spend them again, and might never get to this call.
+        let earlier = self.spent_since_step(limit);
+        let is_test = worker.settings.skips_time() || worker.settings.leaves_groups();
         let claim = Claim {
             token: random_number() as u32,
-            units: units.min(MOST_UNITS),
-            waits: !self.leaves_wait_to_test(&worker),
+            units,
+            needs: units + earlier.unwrap_or_default(),
+            waits: !is_test || earlier.is_some(),
         };
 
         let (reply, answer) = oneshot::channel();
-        let waiter = Waiter {
-            cx: self.clone(),
-            worker: Arc::clone(&worker),
-            account: account.clone(),
-            claim,
-        };
+        let waiter = Waiter::new(self, &worker, limit, claim);
         worker.tasks.spawn(waiter.serve(reply).boxed());
 
-        let until = tokio::select! {
+        tokio::select! {
             biased;
-            answer = answer => answer.map_err(|_| self.stopped_waiting(limit))??,
-            () = self.cancelled() => return Err(self.stopped_waiting(limit)),
-        };
-
-        self.running().note_sign_of_life();
-        *self.last_grant().lock() = Some(self.running().stored_steps());
-        Ok(Spent {
-            cx: self.clone(),
-            account,
-            estimate: claim.units,
-            until,
-        })
+            answer = answer => answer.map_err(|_| self.stopped_waiting(limit))?,
+            () = self.cancelled() => Err(self.stopped_waiting(limit)),
+        }
     }
 
-    /// Returns whether the job is to be snoozed instead of waiting, since a test moves the clock
-    /// between drains.
-    ///
-    /// A run that has spent units since its last step waits in real time instead. After a snooze it
-    /// would spend them again, and might never get to its next call.
-    fn leaves_wait_to_test(&self, worker: &Shared) -> bool {
-        let is_test = worker.settings.skips_time() || worker.settings.leaves_groups();
-        is_test && *self.last_grant().lock() != Some(self.running().stored_steps())
+    /// Returns what this run has spent of a limit since its last step. `None` if it has not spent from
+    /// any limit.
+    fn spent_since_step(&self, limit: &str) -> Option<u64> {
+        let tally = self.tally().lock();
+        let since = tally.as_ref()?;
+        let is_current = since.stored_steps == self.running().stored_steps();
+        is_current.then(|| since.units.get(limit).copied().unwrap_or_default())
     }
 
-    fn last_grant(&self) -> &Mutex<Option<u32>> {
-        &self.running().attachments.get_or_default::<LastGrant>().0
+    fn tally(&self) -> &Mutex<Option<SinceStep>> {
+        &self.running().attachments.get_or_default::<Tally>().0
     }
 
     /// Returns the error of a wait that ends because its run has to stop.
@@ -150,125 +205,6 @@ impl JobContext {
     }
 }
 
-/// The task of one call of `spend`.
-struct Waiter {
-    cx: JobContext,
-    worker: Arc<Shared>,
-    account: Account,
-    claim: Claim,
-}
-
-type Reply = oneshot::Sender<Result<u64, JobError>>;
-
-impl Waiter {
-    /// Replies with the time until which the units count. Drops `reply` if the worker stops first.
-    async fn serve(self, mut reply: Reply) {
-        let outcome = {
-            let _excused = self.cx.running().excuse_time();
-            self.wait(&mut reply).await
-        };
-
-        let undo = match outcome {
-            Some(Ok(until)) => match reply.send(Ok(until)) {
-                Ok(()) => return,
-                Err(_) => Request::Refund(Arc::new(Refund::new(self.claim.units, until))),
-            },
-            Some(Err(error)) => {
-                let _ = reply.send(Err(error));
-                Request::Leave(self.claim.token)
-            }
-            None => {
-                drop(reply);
-                Request::Leave(self.claim.token)
-            }
-        };
-
-        // If this is not stored, the waiter is forgotten soon after its turn, and unused units are
-        // free at the end of their window.
-        if self.claim.waits
-            && !self.worker.is_store_away()
-            && let Err(error) = self.account.submit(undo).await
-        {
-            tracing::debug!(%error, limit = &*self.account.name, "failed to give up units");
-        }
-    }
-
-    /// Asks until the units are granted. Returns `None` if the caller is gone or the worker stops.
-    async fn wait(&self, reply: &mut Reply) -> Option<Result<u64, JobError>> {
-        let mut backoff = TransientBackoff::new();
-        // The wait does not count towards a timeout, so it needs an end of its own in an outage.
-        let patience = longest_silence(self.cx.running().run_number());
-        let mut answered_at = Instant::now();
-
-        loop {
-            let answer = self.account.submit(Request::Spend(self.claim)).await;
-            if answer.is_ok() {
-                answered_at = Instant::now();
-            }
-
-            let pause = match answer {
-                Ok(Answer::Granted { until, limit }) => {
-                    self.warn_of_misuse(&limit);
-                    return Some(Ok(until));
-                }
-                Ok(Answer::Wait { turn, .. }) if !self.claim.waits => {
-                    return Some(Err(JobError::snooze(turn)));
-                }
-                // Only a hold lasts this long, and may last for days.
-                Ok(Answer::Wait { turn, .. }) if turn > LONGEST_UNITS_WINDOW * 11 / 10 => {
-                    return Some(Err(JobError::snooze(WHILE_HELD)));
-                }
-                Ok(Answer::Wait { pause, .. }) => pause,
-                Ok(Answer::Refused(refusal)) => {
-                    return Some(Err(self.account.error(refusal).into()));
-                }
-                Ok(Answer::Noted) => unreachable!("a claim is granted, put off or refused"),
-                Err(error) if error.is_transient() && answered_at.elapsed() < patience => {
-                    if self.worker.may_warn_of_store() {
-                        tracing::warn!(%error, limit = &*self.account.name, "failed to spend units; retrying");
-                    }
-                    backoff.next_pause()
-                }
-                Err(error) => return Some(Err(error.into())),
-            };
-
-            // The test of health would otherwise mistake a long wait for a hang.
-            self.cx.running().note_advance();
-
-            tokio::select! {
-                biased;
-                () = reply.closed() => return None,
-                () = self.worker.stop.cancelled() => return None,
-                () = sleep(pause) => {}
-            }
-        }
-    }
-
-    fn warn_of_misuse(&self, limit: &Limit) {
-        let (job, name) = (self.cx.name(), &*self.account.name);
-
-        if let Some(quota) = limit.units
-            && self.claim.units > u64::from(quota.count())
-        {
-            let message = format!(
-                "job `{job}` spends {} units, but limit `{name}` allows only {quota}: such a call \
-                 waits for an empty window, and the provider may refuse it",
-                self.claim.units
-            );
-            warn_once(&["more than the quota", job, name], &message);
-        }
-
-        if !limit.covers(&self.cx.running().lease().queue) {
-            let message = format!(
-                "job `{job}` spends units of limit `{name}`, which lacks its queue `{}`: add the \
-                 queue to the limit, or waiting jobs may take all slots of their workers",
-                self.cx.queue()
-            );
-            warn_once(&["spend outside the limit", job, name], &message);
-        }
-    }
-}
-
 impl Spent {
     /// Replaces the estimate with the real cost. If that is lower, the difference is free again. If
     /// it is higher, the excess counts from now on and delays later callers.
@@ -276,22 +212,50 @@ impl Spent {
     /// It never waits for units and never fails. If the state store is slow or unreachable, the
     /// write goes on in the background.
     pub async fn correct(self, units: u64) {
-        let Self { cx, account, .. } = self;
         let units = units.min(MOST_UNITS);
-        let request = match self.estimate.checked_sub(units) {
-            Some(0) => return,
-            Some(unused) => Request::Refund(Arc::new(Refund::new(unused, self.until))),
-            None => Request::Excess(units - self.estimate),
-        };
-        let Some(worker) = Shared::of(&cx) else {
-            return;
+        if self.cx.spent_since_step("").is_some() {
+            self.tally(|sum| (sum + units).saturating_sub(self.estimate));
+        }
+
+        let writes = self.begin_corrections(units);
+        if !writes.is_empty() {
+            let _excused = self.cx.running().excuse_time();
+            let _ = timeout(CORRECTED_WITHIN, join_all(writes)).await;
+        }
+    }
+
+    /// Changes what the run has spent since its last step, in each of these limits.
+    fn tally(&self, change: impl Fn(u64) -> u64) {
+        let stored_steps = self.cx.running().stored_steps();
+        let mut tally = self.cx.tally().lock();
+        tally.take_if(|since| since.stored_steps != stored_steps);
+        let since = tally.get_or_insert_with(|| SinceStep {
+            stored_steps,
+            units: BTreeMap::new(),
+        });
+
+        for grant in &self.grants {
+            let sum = since.units.entry(grant.account.name.clone()).or_default();
+            *sum = change(*sum);
+        }
+    }
+
+    fn begin_corrections(&self, units: u64) -> Vec<JoinHandle<()>> {
+        let Some(worker) = Shared::of(&self.cx) else {
+            return Vec::new();
         };
 
-        let write = store_correction(Arc::clone(&worker), account, request);
-        let task = worker.tasks.spawn(write.boxed());
-
-        let _excused = cx.running().excuse_time();
-        let _ = timeout(CORRECTED_WITHIN, task).await;
+        let mut writes = Vec::new();
+        for Grant { account, until } in &self.grants {
+            let request = match self.estimate.checked_sub(units) {
+                Some(0) => continue,
+                Some(unused) => Request::Refund(Arc::new(Refund::new(unused, *until))),
+                None => Request::Excess(units - self.estimate),
+            };
+            let write = store_correction(Arc::clone(&worker), account.clone(), request);
+            writes.push(worker.tasks.spawn(write.boxed()));
+        }
+        writes
     }
 }
 
@@ -302,7 +266,7 @@ async fn store_correction(worker: Arc<Shared>, account: Account, request: Reques
 
     while let Err(error) = account.submit(request.clone()).await {
         tracing::debug!(%error, limit = &*account.name, "failed to correct spent units");
-        if !error.is_transient() || began.elapsed() > LONGEST_UNITS_WINDOW {
+        if !error.is_transient() || began.elapsed() > LONGEST_WINDOW {
             return;
         }
 

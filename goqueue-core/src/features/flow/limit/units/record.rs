@@ -43,11 +43,11 @@ struct Waiter(u32, u64, u64);
 
 /// Returns for how long spent units count.
 ///
-/// That is a hundredth longer than the window. The provider counts a request from its arrival, so
+/// That is a hundredth longer than the window, and at most three seconds. The provider counts a request from its arrival, so
 /// one that was slow on its way would otherwise still count there when the next one arrives.
 pub(super) fn period(quota: Rate) -> u64 {
     let window = quota.window().as_micros() as u64;
-    window + window / 100
+    window + (window / 100).min(3_000_000)
 }
 
 impl Units {
@@ -89,6 +89,11 @@ impl Units {
             None if has_room => self.waiting.push(Waiter(token, units, until)),
             _ => {}
         }
+    }
+
+    /// Returns whether no other call waits before this one.
+    pub(super) fn is_first(&self, token: u32) -> bool {
+        self.waiting.first().is_none_or(|one| one.0 == token)
     }
 
     pub(super) fn leave(&mut self, token: u32) {
