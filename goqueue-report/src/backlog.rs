@@ -6,6 +6,7 @@ use goqueue_core::{
     Envelope, Queue, QueueName, Result,
     backlog::{Backlog, GroupInfo},
     driver::JobInfo,
+    limit::BudgetInfo,
     select::State,
 };
 use serde::Serialize;
@@ -50,15 +51,24 @@ pub fn blocked(backlog: &Backlog) -> Vec<(&'static str, String)> {
 }
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema), schema(as = Groups))]
 #[non_exhaustive]
 pub struct GroupLines {
     /// The largest groups of each queue and the held ones, the largest first.
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<crate::schema::Group>))]
     pub groups: Vec<GroupLine>,
     /// False if a large group may be missing, because there were too many to compare.
     pub is_complete: bool,
 }
 
 impl GroupLines {
+    pub fn of_one(line: GroupLine) -> Self {
+        Self {
+            groups: vec![line],
+            is_complete: true,
+        }
+    }
+
     /// Reads the `most` largest groups of each queue, and the held ones.
     pub async fn read(queue: &Queue, names: &[QueueName], most: usize) -> Result<Self> {
         let mut groups = Vec::new();
@@ -106,12 +116,26 @@ impl GroupLine {
         count(self.group.places) + &most.map(|most| format!(" of {most}")).unwrap_or_default()
     }
 
+    /// Formats what the group has spent, as in `1,200 of 5000/1day`, for each budget.
+    pub fn budgets(&self) -> Vec<String> {
+        let spent = |one: &BudgetInfo| format!("{} of {}", count(one.used), one.budget);
+        self.group.budgets.iter().map(spent).collect()
+    }
+
+    /// Returns until when the group waits for a budget, if it does.
+    pub fn out_of_budget_until(&self) -> Option<u64> {
+        let budgets = self.group.budgets.iter();
+        budgets.filter_map(|one| one.held_until).max()
+    }
+
     pub fn state(&self) -> String {
-        match self.group.hold.map(|hold| hold.until) {
-            Some(Some(until)) => format!("held until {}", time(until)),
-            Some(None) => "held until resumed".into(),
-            None if self.group.blocked > 0 => "full".into(),
-            None => "open".into(),
+        let hold = self.group.hold.map(|hold| hold.until);
+        match (hold, self.out_of_budget_until()) {
+            (Some(Some(until)), _) => format!("held until {}", time(until)),
+            (Some(None), _) => "held until resumed".into(),
+            (None, Some(until)) => format!("out of budget until {}", time(until)),
+            (None, None) if self.group.blocked > 0 => "full".into(),
+            (None, None) => "open".into(),
         }
     }
 }

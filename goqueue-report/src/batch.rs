@@ -1,19 +1,15 @@
 //! Batches and workflows as JSON.
 
-use std::{borrow::Cow, time::Duration};
+use std::borrow::Cow;
 
 use goqueue_core::{
-    BatchId, BatchState, BatchStatus, JobId, QueueName,
-    backlog::Reason,
-    batch::{BatchFilter, FanOut},
+    BatchId, BatchState, BatchStatus, JobId, QueueName, backlog::Reason, batch::FanOut,
     workflow::NodeStatus,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    human::now,
-    json::millis,
     secrets::hide_text,
     undone::{Undone, Why},
 };
@@ -190,19 +186,6 @@ pub fn workflow_json(status: &BatchStatus, jobs: &[NodeStatus], whys: &[Why]) ->
 pub fn batch_json(status: &BatchStatus, undone: &[Undone]) -> Value {
     let status = status.into();
     json!(ShownBatch { status, undone })
-}
-
-/// Returns the conditions of a list of batches or workflows.
-pub fn filter(
-    state: Option<BatchState>,
-    [tag, name]: [Option<String>; 2],
-    [older_than, newer_than]: [Option<Duration>; 2],
-) -> BatchFilter {
-    let mut filter = BatchFilter::default();
-    let ago = |age| now().saturating_sub(millis(age));
-    (filter.state, filter.tag, filter.name) = (state, tag, name);
-    (filter.created_before, filter.created_after) = (older_than.map(ago), newer_than.map(ago));
-    filter
 }
 
 /// Returns one entry of `list --json`.

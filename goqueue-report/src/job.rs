@@ -113,8 +113,14 @@ fn content_with(queue: Option<&Queue>, body: &[u8]) -> Content {
 }
 
 /// Returns the batch or workflow of a stored job. For a job of a fan-out that is the workflow, if
-/// its envelope names one.
+/// its envelope names one. For a packed job it is the one that the job stands for.
 pub fn batch_of(body: &[u8]) -> Option<BatchId> {
+    if let Ok(job) = Envelope::decode(body)
+        && job.stands_for() != job.id
+    {
+        return job.stands_for().to_string().parse().ok();
+    }
+
     #[derive(Deserialize)]
     struct Member {
         member_of: Membership,

@@ -323,6 +323,10 @@ pub struct ScheduleLine {
     pub starts_at: Option<u64>,
     /// The time after which it does not run.
     pub ends_at: Option<u64>,
+    /// Which missed runs it makes up: `latest`, `none`, or a maximum number.
+    pub catch_up: String,
+    /// What it does while its last job has not ended: `skip`, `queue` or `allow`.
+    pub overlap: &'static str,
     /// Whether it is paused.
     pub paused: bool,
     /// When it runs next. Null while it is paused, and when it has no runs left.
@@ -351,6 +355,8 @@ impl ScheduleLine {
             schedule: info.schedule.to_string(),
             starts_at: info.schedule.start().and_then(since_epoch),
             ends_at: info.schedule.end().and_then(since_epoch),
+            catch_up: info.schedule.catch_up_text(),
+            overlap: info.schedule.overlap_text(),
             paused: info.is_paused,
             next: info.next,
             last: info.last_run,

@@ -15,6 +15,7 @@ pub mod job;
 pub mod json;
 pub mod limits;
 pub mod problems;
+pub mod repair;
 pub mod runs;
 #[cfg(feature = "schema")]
 pub mod schema;

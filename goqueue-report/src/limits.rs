@@ -51,6 +51,8 @@ pub struct LimitLine {
     pub units_used: u64,
     /// How many calls of `cx.spend` wait for units.
     pub units_waiters: u32,
+    /// The units that each group may spend, such as `1000000/30days`.
+    pub budget: Option<String>,
 }
 
 impl Limits {
@@ -85,6 +87,7 @@ impl LimitLine {
             units_window_ms: units.map(|units| millis(units.window())),
             units_used: info.units_used,
             units_waiters: info.units_waiters,
+            budget: info.limit.budget.map(|budget| budget.to_string()),
         }
     }
 

@@ -90,3 +90,49 @@ pub struct Waiter {
     /// When its wait times out.
     until: Option<u64>,
 }
+
+/// A group and its jobs. Those that are delayed, snoozed or wait for a retry do not count.
+#[derive(Debug, ToSchema)]
+pub struct Group {
+    /// Its queue.
+    queue: String,
+    /// Its key.
+    key: String,
+    /// The jobs that count towards its concurrency: ready, running, or delayed by its rate, hold or
+    /// budget.
+    places: u64,
+    /// The jobs that wait because its concurrency is used up.
+    blocked: u64,
+    /// Whether there are more jobs than were counted.
+    has_more: bool,
+    /// The `group_concurrency` of its next job. Null if no job was found.
+    concurrency: Option<u32>,
+    /// The `group_rate` of its next job.
+    rate: Option<String>,
+    /// Its hold, if it has one.
+    hold: Option<GroupHold>,
+    /// What it has spent of each budget of the queue.
+    budgets: Vec<Budget>,
+}
+
+#[derive(Debug, ToSchema)]
+pub struct GroupHold {
+    /// When it began.
+    since: u64,
+    /// When it ends. Null if it lasts until the group is resumed.
+    until: Option<u64>,
+}
+
+#[derive(Debug, ToSchema)]
+pub struct Budget {
+    /// The name of the limit.
+    limit: String,
+    /// The units that the group may spend, such as `1000000/30days`.
+    budget: String,
+    /// Whether that was set for this group alone.
+    is_own: bool,
+    /// How many of the spent units still count.
+    used: u64,
+    /// If a job did not get its units: when there is room for them.
+    held_until: Option<u64>,
+}

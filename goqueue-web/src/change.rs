@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
-    pages::{followed, groups, limits, parts::cell, steps},
+    pages::{changes, followed, groups, limits, parts::cell, steps},
     report::{advice, human::counted},
     selection, sent,
 };
@@ -41,6 +41,9 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
         "hold-limit" | "resume-limit" => return limits::change(cx, form, action, by).await,
         "ask-retry-from" => return steps::ask_retry_from(cx, form).await,
         "retry-from" => return steps::retry_from(cx, form, by).await,
+        "continue-workflows" | "cancel-workflows" | "rerun-workflows" => {
+            return crate::pages::batches::repair::run(cx, form, action, by).await;
+        }
         "run-again" => return crate::pages::finished::run_again(cx, form, by).await,
         _ => {}
     }
@@ -173,7 +176,8 @@ async fn change_dead_letters(
     }
     if action == "delete" && form.get("confirmed").is_none() {
         let title = format!("Delete {}?", counted(chosen, "dead letter"));
-        return Ok(confirm(cx, form, action, &title));
+        let which = Vec::from_iter(ids.iter().map(|id| (name.clone(), *id)));
+        return Ok(confirm(cx, form, &title, &changes::named(cx, &which).await));
     }
 
     // A job that ran further steps after its failure is retried only after a separate confirmation.
@@ -248,9 +252,10 @@ pub(crate) fn page(cx: &RequestContext<'_>, title: &str, command: &str, content:
 
 /// Asks before deleting. The question is a page of its own, so that no refresh can change or remove
 /// it.
-fn confirm(cx: &RequestContext<'_>, form: &Params, action: &str, title: &str) -> Reply {
+fn confirm(cx: &RequestContext<'_>, form: &Params, title: &str, jobs: &Markup) -> Reply {
     let queue = form.get("queue").unwrap_or_default();
     let content = html! {
+        (jobs)
         p { "This cannot be undone. To save the dead letters of the queue first, run:" }
         pre { "goqueue dead list " (queue) " --limit 1000000 --json > dead-letters.json" }
         div.actions {
@@ -260,7 +265,7 @@ fn confirm(cx: &RequestContext<'_>, form: &Params, action: &str, title: &str) ->
                     input type="hidden" name=(name) value=(value);
                 }
                 input type="hidden" name="confirmed" value="yes";
-                button.bad name="action" value=(action) { "Delete" }
+                button.bad name="action" value="delete" { "Delete" }
             }
             a href=(cx.params.with(&[])) { "Cancel" }
         }

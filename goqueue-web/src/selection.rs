@@ -133,6 +133,8 @@ pub(crate) async fn run(
 
     if error.is_none() && run.must_ask() {
         let (title, content) = changes::question(cx, &run, &run.fields(true));
+        let named = changes::named(cx, run.single.as_slice()).await;
+        let content = html! { (named) (content) };
         return Ok(cx.page(&title, &command, &content));
     }
 
@@ -346,14 +348,14 @@ impl<'a> Run<'a> {
 
     async fn one_step(&mut self) -> Result<()> {
         let cause = self.form.cause();
-        let batches = self.form.get("member_of");
+        let batch = self.form.get("member_of");
         // A cancellation reads each list twice, and only the first read counts towards `left_out`.
         let counts = !self.change.reads_page_again();
         let filter = &self.filter;
         let left_out = &mut self.left_out;
         let mut is_meant = |job: &SelectedJob| {
             let is_meant = cause.as_ref().is_none_or(|cause| has_cause(job, cause))
-                && batches.is_none_or(|ids| is_member(job.body(), ids))
+                && batch.is_none_or(|id| is_member(job.body(), id))
                 && filter.selects(job);
             *left_out +=
                 u64::from(counts && !is_meant && filter.search.is_some() && filter.finds(job));

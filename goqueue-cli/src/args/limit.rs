@@ -7,7 +7,7 @@ use goqueue::{QueueName, limit::Rate};
 
 use super::{
     Output,
-    values::{duration, expected, queue_name},
+    values::{duration, expected, queue_name, some_text},
 };
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -28,10 +28,14 @@ pub(crate) enum Limit {
     Set(Set),
     /// Undo `set`: the limit in the configuration applies again, if there is one
     #[command(after_help = "Examples:
-  goqueue limit reset stripe")]
+  goqueue limit reset stripe
+  goqueue limit reset tokens --group acme")]
     Reset {
         /// Name of the limit
         name: String,
+        /// Only give this group the limit's budget again, in place of its own
+        #[arg(long, value_name = "KEY", value_parser = some_text)]
+        group: Option<String>,
     },
     /// Stop starting the jobs of a limit's queues for a while
     #[command(after_help = "Examples:
@@ -61,6 +65,7 @@ pub(crate) enum Limit {
 #[command(group = ArgGroup::new("change").required(true).multiple(true), after_help = "Examples:
   goqueue limit set stripe --queues cards,refunds --concurrency 10 --rate 90/10s
   goqueue limit set llm --queues llm --concurrency 10 --units 60000/1m
+  goqueue limit set tokens --group acme --budget 5000000/30d
   goqueue limit set stripe --no-rate")]
 pub(crate) struct Set {
     /// Name of the limit
@@ -77,6 +82,13 @@ pub(crate) struct Set {
     /// How many units, such as tokens, handlers may spend, such as 60000/1m; needs a concurrency
     #[arg(long, group = "change", value_name = "RATE", value_parser = rate)]
     pub(crate) units: Option<Rate>,
+    /// How many units the jobs of each group may spend, such as 1000000/30d; only with --queues or
+    /// --group
+    #[arg(long, group = "change", value_name = "RATE", value_parser = rate, conflicts_with_all = ["concurrency", "rate", "units", "no_concurrency", "no_rate"])]
+    pub(crate) budget: Option<Rate>,
+    /// Give the budget only to this group, and leave the limit as it is
+    #[arg(long, value_name = "KEY", value_parser = some_text, requires = "budget", conflicts_with_all = ["queues", "concurrency", "rate", "units", "no_concurrency", "no_rate"])]
+    pub(crate) group: Option<String>,
     /// Keep only the rate
     #[arg(long, group = "change", conflicts_with = "concurrency")]
     pub(crate) no_concurrency: bool,

@@ -2,15 +2,19 @@
 
 use goqueue::{BatchId, BatchStatus, Queue, batch::FanOut, driver::PageRequest};
 use goqueue_report::{
-    batch::{Status, batch_json, filter, workflow_json},
+    batch::{Status, batch_json, workflow_json},
     secrets::hide_text,
     undone,
 };
 use serde::Serialize;
 use serde_json::{json, value::RawValue};
 
+use super::repair;
 use crate::{
-    args::batch::{Batch, Cancel, List, One, Rerun, ResultOf, Workflow},
+    args::{
+        Output,
+        batch::{Batch, List, Many, Rerun, ResultOf, Show, Workflow},
+    },
     backend::Backend,
     confirm::{can_ask, confirm},
     failure::{Failure, Result},
@@ -29,8 +33,10 @@ pub(super) async fn batch(backend: &Backend, command: Batch) -> Result {
         Batch::Show(args) => show_batch(queue, &args).await,
         Batch::Cancel(args) => {
             let batch = queue.batch_by_id(args.one.id);
-            ask("batch", &args, batch.status()).await?;
-            cancelled("batch", &args.one, batch.cancel().await?)
+            if !args.confirm.yes {
+                ask("batch", batch.id(), batch.status()).await?;
+            }
+            cancelled("batch", batch.id(), args.one.output, batch.cancel().await?)
         }
     }
 }
@@ -40,11 +46,8 @@ pub(super) async fn workflow(backend: &Backend, command: Workflow) -> Result {
     match command {
         Workflow::List(args) => list(queue, "workflows", &args).await,
         Workflow::Show(args) => show_workflow(queue, &args).await,
-        Workflow::Cancel(args) => {
-            let flow = queue.workflow_by_id(args.one.id);
-            ask("workflow", &args, flow.status()).await?;
-            cancelled("workflow", &args.one, flow.cancel().await?)
-        }
+        Workflow::Cancel(args) => cancel_workflows(queue, &args).await,
+        Workflow::Continue(args) => continue_workflows(queue, &args).await,
         Workflow::Result(args) => result(queue, &args).await,
         Workflow::Rerun(args) => rerun(queue, &args).await,
     }
@@ -69,22 +72,60 @@ struct Restarted {
 }
 
 async fn rerun(queue: &Queue, args: &Rerun) -> Result {
-    let flow = queue.workflow_by_id(args.one.id);
-    let id = flow.rerun_from(&args.from).await?.id();
+    let Some(id) = args.which.id else {
+        let selected = args.which.filter.conditions().select(queue);
+        return repair::run(selected.rerun_from(&args.from), &repair::RERUN, &args.which).await;
+    };
+    let id = queue.workflow_by_id(id).rerun_from(&args.from).await?.id();
 
-    if args.one.output.json {
+    if args.which.output.json {
         return output::json(&Restarted { id });
     }
     output::text(&format!("rerunning workflow {id}\n"))
 }
 
+#[derive(Serialize)]
+struct Continued {
+    /// The id of the workflow.
+    id: BatchId,
+    /// How many dead letters are back in their queues.
+    retried: u64,
+}
+
+async fn continue_workflows(queue: &Queue, args: &Many) -> Result {
+    let Some(id) = args.id else {
+        let selected = args.filter.conditions().select(queue);
+        return repair::run(selected.retry(), &repair::CONTINUE, args).await;
+    };
+    let retried = queue.workflow_by_id(id).retry().await?;
+
+    if args.output.json {
+        return output::json(&Continued { id, retried });
+    }
+    let jobs = counted(retried, "dead letter");
+    output::text(&format!("retried {jobs} of workflow {id}\n"))
+}
+
+async fn cancel_workflows(queue: &Queue, args: &Many) -> Result {
+    let Some(id) = args.id else {
+        let selected = args.filter.conditions().select(queue);
+        return repair::run(selected.cancel(), &repair::CANCEL, args).await;
+    };
+
+    let flow = queue.workflow_by_id(id);
+    if !args.confirm.yes {
+        ask("workflow", id, flow.status()).await?;
+    }
+    cancelled("workflow", id, args.output, flow.cancel().await?)
+}
+
 /// Only asks on a terminal, since scripts have never needed `--yes` here.
 async fn ask(
     kind: &str,
-    args: &Cancel,
+    id: BatchId,
     status: impl Future<Output = goqueue::Result<BatchStatus>>,
 ) -> Result {
-    if args.confirm.yes || !can_ask() {
+    if !can_ask() {
         return Ok(());
     }
 
@@ -97,7 +138,7 @@ async fn ask(
             counted(status.pending, "pending job")
         ),
         // An unknown batch may exist nevertheless: it may still be packed into a job.
-        Err(goqueue::Error::UnknownBatch { .. }) => format!("{kind} {}", args.one.id),
+        Err(goqueue::Error::UnknownBatch { .. }) => format!("{kind} {id}"),
         Err(error) => return Err(error.into()),
     };
 
@@ -121,8 +162,7 @@ struct Workflows<'a> {
 }
 
 async fn list(queue: &Queue, what: &str, args: &List) -> Result {
-    let labels = [args.tag.clone(), args.name.clone()];
-    let filter = filter(args.state, labels, [args.older_than, args.newer_than]);
+    let filter = args.filter.conditions().filter();
     let limit = args.limit as usize;
 
     let mut all = Vec::new();
@@ -165,19 +205,18 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
         });
     }
 
-    let mut table = Table::new(&[
-        "ID", "STATE", ">TOTAL", ">PENDING", ">DEAD", "CREATED", "NAME",
-    ]);
+    let has_labels = all.iter().any(|one| !labels(one).is_empty());
+    let mut head = vec!["ID", "STATE", ">TOTAL", ">PENDING", ">DEAD", "CREATED"];
+    head.push("NAME");
+    head.extend(has_labels.then_some("KEY AND TAGS"));
+
+    let mut table = Table::new(&head);
     for one in &all {
-        table.plain_row(&[
-            &one.id.to_string(),
-            &state(one),
-            &count(one.total),
-            &count(one.pending),
-            &count(one.dead),
-            &time(one.created_at),
-            &one.name,
-        ]);
+        let mut row = vec![one.id.to_string(), state(one)];
+        row.extend([one.total, one.pending, one.dead].map(count));
+        row.extend([time(one.created_at), one.name.clone()]);
+        row.extend(has_labels.then(|| labels(one)));
+        table.plain_row(&Vec::from_iter(row.iter().map(String::as_str)));
     }
     table.print()?;
 
@@ -185,6 +224,20 @@ async fn list(queue: &Queue, what: &str, args: &List) -> Result {
         say!("note: there are more {what}; raise --limit to list them");
     }
     Ok(())
+}
+
+fn labels(status: &BatchStatus) -> String {
+    let tags = status
+        .tags
+        .iter()
+        .filter(|tag| Some(*tag) != status.key.as_ref());
+    Vec::from_iter(status.key.iter().chain(tags).map(String::as_str)).join(" ")
+}
+
+fn no_such_key(kind: &str, key: &str) -> Failure {
+    Failure::new(format!("there is no {kind} with the key `{}`", plain(key))).help(format!(
+        "`goqueue {kind} list` shows the keys of those that are kept"
+    ))
 }
 
 fn state(status: &BatchStatus) -> String {
@@ -222,6 +275,9 @@ fn facts(status: &BatchStatus) -> Result {
     if let Some(key) = &status.key {
         output::text(&format!("key        {key}\n"))?;
     }
+    if let Some(workflow) = status.workflow {
+        output::text(&format!("workflow   {workflow}\n"))?;
+    }
     if !status.tags.is_empty() {
         output::text(&format!("tags       {}\n", status.tags.join(" ")))?;
     }
@@ -244,8 +300,12 @@ fn facts(status: &BatchStatus) -> Result {
     Ok(())
 }
 
-async fn show_batch(queue: &Queue, args: &One) -> Result {
-    let batch = queue.batch_by_id(args.id);
+async fn show_batch(queue: &Queue, args: &Show) -> Result {
+    let key = args.key.as_deref().unwrap_or_default();
+    let batch = match args.id {
+        Some(id) => queue.batch_by_id(id),
+        None => (queue.batch_by_key(key).await?).ok_or_else(|| no_such_key("batch", key))?,
+    };
     let status = batch.status().await?;
     let jobs = undone::of_batch(queue, &batch).await?;
     if args.output.json {
@@ -283,8 +343,12 @@ async fn show_batch(queue: &Queue, args: &One) -> Result {
     Ok(())
 }
 
-async fn show_workflow(queue: &Queue, args: &One) -> Result {
-    let flow = queue.workflow_by_id(args.id);
+async fn show_workflow(queue: &Queue, args: &Show) -> Result {
+    let key = args.key.as_deref().unwrap_or_default();
+    let flow = match args.id {
+        Some(id) => queue.workflow_by_id(id),
+        None => (queue.workflow_by_key(key).await?).ok_or_else(|| no_such_key("workflow", key))?,
+    };
     let status = flow.status().await?;
     let jobs = flow.jobs().await?;
     let whys = undone::of_workflow(queue, &jobs).await?;
@@ -339,9 +403,8 @@ struct Cancelled {
     cancelled: bool,
 }
 
-fn cancelled(kind: &str, args: &One, is_cancelled: bool) -> Result {
-    let id = args.id;
-    match (args.output.json, is_cancelled) {
+fn cancelled(kind: &str, id: BatchId, output: Output, is_cancelled: bool) -> Result {
+    match (output.json, is_cancelled) {
         (true, _) => output::json(&json!(Cancelled {
             id,
             cancelled: is_cancelled

@@ -56,6 +56,7 @@ pub(super) async fn run(backend: &Backend, args: &Erase) -> Result {
         }
     }
 
+    super::schedule::note_tagged(backend, tag).await;
     if !erased.has_searched_queues {
         say!("note: this backend cannot list waiting jobs, so some may have the tag");
     }

@@ -52,16 +52,22 @@ async fn list(backend: &Backend, queues: &[QueueName], most: usize, output: Outp
         say!("note: there are too many groups to compare all, so a large one may be missing");
     }
 
-    let mut table = Table::new(&["QUEUE", ">BLOCKED", ">PLACES", "RATE", "STATE", "GROUP"]);
+    // Most queues have no budget, so the column only appears if one has.
+    let has_budgets = all.groups.iter().any(|line| !line.group.budgets.is_empty());
+    let mut head = vec!["QUEUE", ">BLOCKED", ">PLACES", "RATE"];
+    head.extend(has_budgets.then_some(">BUDGET"));
+    head.extend(["STATE", "GROUP"]);
+
+    let mut table = Table::new(&head);
     for line in &all.groups {
-        table.plain_row(&[
-            line.queue.as_str(),
-            &line.blocked(),
-            &line.places(),
-            line.group.rate.as_deref().unwrap_or("-"),
-            &line.state(),
-            &line.group.key,
-        ]);
+        let (blocked, places, state) = (line.blocked(), line.places(), line.state());
+        let rate = line.group.rate.as_deref().unwrap_or("-");
+        let budgets = line.budgets().join(", ");
+
+        let mut row = vec![line.queue.as_str(), &blocked, &places, rate];
+        row.extend(has_budgets.then_some(budgets.as_str()));
+        row.extend([&*state, &line.group.key]);
+        table.plain_row(&row);
     }
 
     table.print()
@@ -93,7 +99,20 @@ async fn show(backend: &Backend, which: &Which, output: Output) -> Result {
         ("rate", line.group.rate.as_deref().map(plain)),
     ];
     let lines = facts.map(|(name, value)| value.map(|value| format!("{name:<14}{value}\n")));
-    output::text(&String::from_iter(lines.into_iter().flatten()))
+    output::text(&String::from_iter(lines.into_iter().flatten()))?;
+
+    for (budget, spent) in line.group.budgets.iter().zip(line.budgets()) {
+        let whose = if budget.is_own {
+            ", set for this group"
+        } else {
+            ""
+        };
+        output::text(&format!(
+            "budget        {spent} in limit `{}`{whose}\n",
+            budget.limit
+        ))?;
+    }
+    Ok(())
 }
 
 async fn hold(backend: &Backend, which: &Which, duration: Option<Duration>) -> Result {

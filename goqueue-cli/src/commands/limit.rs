@@ -14,7 +14,7 @@ use crate::{
     failure::{Failure, Result},
     output::{
         self,
-        human::{age, time},
+        human::{age, count, plain, time},
         table::Table,
     },
 };
@@ -24,7 +24,20 @@ pub(super) async fn run(backend: &Backend, command: Limit) -> Result {
     match command {
         Limit::List(output) => list(queue, output).await,
         Limit::Set(args) => set(queue, args).await,
-        Limit::Reset { name } => {
+        Limit::Reset {
+            name,
+            group: Some(group),
+        } => {
+            let key = plain(&group);
+            if !queue.reset_budget(&name, &group).await? {
+                let problem = format!("group `{key}` has no budget of its own in limit `{name}`");
+                return Err(Failure::new(problem));
+            }
+            output::text(&format!(
+                "reset the budget of group `{key}` in limit `{name}`\n"
+            ))
+        }
+        Limit::Reset { name, group: None } => {
             if !queue.reset_limit(&name).await? {
                 let failure = Failure::new(format!("no limit `{name}` was set at run time"));
                 return Err(failure.help("`goqueue limit list` shows where each limit comes from"));
@@ -79,7 +92,10 @@ async fn list(queue: &Queue, output: Output) -> Result {
     }
 
     // Most limits have no units, so the column only appears if one has.
-    let has_units = all.limits.iter().any(|limit| limit.units.is_some());
+    let has_units = all
+        .limits
+        .iter()
+        .any(|limit| limit.units.is_some() || limit.budget.is_some());
     let mut head = vec!["NAME", ">PERMITS", ">STARTS"];
     head.extend(has_units.then_some(">UNITS"));
     head.extend(["FROM", "STATE", "QUEUES"]);
@@ -96,7 +112,10 @@ async fn list(queue: &Queue, output: Output) -> Result {
             None => limit.permits.to_string(),
         };
         let starts = used_of(limit.starts.into(), &limit.rate);
-        let units = used_of(limit.units_used, &limit.units);
+        let units = match &limit.budget {
+            Some(budget) => format!("{budget} for each group"),
+            None => used_of(limit.units_used, &limit.units),
+        };
         let from = if limit.set_at_run_time {
             "set"
         } else {
@@ -161,6 +180,15 @@ async fn note_uncounted(queue: &Queue, all: &Limits) {
 
 async fn set(queue: &Queue, args: Set) -> Result {
     let name = &args.name;
+    if let (Some(group), Some(budget)) = (&args.group, args.budget) {
+        queue.set_budget(name, group, budget).await?;
+        let used = count(queue.budget(name, group).await?.used);
+        return output::text(&format!(
+            "set the budget of group `{}` in limit `{name}` to {budget}; it has used {used}\n",
+            plain(group)
+        ));
+    }
+
     let known = queue
         .limits()
         .await?
@@ -182,6 +210,7 @@ async fn set(queue: &Queue, args: Set) -> Result {
         .or(limit.concurrency)
         .filter(|_| !args.no_concurrency);
     limit.rate = args.rate.or(limit.rate).filter(|_| !args.no_rate);
+    limit.budget = args.budget.or(limit.budget);
     // Without a value the present units stay, and configured ones follow the configuration.
     limit.units = args.units;
 
@@ -206,6 +235,7 @@ async fn set(queue: &Queue, args: Set) -> Result {
             .units
             .or(before.units)
             .map(|units| format!("units {units}")),
+        limit.budget.map(|budget| format!("budget {budget}")),
     ];
     let numbers = Vec::from_iter(numbers.into_iter().flatten()).join(" and ");
     output::text(&format!(

@@ -21,6 +21,7 @@ mod problems;
 mod purge;
 mod queues;
 mod reassign;
+mod repair;
 mod run_now;
 mod schedule;
 mod select;

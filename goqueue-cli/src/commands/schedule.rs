@@ -3,7 +3,7 @@
 use goqueue::{
     driver::PageRequest,
     job::{DEFAULT_QUEUE, reserved},
-    schedule,
+    schedule::{self, ScheduledJob},
 };
 
 use super::{enqueue::input, peek::more};
@@ -166,7 +166,9 @@ async fn list(backend: &Backend, args: List) -> Result {
         say!("note: no schedule has been declared or set yet");
     }
 
-    let mut table = Table::new(&["NAME", "NEXT", "LAST", ">SKIPPED", "SCHEDULE"]);
+    let mut table = Table::new(&[
+        "NAME", "NEXT", "LAST", ">SKIPPED", "QUEUE", "CATCH-UP", "OVERLAP", "SCHEDULE",
+    ]);
     for schedule in &schedules {
         let next = if schedule.is_paused {
             "paused".into()
@@ -178,6 +180,9 @@ async fn list(backend: &Backend, args: List) -> Result {
             &next,
             &schedule.last_run.map_or_else(|| "-".into(), time),
             &count(schedule.skipped),
+            schedule.job.as_ref().map_or("-", |job| job.queue.as_str()),
+            &schedule.schedule.catch_up_text(),
+            schedule.schedule.overlap_text(),
             &schedule.schedule.to_string(),
         ]);
     }
@@ -185,6 +190,29 @@ async fn list(backend: &Backend, args: List) -> Result {
 
     more(next.as_deref());
     Ok(())
+}
+
+/// Names the schedules whose jobs have this tag. They go on after a cancellation or an erasure.
+pub(super) async fn note_tagged(backend: &Backend, tag: &str) {
+    const LISTED: usize = 10;
+
+    // Without a state store there are none, and the command has done its work in any case.
+    let schedules = backend.queue().schedules().await.unwrap_or_default();
+    let has_tag = |job: &ScheduledJob| job.tags.iter().any(|own| own == tag);
+    let tagged = schedules
+        .iter()
+        .filter(|one| one.job.as_ref().is_some_and(has_tag));
+    let names = Vec::from_iter(tagged.map(|one| one.name.as_str()));
+
+    for name in names.iter().take(LISTED) {
+        say!(
+            "warning: schedule `{name}` goes on enqueueing jobs with this tag; `goqueue schedule delete {name}` ends it"
+        );
+    }
+    if names.len() > LISTED {
+        let more = counted((names.len() - LISTED) as u64, "more schedule");
+        say!("warning: so do {more}");
+    }
 }
 
 async fn next(backend: &Backend, name: &str, count: u32) -> Result {

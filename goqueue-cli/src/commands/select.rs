@@ -219,6 +219,10 @@ impl Run<'_> {
         let mut change = self.find(states).await?;
         let is_interrupted = self.ask(&change).await? && self.apply(&mut change).await?;
         self.report(&change, is_interrupted)?;
+
+        if let (Action::Cancel, Some(tag)) = (&self.action, &self.selector.tag) {
+            super::schedule::note_tagged(self.backend, tag).await;
+        }
         Ok(change.changed().unchanged)
     }
 

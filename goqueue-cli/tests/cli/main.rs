@@ -59,6 +59,7 @@ mod sqs;
 #[cfg(unix)]
 mod strict_sqs;
 #[cfg(target_os = "linux")]
+mod tenants;
 mod terminal;
 mod usage;
 mod waits;

@@ -61,7 +61,8 @@ impl SeenJob {
         match Envelope::decode(&info.body) {
             Ok(envelope) => {
                 job.timeout = limit_of(fleet.options_of(&envelope).timeout);
-                (job.stands_for, job.inside) = envelope.nesting();
+                job.stands_for = envelope.stands_for();
+                job.inside = envelope.inside();
                 job.holds_up_others = envelope.holds_up_others();
                 job.name = envelope.name;
                 job.ordering_key = envelope.ordering_key;

@@ -1,20 +1,39 @@
 //! Reports the dead letters of the last hour.
 
 use super::{Cure, Problem, Problems};
-use crate::{causes::Causes, human::counted, json::QueueLine};
+use crate::{
+    causes::{Cause, Causes},
+    human::counted,
+    json::QueueLine,
+    select::quoted,
+};
 
-const RETRY: &str = "goqueue dead retry --all-queues --newer-than 1h";
+/// Returns the command that retries the recent dead letters of a cause. Its error has gaps for what
+/// varies, so the command selects by the longest part between them.
+fn retry_command(cause: &Cause) -> String {
+    let parts = cause.error.split(['…', '*', '`']);
+    let parts = parts.map(|part| part.trim_matches(|c: char| !c.is_alphanumeric()));
+    let longest = parts.max_by_key(|part| part.len()).unwrap_or_default();
+
+    let mut command = String::from("goqueue dead retry --all-queues --newer-than 1h");
+    for (option, text) in [("name", cause.name.as_str()), ("error", longest)] {
+        if !text.is_empty() {
+            command += &format!(" --{option} {}", quoted(text));
+        }
+    }
+    command
+}
 
 /// Adds each dead letter to the reported problem that explains it. All other dead letters become
 /// one new problem.
 pub(super) fn find(causes: &Causes, found: &mut Problems) {
-    let mut explained = vec![0; found.problems.len()];
+    let mut explained = vec![Vec::new(); found.problems.len()];
     let mut others = Vec::new();
     for cause in &causes.causes {
         for (queue, counts) in cause.queues.iter().filter(|(_, own)| own.last_hour > 0) {
             let mut problems = found.problems.iter();
             match problems.position(|problem| problem.explains(queue, &cause.name)) {
-                Some(at) => explained[at] += counts.last_hour,
+                Some(at) => explained[at].push((cause, counts.last_hour)),
                 None => others.push((cause, queue.as_str(), counts.last_hour)),
             }
         }
@@ -26,11 +45,14 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
         ""
     };
     let died = |jobs| format!("{least}{} died in the last hour", counted(jobs, "job"));
-    for (problem, jobs) in found.problems.iter_mut().zip(explained) {
-        if jobs > 0 {
+    for (problem, causes) in found.problems.iter_mut().zip(explained) {
+        if let Some((most, _)) = causes.iter().max_by_key(|(_, jobs)| *jobs) {
             // While the cause lasts, a retry would only make the jobs die again, or crash workers.
-            problem.also.insert(0, died(jobs));
-            problem.fix += &format!("; afterwards, `{RETRY}` runs the dead letters again");
+            problem
+                .also
+                .insert(0, died(causes.iter().map(|(_, jobs)| jobs).sum()));
+            let command = retry_command(most);
+            problem.fix += &format!("; afterwards, `{command}` runs the dead letters again");
         }
     }
 
@@ -50,7 +72,7 @@ pub(super) fn find(causes: &Causes, found: &mut Problems) {
             most.name,
             Vec::from_iter(of_most.map(|(_, queue, _)| *queue)).join(", ")
         ),
-        format!("fix the cause, then run `{RETRY}`"),
+        format!("fix the cause, then run `{}`", retry_command(most)),
         Cure::Failures,
     );
     for (_, queue, _) in &others {

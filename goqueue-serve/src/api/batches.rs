@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use goqueue_core::{BatchId, BatchState, Error, workflow::MAX_JOBS};
 use goqueue_report::{
-    batch::{ShownBatch, ShownWorkflow, Status, batch_json, filter, status_json, workflow_json},
+    batch::{ShownBatch, ShownWorkflow, Status, batch_json, status_json, workflow_json},
+    repair::Conditions,
     secrets::hide_text,
     undone,
 };
@@ -188,6 +189,8 @@ struct Filter {
     tag: Option<String>,
     /// Only those with exactly this name.
     name: Option<String>,
+    /// Only those with this text in their name, ignoring case.
+    name_contains: Option<String>,
     /// Only those that were created at least this long ago.
     older_than_ms: Option<Millis>,
     /// Only those that were created at most this long ago.
@@ -199,9 +202,15 @@ async fn list(what: &str, call: &Call) -> Reply {
     const CHECKED: u64 = 20_000;
 
     let given: Filter = call.query()?;
-    let state = given.state.map(|state| state.parse()).transpose()?;
-    let ages = [given.older_than_ms, given.newer_than_ms].map(|age| age.map(Into::into));
-    let filter = filter(state, [given.tag, given.name], ages);
+    let conditions = Conditions {
+        state: given.state.map(|state| state.parse()).transpose()?,
+        tag: given.tag,
+        name: given.name,
+        name_contains: given.name_contains,
+        older_than: given.older_than_ms.map(Into::into),
+        newer_than: given.newer_than_ms.map(Into::into),
+    };
+    let filter = conditions.filter();
 
     let found = call
         .backend()
@@ -324,6 +333,18 @@ pub(super) async fn rerun_workflow(call: Call) -> Reply {
 
     let id = flow.rerun_from(&from).await?.id();
     created(replies::Created { id: id.to_string() })
+}
+
+/// Retry the dead jobs of a workflow
+#[utoipa::path(post, path = "/v1/workflows/{id}/continue",
+    responses((status = 200, description = "The jobs that wait for the retried ones follow", body = replies::Continued)))]
+pub(super) async fn continue_workflow(call: Call) -> Reply {
+    let id: BatchId = call.id()?;
+    let retried = call.backend().workflow_by_id(id).retry().await?;
+    ok(replies::Continued {
+        id: id.to_string(),
+        retried,
+    })
 }
 
 /// Cancel a batch

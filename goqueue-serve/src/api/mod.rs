@@ -12,6 +12,7 @@ mod new_job;
 mod pages;
 mod query;
 mod queues;
+mod repair;
 mod replies;
 mod routes;
 mod schedules;

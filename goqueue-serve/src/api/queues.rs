@@ -1,9 +1,13 @@
 //! Counting, pausing and resuming queues.
 
-use goqueue_core::state::Pause;
-use goqueue_report::{self as report, json};
+use goqueue_core::{backlog::MAX_GROUPS, state::Pause};
+use goqueue_report::{
+    self as report,
+    backlog::{GroupLine, GroupLines},
+    json,
+};
 use serde::Deserialize;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::{
     Call, Reply,
@@ -44,6 +48,24 @@ pub(super) async fn get_scale(call: Call) -> Reply {
         queue: backlog.queue.to_string(),
         startable: backlog.startable,
         running: backlog.running,
+    })
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct WhichGroups {
+    /// Only the group with this key, even if it has no jobs.
+    group: Option<String>,
+}
+
+/// List the groups of a queue, with what they have spent of their budgets
+#[utoipa::path(get, path = "/v1/queues/{queue}/groups", params(WhichGroups),
+    responses((status = 200, description = "The 100 largest groups and the held ones", body = GroupLines)))]
+pub(super) async fn list_groups(call: Call) -> Reply {
+    let (backend, name) = (call.backend(), call.queue()?);
+    ok(match call.query::<WhichGroups>()?.group {
+        Some(key) => GroupLines::of_one(GroupLine::read(backend, &name, &key).await?),
+        None => GroupLines::read(backend, &[name], MAX_GROUPS).await?,
     })
 }
 

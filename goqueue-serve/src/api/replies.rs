@@ -81,6 +81,14 @@ pub(super) struct CancelledBatch {
 }
 
 #[derive(Serialize, ToSchema)]
+pub(super) struct Continued {
+    /// The id of the workflow.
+    pub(super) id: String,
+    /// How many dead letters are back in their queues.
+    pub(super) retried: u64,
+}
+
+#[derive(Serialize, ToSchema)]
 pub(super) struct Scale {
     /// The queue.
     pub(super) queue: String,

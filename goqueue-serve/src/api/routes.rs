@@ -22,7 +22,7 @@ use utoipa::OpenApi;
 
 use super::{
     Call, Reply, Shared, batches, dead, description::Description, events, finished, jobs, queues,
-    schedules, select, signals,
+    repair, schedules, select, signals,
 };
 use crate::{problem::Problem, tokens::Right};
 
@@ -46,7 +46,7 @@ macro_rules! routes {
 routes! {
     Enqueue: jobs::enqueue, signals::send_signal, signals::send_message, batches::create_batch, batches::create_workflow;
     Metrics: queues::list_queues, queues::get_queue, queues::get_scale;
-    Read: jobs::list_jobs, jobs::get_job, events::watch_job, signals::list_waiters,
+    Read: queues::list_groups, jobs::list_jobs, jobs::get_job, events::watch_job, signals::list_waiters,
         dead::list_dead_letters, dead::get_dead_letter, schedules::list_schedules, schedules::get_schedule,
         finished::list_finished_jobs, finished::get_finished_job,
         batches::list_batches, batches::get_batch, events::watch_batch,
@@ -54,7 +54,8 @@ routes! {
     Admin: select::cancel_matching_jobs, select::run_matching_jobs_now, select::retry_matching_jobs,
         jobs::cancel_job, jobs::run_job_now, queues::cancel_jobs, queues::pause_queue, queues::resume_queue,
         dead::retry_dead_letter, dead::retry_dead_letters, dead::delete_dead_letter, signals::delete_signal,
-        batches::cancel_batch, batches::cancel_workflow, batches::rerun_workflow,
+        batches::cancel_batch, batches::cancel_workflow, batches::rerun_workflow, batches::continue_workflow,
+        repair::rerun_matching_workflows, repair::continue_matching_workflows, repair::cancel_matching_workflows,
         schedules::set_schedule, schedules::delete_schedule,
         schedules::run_schedule, schedules::backfill_schedule,
         schedules::pause_schedule, schedules::resume_schedule;

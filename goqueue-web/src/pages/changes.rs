@@ -1,13 +1,17 @@
 //! The pages of an action on many jobs: the question that asks for confirmation, the progress and
 //! the result.
 
-use goqueue_core::select::{Action, Summary};
+use goqueue_core::{
+    Envelope, JobId, QueueName,
+    select::{Action, Summary},
+};
 use maud::{Markup, html};
 
-use super::parts::{cell, count, meter};
+use super::parts::{cell, count, meter, tags};
 use crate::{
     dashboard::RequestContext,
-    report::human::counted,
+    link::link,
+    report::{can_page, human::counted},
     select::noun,
     selection::{MAX_CHOSEN, Run},
 };
@@ -77,6 +81,34 @@ pub(crate) fn question(
     };
 
     (format!("{label}?"), content)
+}
+
+/// Names the first of the jobs that a question is about.
+pub(crate) async fn named(cx: &RequestContext<'_>, jobs: &[(QueueName, JobId)]) -> Markup {
+    let body_of = async |queue: &QueueName, id: JobId| {
+        let inspect = cx.queue().inspect().ok().filter(|_| can_page(cx.queue()))?;
+        match inspect.dead_letter(queue, id).await.ok()? {
+            Some(letter) => Some(letter.body),
+            None => Some(inspect.job(queue, id).await.ok()??.body),
+        }
+    };
+
+    let mut lines = Vec::new();
+    for (queue, id) in jobs.iter().take(LISTED) {
+        let body = body_of(queue, *id).await;
+        let job = body.and_then(|body| Envelope::decode(&body).ok());
+        let address = link(&[("queue", queue.as_str()), ("job", &id.to_string())]);
+        lines.push(html! { p {
+            @if let Some(job) = &job { b { (cell(&job.name)) } " " }
+            a href=(address) { (id) } " in queue " (queue) " "
+            @if let Some(job) = &job { (tags(&job.tags)) }
+        } });
+    }
+
+    html! {
+        @for line in lines { (line) }
+        @if jobs.len() > LISTED { p.faint { "and " (count((jobs.len() - LISTED) as u64)) " more" } }
+    }
 }
 
 fn selected(summary: &Summary) -> Markup {

@@ -16,9 +16,10 @@ use crate::{
     filter::Filter,
     link::link,
     report::{
-        batch::{self, status_json},
+        batch::status_json,
         finished::Finished,
         human::{counted, plain},
+        repair::Conditions,
     },
 };
 
@@ -148,7 +149,12 @@ impl Ended {
             }
         }
 
-        let filter = batch::filter(None, [tag, name], [None; 2]);
+        let conditions = Conditions {
+            tag,
+            name,
+            ..Conditions::default()
+        };
+        let filter = conditions.filter();
         let mut all = BatchMatches::default();
         all.is_complete = true;
         for (of_workflows, found) in [(false, &mut all.batches), (true, &mut all.workflows)] {

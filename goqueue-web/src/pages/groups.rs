@@ -111,7 +111,7 @@ async fn one(cx: &RequestContext<'_>, name: &QueueName, key: &str) -> Result<Rep
 
 fn table(cx: &RequestContext<'_>, lines: &[GroupLine]) -> Markup {
     html! { div.scroll { table.stack {
-        tr { th { "Group" } th { "State" } th { "Queue" } th.number { "Blocked" } th { "Places" } th { "Rate" } th {} }
+        tr { th { "Group" } th { "State" } th { "Queue" } th.number { "Blocked" } th { "Places" } th { "Rate" } th { "Budget" } th {} }
         @for line in lines { (row(cx, line)) }
     } } }
 }
@@ -129,6 +129,9 @@ fn row(cx: &RequestContext<'_>, line: &GroupLine) -> Markup {
                 span.state.dead { "⊘ held" }
                 @if let Some(until) = hold.until { " for " (age(until.saturating_sub(cx.now))) } @else { " until resumed" }
             }
+            @else if let Some(until) = line.out_of_budget_until() {
+                span.state.retrying { "◔ out of budget" } " for " (age(until.saturating_sub(cx.now)))
+            }
             @else if group.blocked > 0 { span.state.retrying { "● full" } }
             @else { span.state.succeeded { "○ open" } }
         }
@@ -139,6 +142,9 @@ fn row(cx: &RequestContext<'_>, line: &GroupLine) -> Markup {
             @else { (count(group.places)) }
         }
         td data-label="Rate" { @if let Some(rate) = &group.rate { (plain(rate)) } }
+        td data-label="Budget" { @for one in &group.budgets {
+            div title=(format!("limit {}", one.limit)) { (meter(one.used, one.budget.count().into(), &one.budget.to_string())) }
+        } }
         td { @if cx.can_change {
             @if group.hold.is_some() { (button("Resume", "resume-group", &fields)) }
             @else { form.actions method="post" {

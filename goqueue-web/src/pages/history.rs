@@ -155,6 +155,9 @@ fn table(cx: &RequestContext<'_>, history: &History) -> Markup {
                 }
             } }
         } }
+        @if history.jobs.iter().any(|job| job.name.is_none() || job.queue.is_none()) {
+            p.faint { (OTHER) " stands for jobs without a handler, such as packed batches and workflows, and for the rarest names if there are more than about 150." }
+        }
         @if history.jobs.len() > ROWS { p.faint { (counted((history.jobs.len() - ROWS) as u64, "more job")) } }
     }
 }

@@ -60,6 +60,8 @@ fn row(cx: &RequestContext<'_>, limit: &LimitLine) -> Markup {
         } }
         td id=(id("units")) data-live data-label="Units" { @if let (Some(most), Some(units)) = (limit.units_count, &limit.units) {
             (meter(limit.units_used, most.into(), units))
+        } @else if let Some(budget) = &limit.budget {
+            (budget) " for " a href="?view=groups" { "each group" }
         } }
         td.text id=(id("holders")) data-live {
             @for holder in limit.holders.iter().take(HOLDERS) { div {
@@ -68,7 +70,7 @@ fn row(cx: &RequestContext<'_>, limit: &LimitLine) -> Markup {
             } }
             @if limit.holders.len() > HOLDERS { div.faint { (counted((limit.holders.len() - HOLDERS) as u64, "more worker")) } }
         }
-        td id=(id("buttons")) data-live { @if cx.can_change {
+        td id=(id("buttons")) data-live { @if cx.can_change && limit.budget.is_none() {
             @if limit.held_until.is_some() { (button("Resume", "resume-limit", &[("limit", &limit.name)])) }
             @else { form.actions method="post" {
                 (sent::new_id())

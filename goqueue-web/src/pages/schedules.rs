@@ -1,13 +1,15 @@
 //! The list of schedules.
 
-use goqueue_core::{Result, driver::PageRequest};
-use maud::html;
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::parts::{button, count, time};
+use goqueue_core::{Result, Schedule, driver::PageRequest};
+use maud::{Markup, html};
+
+use super::parts::{age, button, count};
 use crate::{
     dashboard::{Reply, RequestContext},
     link::link,
-    report::json::{ScheduleLine, Schedules},
+    report::json::{ScheduleLine, Schedules, millis},
 };
 
 const ROWS: usize = 100;
@@ -58,15 +60,15 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
                         (info.name)
                         @if let Some(job) = &info.job { br; span.faint { (job.name) " in " (job.queue) } }
                     }
-                    td.wrap { code { (info.schedule.to_string()) } }
+                    td.wrap { code { (info.schedule.rule_text()) } (bounds(&info.schedule)) }
                     td.when data-label="Next" {
                         @if info.is_paused { span.faint { "paused" } }
-                        @else if let Some(next) = info.next { (time(next, cx.now)) }
+                        @else if let Some(next) = info.next { (time(&info.schedule, next, cx.now)) }
                         @else { "never" }
                     }
                     td.when data-label="Last" {
                         @if let (Some(last), Some((queue, id))) = (info.last_run, &info.last_job) {
-                            a href=(link(&[("queue", queue.as_str()), ("job", &id.to_string())])) { (time(last, cx.now)) }
+                            a href=(link(&[("queue", queue.as_str()), ("job", &id.to_string())])) { (time(&info.schedule, last, cx.now)) }
                         } @else { "–" }
                     }
                     td.number data-label="Skipped" { (count(info.skipped)) }
@@ -80,4 +82,24 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         } } }
         @if let Some(next) = &next { p { a href=(cx.params.with(&[("after", Some(next))])) { "Next page" } } }
     }))
+}
+
+/// Shows a time in the zone of its schedule. The script would show a `time` element in the zone of the
+/// browser.
+fn time(schedule: &Schedule, at: u64, now: u64) -> Markup {
+    let distance = age(now.abs_diff(at));
+    html! {
+        div { (schedule.time_text(at)) }
+        span.faint { @if at > now { "in " (distance) } @else { (distance) " ago" } }
+    }
+}
+
+fn bounds(schedule: &Schedule) -> Markup {
+    let text = |time: SystemTime| {
+        schedule.time_text(millis(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
+    };
+    html! {
+        @if let Some(start) = schedule.start() { div.faint { "from " (text(start)) } }
+        @if let Some(end) = schedule.end() { div.faint { "until " (text(end)) } }
+    }
 }

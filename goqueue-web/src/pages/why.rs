@@ -56,6 +56,7 @@ pub(super) fn next_page(queue: &str, reason: &Reason) -> Option<(&'static str, S
         Reason::OrderingKey { job: id, .. } => ("Show that job", job(queue, id.as_ref()?)),
         Reason::GroupHeld { group, .. }
         | Reason::GroupFull { group, .. }
+        | Reason::GroupBudget { group, .. }
         | Reason::GroupRate { group, .. } => {
             ("Show the group", groups::address(queue, Some(group)))
         }

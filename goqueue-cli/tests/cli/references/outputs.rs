@@ -6,6 +6,7 @@ const BATCH: &str = "goqueue-report/src/batch.rs";
 const FINISHED: &str = "goqueue-report/src/finished.rs";
 const LIMITS: &str = "goqueue-report/src/limits.rs";
 const OVERVIEW: &str = "goqueue-report/src/problems/overview.rs";
+const REPAIR: &str = "goqueue-report/src/repair.rs";
 const RUNS: &str = "goqueue-report/src/runs.rs";
 const CHANGE: &str = "goqueue-report/src/select/outcome.rs";
 const BATCHES: &str = "goqueue-cli/src/commands/batch.rs";
@@ -39,6 +40,8 @@ pub(super) const COMMANDS: &[(&str, &str, &str)] = &[
     ("workflow show", BATCH, "ShownWorkflow"),
     ("workflow cancel", BATCHES, "Cancelled"),
     ("workflow rerun", BATCHES, "Restarted"),
+    ("workflow continue", BATCHES, "Continued"),
+    ("workflow rerun --dry-run", REPAIR, "RepairOutcome"),
     ("enqueue", JSON, "Enqueued"),
     ("enqueue --lines", LINES, "Stored"),
     ("purge", JSON, "Purged"),
@@ -108,6 +111,10 @@ pub(super) const NOTES: &[(&str, &str)] = &[
     (
         "dead retry",
         "`goqueue cancel`, `run-now`, `dead delete` and `dead purge` print the same fields.",
+    ),
+    (
+        "workflow rerun --dry-run",
+        "`goqueue workflow rerun`, `continue` and `cancel` print this whenever conditions select the workflows.",
     ),
     (
         "log tail",

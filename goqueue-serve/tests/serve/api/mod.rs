@@ -11,4 +11,5 @@ mod guards;
 mod mistakes;
 mod reserved;
 mod selecting;
+mod tenants;
 mod work;

@@ -1,10 +1,6 @@
 //! Continues and cancels batches and workflows, and passes a rerun on to `result.rs`.
 
-use std::collections::BTreeMap;
-
-use goqueue_core::{
-    BatchId, BatchStatus, Result, Workflow, driver::Selection, workflow::NodeState,
-};
+use goqueue_core::{BatchId, BatchStatus, Result, Workflow};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -17,9 +13,6 @@ use crate::{
     selection,
 };
 
-/// The number of dead letters per call.
-const CHUNK: usize = 500;
-
 /// Does what a form with the field `batch` asks for.
 pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>) -> Result<Reply> {
     let id = form.get("batch").unwrap_or_default().parse()?;
@@ -27,7 +20,8 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
 
     match (form.get("action"), flow) {
         (Some("continue"), Some(flow)) => continue_workflow(cx, &flow, by).await,
-        (Some("continue"), None) => retry_members(cx, &[id], 0, by).await,
+        (Some("continue"), None) if status.dead == 0 => Ok(back(cx, "0")),
+        (Some("continue"), None) => retry_members(cx, id, by).await,
         (Some("rerun"), Some(flow)) => result::rerun(cx, &flow, form, by).await,
         (Some("cancel"), _) if !form.has("confirmed") => Ok(confirm(cx, &status)),
         (Some(action @ "cancel"), flow) => {
@@ -43,76 +37,32 @@ pub(crate) async fn run(cx: &RequestContext<'_>, form: &Params, by: Option<&str>
     }
 }
 
-/// Requeues the dead jobs of a workflow, and those of the batches into which they have fanned out.
 async fn continue_workflow(
     cx: &RequestContext<'_>,
     flow: &Workflow,
     by: Option<&str>,
 ) -> Result<Reply> {
-    let mut dead = BTreeMap::<_, Vec<_>>::new();
-    let mut batches = Vec::new();
-    for job in flow.jobs().await? {
-        if job.state == NodeState::Dead {
-            dead.entry(job.queue).or_default().push(job.id);
-        }
+    let changed = flow.retry().await?;
 
-        // A fan-out can have dead jobs while its other jobs are still running.
-        if matches!(job.state, NodeState::Dead | NodeState::Enqueued) {
-            batches.extend(job.batch);
-        }
-    }
-
-    let inspect = cx.queue().inspect()?;
-    let mut done = 0;
-    for (queue, ids) in dead {
-        for chunk in ids.chunks(CHUNK) {
-            let changed = match inspect
-                .requeue_dead(&queue, Selection::Ids(chunk.to_vec()))
-                .await
-            {
-                // Expired dead letters stay where they are. Other queues may still have jobs that
-                // can run.
-                Err(goqueue_core::Error::Expired(_)) => 0,
-                requeued => requeued?,
-            };
-
-            tracing::info!(by, action = "continue", %queue, changed, "dead letters changed in the dashboard");
-            done += changed;
-        }
-    }
-
-    if !batches.is_empty() {
-        return retry_members(cx, &batches, done, by).await;
-    }
-
+    tracing::info!(by, action = "continue", batch = %flow.id(), changed, "dead letters changed in the dashboard");
     cx.shared.expire().await;
-    Ok(back(cx, &done.to_string()))
+    Ok(back(cx, &changed.to_string()))
 }
 
 /// A batch does not store the ids of its members, so this begins a pass over the dead letters of
 /// all queues.
-async fn retry_members(
-    cx: &RequestContext<'_>,
-    batches: &[BatchId],
-    done: u64,
-    by: Option<&str>,
-) -> Result<Reply> {
+async fn retry_members(cx: &RequestContext<'_>, batch: BatchId, by: Option<&str>) -> Result<Reply> {
     let form = link(&[
-        (
-            "member_of",
-            &Vec::from_iter(batches.iter().map(BatchId::to_string)).join(" "),
-        ),
+        ("member_of", &batch.to_string()),
         ("before", &cx.now.to_string()),
-        ("done", &done.to_string()),
     ]);
 
     // The slice skips the leading `?` of the link.
     selection::run(cx, &Params::parse(&form.as_bytes()[1..]), "retry-all", by).await
 }
 
-/// Returns whether a stored job belongs to one of the batches that the field `member_of` of a form
-/// lists.
-pub(crate) fn is_member(body: &[u8], batches: &str) -> bool {
+/// Returns whether a stored job belongs to the batch with this id.
+pub(crate) fn is_member(body: &[u8], batch: &str) -> bool {
     #[derive(Deserialize)]
     struct Job {
         member_of: Membership,
@@ -123,8 +73,7 @@ pub(crate) fn is_member(body: &[u8], batches: &str) -> bool {
         id: String,
     }
 
-    serde_json::from_slice(body)
-        .is_ok_and(|job: Job| batches.split(' ').any(|id| id == job.member_of.id))
+    serde_json::from_slice(body).is_ok_and(|job: Job| job.member_of.id == batch)
 }
 
 fn confirm(cx: &RequestContext<'_>, status: &BatchStatus) -> Reply {

@@ -2,12 +2,12 @@
 
 pub(crate) mod change;
 mod graph;
+pub(crate) mod repair;
 mod result;
 mod workflow;
 
 use goqueue_core::{
-    BatchId, BatchState, BatchStatus, Error, Queue, Result, Workflow,
-    batch::{BatchFilter, FanOut},
+    BatchId, BatchState, BatchStatus, Error, Queue, Result, Workflow, batch::FanOut,
     driver::PageRequest,
 };
 use maud::{Markup, html};
@@ -17,13 +17,13 @@ use super::parts::{age, ago, button, cell, count, meter, state, tags, time};
 use crate::{
     dashboard::{Reply, RequestContext},
     filter,
-    link::link,
+    link::{Params, link},
     report::{
-        batch::{self, batch_json, status_json, workflow_json},
+        batch::{batch_json, status_json, workflow_json},
         human::counted,
+        repair::Conditions,
         undone::{self, Undone},
     },
-    select::quoted,
 };
 
 /// The length of a list. Each row takes a few reads.
@@ -33,7 +33,7 @@ const CHECKED: u64 = 5_000;
 /// The parameters of the filter, each with its label and an example.
 const FIELDS: [(&str, &str, &str); 4] = [
     ("tag", "Tag", "order:4711"),
-    ("name", "Name", "checkout"),
+    ("name", "Name contains", "checkout"),
     ("older_than", "Older than", "1h"),
     ("newer_than", "Newer than", "2d"),
 ];
@@ -53,6 +53,18 @@ pub(super) async fn find(queue: &Queue, id: BatchId) -> Result<(BatchStatus, Opt
     }
 }
 
+/// Returns the conditions of a list.
+fn conditions(params: &Params) -> Result<Conditions> {
+    Ok(Conditions {
+        state: params.get("state").map(str::parse).transpose()?,
+        tag: params.typed("tag").map(String::from),
+        name: None,
+        name_contains: params.typed("name").map(String::from),
+        older_than: filter::age(params, "older_than")?,
+        newer_than: filter::age(params, "newer_than")?,
+    })
+}
+
 /// `view` is `batches` or `workflows`.
 pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
     if let Some(id) = cx.params.get("id") {
@@ -60,13 +72,8 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
     }
 
     let params = &cx.params;
-    let state = params.get("state").map(str::parse).transpose()?;
-    let labels = ["tag", "name"].map(|name| params.typed(name).map(String::from));
-    let ages = [
-        filter::age(params, "older_than")?,
-        filter::age(params, "newer_than")?,
-    ];
-    let filter = batch::filter(state, labels, ages);
+    let conditions = conditions(params)?;
+    let (state, filter) = (conditions.state, conditions.filter());
 
     let request = PageRequest {
         limit: ROWS,
@@ -77,7 +84,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         _ => ("Workflows", "workflow"),
     };
 
-    let is_filtered = filter != BatchFilter::default();
+    let is_filtered = !conditions.is_empty();
     let most = if is_filtered { CHECKED } else { 0 };
     let (page, read) = cx
         .queue()
@@ -95,19 +102,6 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         return Ok(Reply::json(&json));
     }
 
-    let argument = |name: &str| {
-        Some(format!(
-            " --{} {}",
-            name.replace('_', "-"),
-            quoted(params.typed(name)?)
-        ))
-    };
-    let conditions: String = ["state"]
-        .into_iter()
-        .chain(FIELDS.map(|(name, ..)| name))
-        .filter_map(argument)
-        .collect();
-
     let states = ["running", "failed", "expired", "succeeded", "cancelled"].map(Some);
     let older = page.next.as_deref().map(|next| {
         params.with(&[
@@ -116,7 +110,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         ])
     });
 
-    Ok(cx.page(title, &format!("goqueue {kind} list{conditions}"), &html! {
+    Ok(cx.page(title, &format!("goqueue {kind} list{}", conditions.arguments()), &html! {
         form.conditions method="get" {
             input type="hidden" name="view" value=(view);
             @if let Some(state) = state { input type="hidden" name="state" value=(state); }
@@ -136,6 +130,7 @@ pub(super) async fn show(cx: &RequestContext<'_>, view: &str) -> Result<Reply> {
         @if is_filtered { p.faint {
             @if older.is_some() { "Checked " (count(checked)) " so far, the newest first. Older ones may match." } @else { "Checked to the end of the list." }
         } }
+        @if cx.can_change && is_filtered && kind == "workflow" && !page.items.is_empty() { (repair::buttons()) }
         @if let Some(older) = &older { div.actions {
             a href=(older) data-next[page.items.is_empty()] { "Older " (view) }
             @if page.items.is_empty() { a #stop href=(link(&[("view", view)])) { "Stop" } }
@@ -148,7 +143,9 @@ pub(super) fn table(cx: &RequestContext<'_>, view: &str, all: &[BatchStatus]) ->
     html! { div.scroll { table.stack {
         tr { th { "Name" } th { "State" } th { "Tags" } th { "Ended jobs" } th.number { "Dead" } th.number { "Took" } th.number { "Created" } }
         @for status in all { tr data-row {
-            td.text.name { a href=(link(&[("view", view), ("id", &status.id.to_string())])) { (cell(&status.name)) } }
+            td.text.name { a href=(link(&[("view", view), ("id", &status.id.to_string())])) { (cell(&status.name)) }
+                @if let Some(key) = status.key.as_ref().filter(|key| **key != status.name) { br; span.faint { (cell(key)) } }
+            }
             td { (state(status.state.as_str())) @if status.is_incomplete { " " (state("incomplete")) } }
             td.text { (tags(&status.tags)) }
             td.fill { (progress(status)) }
@@ -229,8 +226,12 @@ async fn one(cx: &RequestContext<'_>, id: BatchId) -> Result<Reply> {
         } }
         div #result data-live[is_live] { (outcome) }
         div #jobs data-live[is_live] { (table) }
+        div #output { (result::output_form(cx, &status, nodes).await) }
         div #rerun { (result::rerun_form(cx, &status, nodes)) }
         dl #facts data-live[is_live] {
+            @if let Some(workflow) = status.workflow {
+                dt { "Part of" } dd { a href=(link(&[("view", "workflows"), ("id", &workflow.to_string())])) { "workflow " (workflow) } }
+            }
             @if let Some(key) = &status.key { dt { "Key" } dd { (cell(key)) } }
             @if !status.tags.is_empty() { dt { "Tags" } dd { (tags(&status.tags)) } }
             dt { "Created" } dd { (time(status.created_at, cx.now)) }

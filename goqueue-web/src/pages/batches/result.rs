@@ -1,14 +1,15 @@
 //! What follows the end of a workflow: its result, and a rerun.
 
-use std::{collections::BTreeSet, time::Duration};
-
-use goqueue_core::{BatchState, BatchStatus, Error, Result, Workflow, workflow::NodeStatus};
+use goqueue_core::{
+    BatchStatus, Error, Result, Workflow,
+    workflow::{NodeState, NodeStatus},
+};
 use maud::{Markup, html};
 use serde_json::value::RawValue;
 
 use super::workflow::ROWS;
 use crate::{
-    dashboard::{Reply, RequestContext},
+    dashboard::{Reply, RequestContext, invalid},
     link::{Params, link},
     pages::parts::{button, cell},
     report::{
@@ -18,41 +19,75 @@ use crate::{
     secrets::hide_text,
 };
 
-/// The most outputs on the page. Each takes a few reads.
-const OUTPUTS: usize = 5;
+/// The most jobs whose outputs the page shows unasked.
+const OUTPUTS: usize = 20;
 
-/// Shows the error of a workflow that has failed. Of one that has succeeded, it shows the outputs of
-/// its last jobs: those for which no other job waits.
+/// Shows the error of a workflow that has failed, and the outputs of its last jobs that have one.
 pub(super) async fn show(
     cx: &RequestContext<'_>,
     status: &BatchStatus,
     jobs: &[NodeStatus],
 ) -> Markup {
-    if let Some(error) = &status.error {
-        return html! { h2 { "Result" } pre { (plain_lines(&hide_text(error))) } };
-    }
-    if status.state != BatchState::Succeeded {
-        return html! {};
-    }
+    let succeeded = jobs.iter().filter(|job| job.state == NodeState::Succeeded);
+    let names = Vec::from_iter(succeeded.map(|job| job.name.as_str()));
+    let last = &names[names.len().saturating_sub(OUTPUTS)..];
+    let outputs = if status.has_ended() {
+        outputs(cx, status, last).await
+    } else {
+        Vec::new()
+    };
 
-    let awaited = jobs.iter().flat_map(|job| [&job.after, &job.after_end]);
-    let awaited: BTreeSet<_> = awaited.flatten().collect();
-    let last = jobs.iter().filter(|job| !awaited.contains(&job.name));
-
-    let flow = cx.queue().workflow_by_id(status.id);
-    let mut outputs = Vec::new();
-    for job in last.take(OUTPUTS) {
-        let output = flow.result::<Box<RawValue>>(&job.name, Duration::ZERO);
-        match output.await {
-            Ok(json) if json.get() == "null" => {}
-            Ok(json) => outputs.push((&job.name, pretty(&cx.shown_json(json.get())))),
-            Err(error) => outputs.push((&job.name, error.to_string())),
+    html! {
+        @if let Some(error) = &status.error { h2 { "Result" } pre { (plain_lines(&hide_text(error))) } }
+        @if !outputs.is_empty() {
+            h2 { "Outputs" }
+            @for output in outputs { (output) }
+            @if names.len() > OUTPUTS { p.faint { "These are from the last " (OUTPUTS) " of the " (names.len()) " jobs that have succeeded." } }
         }
     }
+}
 
-    html! { @if !outputs.is_empty() {
-        h2 { "Result" }
-        @for (name, output) in outputs { p { b { (cell(name)) } } pre { (plain_lines(&output)) } }
+/// Shows the outputs of those of these jobs that have one.
+async fn outputs(cx: &RequestContext<'_>, status: &BatchStatus, jobs: &[&str]) -> Vec<Markup> {
+    if jobs.is_empty() {
+        return Vec::new();
+    }
+    let stored = match cx.queue().workflow_by_id(status.id).outputs_of(jobs).await {
+        Ok(stored) => stored,
+        Err(error) => return vec![html! { p.notice { (plain(&error.to_string())) } }],
+    };
+
+    let show = |(name, output): (&&str, Option<Result<Box<RawValue>>>)| {
+        let text = match output? {
+            Ok(json) if json.get() == "null" => return None,
+            Ok(json) => pretty(&cx.shown_json(json.get())),
+            Err(error) => error.to_string(),
+        };
+        Some(html! { p { b { (cell(name)) } } pre { (plain_lines(&text)) } })
+    };
+    jobs.iter().zip(stored).filter_map(show).collect()
+}
+
+/// Shows the output of the job that the parameter `output` names, and the choice of another one.
+pub(super) async fn output_form(
+    cx: &RequestContext<'_>,
+    status: &BatchStatus,
+    jobs: &[NodeStatus],
+) -> Markup {
+    let chosen = cx.params.typed("output");
+    let output = outputs(cx, status, chosen.as_slice()).await;
+    let shows_all = status.has_ended() && jobs.len() <= OUTPUTS;
+
+    html! { @if !jobs.is_empty() && (!shows_all || chosen.is_some()) {
+        form.actions method="get" action="#output" {
+            input type="hidden" name="view" value="workflows";
+            input type="hidden" name="id" value=(status.id);
+            label { "Output of " input name="output" list="output-names" required placeholder="name of a job" value=[chosen]; }
+            datalist #output-names { @for job in jobs.iter().take(ROWS) { option value=(plain(&job.name)) {} } }
+            button { "Show" }
+        }
+        @if chosen.is_some() && output.is_empty() { p.faint { "That job has no output." } }
+        @for output in output { (output) }
     } }
 }
 
@@ -88,6 +123,12 @@ pub(super) async fn rerun(
     let back = html! { a href=(cx.params.with(&[])) { "Go back" } };
 
     if !form.has("confirmed") {
+        if flow.jobs().await?.iter().all(|job| job.name != from) {
+            let allowed = "the name of a job of this workflow";
+            return Err(invalid("job", Some(from), allowed));
+        }
+
+        let name = flow.status().await?.name;
         let fields = [
             ("batch", &*id),
             ("from", from),
@@ -96,7 +137,7 @@ pub(super) async fn rerun(
         ];
         let content = html! {
             p {
-                b { (cell(from)) } " starts afresh, and so does each job that waits for it. Their outputs and dead letters are replaced. "
+                "In " b { (cell(&name)) } ", " b { (cell(from)) } " starts afresh, and so does each job that waits for it. Their outputs and dead letters are replaced. "
                 "Any other job that has not succeeded continues."
             }
             div.actions { (button("Run these jobs again", "rerun", &fields)) (back) }

@@ -222,3 +222,159 @@ async fn a_limit_is_held_and_resumed() {
         .await;
     assert!(browser.see(link).await.contains("○ open"));
 }
+
+/// Enqueues a workflow of this many jobs in a row.
+async fn chain(queue: &Queue, name: &str, jobs: usize) -> goqueue_core::Workflow {
+    let mut flow = queue.workflow(name).key(format!("key of {name}"));
+    let mut last = None;
+    for at in 0..jobs {
+        let job = flow.add(format!("job {at}"), Link((at + 1 < jobs).then_some(at)));
+        last = Some(last.into_iter().fold(job, |job, last| job.after(last)).id());
+    }
+    flow.enqueue().await.unwrap()
+}
+
+/// Returns its number, if it has one.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Link(Option<usize>);
+
+impl goqueue_core::Job for Link {
+    const NAME: &'static str = "link";
+}
+
+async fn run_links(queue: &Queue) {
+    let handle = async |Link(at), cx: goqueue_core::JobContext| match at {
+        Some(at) => cx.output(&format!("output {at}.")),
+        None => Ok(()),
+    };
+    let worker = goqueue_core::Worker::builder(queue).only_registered();
+    worker
+        .handle(handle)
+        .build()
+        .unwrap()
+        .drain()
+        .await
+        .unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_workflow_shows_the_output_of_any_job() {
+    let browser = Browser::open();
+    let short = chain(&browser.queue, "short", 9).await.id();
+    let long = chain(&browser.queue, "long", 30).await.id();
+    run_links(&browser.queue).await;
+
+    let page = browser.see(&format!("?view=workflows&id={short}")).await;
+    assert!(
+        (0..8).all(|at| page.contains(&format!("output {at}."))),
+        "{page}"
+    );
+
+    let link = format!("?view=workflows&id={long}");
+    let page = browser.see(&link).await;
+    assert!(page.contains("the last 20 of the 30 jobs") && !page.contains("output 3."));
+    let page = browser.see(&format!("{link}&output=job+3")).await;
+    assert!(page.contains("output 3."), "{page}");
+
+    let mistyped = [
+        ("batch", &*long.to_string()),
+        ("action", "rerun"),
+        ("from", "jbo 3"),
+    ];
+    assert_eq!(browser.post(&link, &mistyped).await.response.status(), 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_workflows_of_a_list_are_rerun_once_after_a_question_with_their_number() {
+    let browser = Browser::open();
+    let mut flows = Vec::new();
+    for name in ["Invoice 1", "invoice 2", "report"] {
+        flows.push(chain(&browser.queue, name, 3).await);
+    }
+    run_links(&browser.queue).await;
+    assert!(
+        !browser
+            .see("?view=workflows")
+            .await
+            .contains("rerun-workflows")
+    );
+
+    let link = "?view=workflows&name=invoice";
+    let page = browser.see(link).await;
+    assert!(
+        page.contains("key of invoice 2") && !page.contains("report"),
+        "{page}"
+    );
+    let mut form = form_of(&page, "", "rerun-workflows");
+    form.push(("from".into(), " job 1 ".into()));
+
+    let question = browser.send_form(link, &form).await.text;
+    for text in ["Rerun 2 workflows?", "job 2", "--name-contains invoice"] {
+        assert!(question.contains(text), "{question}");
+    }
+    assert_eq!(browser.ready("default").await, 0);
+
+    // Another server does not know the id of the form.
+    let mut confirmed = fields(&question[question.rfind("<form").unwrap()..]);
+    confirmed.retain(|(name, _)| name != "form");
+    for _ in 0..2 {
+        let done = browser.send_form(link, &confirmed).await.text;
+        assert!(done.contains("2 workflows run again"), "{done}");
+        run_links(&browser.queue).await;
+    }
+    for (flow, reruns) in flows.iter().zip([1, 1, 0]) {
+        assert_eq!(flow.status().await.unwrap().reruns, reruns);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_schedule_shows_all_times_in_its_zone() {
+    let browser = Browser::open();
+    let start = std::time::UNIX_EPOCH + Duration::from_secs(4_000_000_000);
+    let schedule = Schedule::cron("0 6 1 1 *").timezone("Asia/Tokyo");
+    let job = browser.queue.enqueue_raw("digest", "{}");
+    let set = browser
+        .queue
+        .set_schedule("digest", schedule.starting(start), job);
+    set.await.unwrap();
+
+    let page = browser.see("?view=schedules").await;
+    for text in [
+        "from 2096-10-02 16:06:40 +09:00",
+        "2097-01-01 06:00:00 +09:00",
+    ] {
+        assert!(page.contains(text), "{page}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_question_names_its_job_and_a_packed_job_links_to_its_workflow() {
+    let browser = Browser::open();
+    browser
+        .fail("mail", "send.invoice", json!(1), "bounced")
+        .await;
+    let id = browser
+        .queue
+        .jobs()
+        .list()
+        .next()
+        .await
+        .unwrap()
+        .unwrap()
+        .id();
+    let delete = [
+        ("queue", "mail"),
+        ("action", "delete"),
+        ("id", &id.to_string()),
+    ];
+    let question = browser.post("?queue=mail", &delete).await.text;
+    assert!(question.contains("send.invoice"), "{question}");
+
+    let mut flow = browser.queue.workflow("order");
+    flow.add("charge", Link(None));
+    let packed = flow.into_job().unwrap();
+    let workflow = packed.id();
+    let job = browser.queue.enqueue(packed).await.unwrap().id();
+    let page = browser.see(&format!("?queue=default&job={job}")).await;
+    assert!(page.contains(&format!("id={workflow}")), "{page}");
+}
