@@ -82,6 +82,8 @@ spec! {
         owed: bool,
         /// Lets the runs of some queues hang in the end, beside other queues.
         hangs: bool,
+        /// Runs jobs with budgets and follow-ups in the end, under workers that are killed.
+        tenants: bool,
         traps: Vec<Trap>,
     }
 

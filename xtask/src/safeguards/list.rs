@@ -1,6 +1,7 @@
 //! The safeguards of the core that are switched off: code that only matters in a race or after a
 //! fault. Those whose name begins with `result` keep the results of workflows right, and those with
-//! `hang` keep a run that hangs from stopping other work.
+//! `hang` keep a run that hangs from stopping other work. Those with `tenant` are for follow-ups
+//! and budgets.
 
 /// The text `on` stands once in the file. With the name in [`SWITCH`](super::SWITCH), `OFF` is true
 /// in the text `off`.
@@ -84,6 +85,13 @@ safeguards! {
     }
     "features/batches/batch/running/packed_end.rs" {
         "result-frees-key": "shared.run_in_place(&queue, job).await;" => SKIP,
+    }
+    "features/status/follow_up.rs" {
+        "tenant-death-is-followed": "self.enqueue(shared, &mut group).await;" => SKIP,
+        "tenant-death-is-kept": "may_have_died && self.of(job.envelope()).is_some()" => NEVER,
+    }
+    "features/flow/limit/budget/record.rs" {
+        "tenant-keeps-to-budget": "self.room_for(units).is_none()" => ALWAYS,
     }
     "features/durable/once/mod.rs" {
         "result-keeps-receipts": "self.envelope().own_restarts()" => "if OFF { self.envelope().restarts } else { ON }",

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use goqueue::{WorkerBuilder, prelude::*, queue::Enqueue};
+use goqueue::{Dead, WorkerBuilder, prelude::*, queue::Enqueue};
 use serde::{Deserialize, Serialize};
 
 use super::{backend::Database, log::Log, rows::Kind};
@@ -87,9 +87,29 @@ struct FormerLastTask(Task);
 #[job(name = "operations.former_callback", register = false)]
 struct FormerCallback(Task);
 
+/// The follow-up of a task.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "operations.follow_up", queue = "follow-ups", register = false)]
+pub(super) struct FollowUp(Dead<Task>);
+
+impl FollowUp {
+    /// Its label in the log.
+    pub(super) const WORK: &str = "follow-up";
+
+    async fn run(self, cx: JobContext) -> JobResult {
+        let Self(Dead { job, error, .. }) = self;
+        let running = cx.state::<Log>()?.start(Self::WORK, job.stage, &cx).await;
+        if error.contains(ERROR) {
+            running.succeed();
+        }
+        Ok(())
+    }
+}
+
 pub(super) fn register(worker: WorkerBuilder) -> WorkerBuilder {
     worker
         .handle(Task::run)
+        .handle(FollowUp::run)
         .handle(|job: LastTask, cx| job.0.run(cx))
         .handle(|job: Callback, cx| job.0.run(cx))
 }

@@ -88,5 +88,6 @@ tests!(
     reruns,
     retries,
     starting,
-    status
+    status,
+    tenants
 );

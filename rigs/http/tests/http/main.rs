@@ -1,6 +1,7 @@
 //! The tests that drive the dashboard and the HTTP API with other programs.
 
 mod browser;
+mod buttons;
 #[path = "../../../capture.rs"]
 mod capture;
 mod incidents;

@@ -294,6 +294,7 @@ impl Generator {
         // No other feature takes part, so it is no `Feature`, and is drawn from a copy of the generator.
         let mut copy = fastrand::Rng::with_seed(self.rng.get_seed().rotate_left(13));
         self.setup.hangs = !self.is_real && copy.u8(..8) == 0;
+        self.setup.tenants = !self.is_real && copy.u8(..6) == 0;
         self.setup.finished = self.uses(Finished, 100) || self.setup.results;
         self.setup.outbox = self.on.contains(&Outbox);
         self.setup.layers = self.uses(Layers, 100);

@@ -304,13 +304,17 @@ impl World {
         self.audit_finished().await;
         Box::pin(self.check_results()).await;
         if !self.host.is_real() {
-            if self.program.workers() > 1 || self.program.setup.owed || self.program.setup.hangs {
+            let setup = &self.program.setup;
+            if self.program.workers() > 1 || setup.owed || setup.hangs || setup.tenants {
                 self.stop_fleet().await;
                 if self.program.setup.owed && !self.network.is_spent() {
                     Box::pin(self.check_owed_runs()).await;
                 }
                 if self.program.setup.hangs && !self.network.is_spent() {
                     Box::pin(self.check_hanging_runs()).await;
+                }
+                if self.program.setup.tenants && !self.network.is_spent() {
+                    Box::pin(self.check_tenants()).await;
                 }
                 self.start_fleet(1);
             }

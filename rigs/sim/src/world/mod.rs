@@ -25,6 +25,7 @@ mod recovery;
 mod results;
 pub(crate) mod schedules;
 pub(crate) mod selections;
+pub(crate) mod tenants;
 pub(crate) mod traffic;
 mod transactions;
 mod traps;
@@ -460,7 +461,13 @@ impl EnqueueHook for Process {
     fn after(&self, job: &EnqueuedJob, answer: &Result<Enqueued>) {
         // They would keep the clock from jumping.
         let queue = job.queue.as_str();
-        if [schedules::TICKS, results::QUEUE, owed::QUEUE].contains(&queue)
+        if [
+            schedules::TICKS,
+            results::QUEUE,
+            owed::QUEUE,
+            tenants::QUEUE,
+        ]
+        .contains(&queue)
             || queue.starts_with(hangs::QUEUES)
         {
             return;

@@ -29,7 +29,7 @@ impl PayloadCodec for Reversed {
     }
 }
 
-async fn encrypt(cell: &mut Cell) {
+pub(super) async fn encrypt(cell: &mut Cell) {
     // The other cells have no keys.
     cell.use_own_backend().await;
     cell.queue = cell.queue.with_codec(Reversed);

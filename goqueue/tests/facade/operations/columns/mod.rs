@@ -14,6 +14,7 @@ pub(super) mod reruns;
 pub(super) mod retries;
 pub(super) mod starting;
 pub(super) mod status;
+pub(super) mod tenants;
 #[cfg(feature = "opentelemetry")]
 pub(super) mod traces;
 

@@ -56,6 +56,8 @@ struct Conditions {
     rerun_from: Option<&'static str>,
     /// After how many calls the first caller of the rerun is killed.
     killed_after: u32,
+    /// Whether the rerun is a repair of all workflows with its name.
+    is_selected: bool,
 }
 
 impl Conditions {
@@ -74,6 +76,7 @@ impl Conditions {
             is_busy: random.u8(..3) == 0,
             rerun_from: jobs[random.usize(..jobs.len())],
             killed_after: random.u32(..60),
+            is_selected: random.bool(),
         }
     }
 
@@ -243,6 +246,20 @@ impl Shop {
 
         // A busy slot would hold up the rerun too.
         self.free_slot.cancel();
+        if self.conditions.is_selected {
+            let repair = |queue: Queue| {
+                let selected = queue.select_workflows().name(NAME);
+                selected.rerun_from(job).key(NAME).into_future()
+            };
+            caller.live(repair(caller.queue())).await.transpose()?;
+            flow.wait(PATIENCE).await?;
+            repair(self.process.queue()).await?;
+
+            let reruns = flow.status().await?.reruns;
+            self.demand(reruns == 1, "effect twice", &format!("{reruns} reruns"));
+            return Ok(flow.clone());
+        }
+
         match caller.live(own.rerun_from(job)).await {
             Some(again) => Ok(self.process.queue().workflow_by_id(again?.id())),
             None => flow.rerun_from(job).await,
