@@ -34,6 +34,7 @@ pub(crate) async fn start(
     });
     flow.wire("summary", |w| {
         w.after(&review);
+        w.options().group(tenant);
         Summarize(text.chars().take(PROMPT_LENGTH).collect())
     });
     flow.wire("store", |w| Store {
@@ -89,7 +90,7 @@ impl OutputHandler for Summarize {
     async fn run(self, cx: JobContext) -> Result<String, JobError> {
         // The real cost is only known afterwards, and is at most this.
         let estimate = self.0.len() as u64 + MAX_REPLY_TOKENS;
-        let spent = cx.spend("model", estimate).await?;
+        let spent = cx.spend_all(&["tenant", "model"], estimate).await?;
         let reply = cx.state::<Model>()?.summarize(&self.0)?;
         spent.correct(reply.tokens).await;
         Ok(reply.text)

@@ -142,6 +142,9 @@ fn an_approved_document_is_archived_and_a_rejected_one_is_not() {
         assert_eq!(result["output"], "a confidential page");
     }
 
+    let groups = json("GET /v1/queues/model/groups?group=acme", "").unwrap();
+    assert!(groups["groups"][0]["budgets"][0]["used"].as_u64().unwrap() > 0);
+
     let progress = service.send("PUT /tenants/globex/documents/8", "a confidential draft");
     service.send("POST /v1/signals/approved:8", "false");
     assert_eq!(service.events(&progress).last().unwrap()["state"], "failed");

@@ -1,7 +1,7 @@
 //! Webhooks, limited per tenant: one tenant's backlog neither floods its server nor delays the
-//! others.
+//! others. If the server stays down, the tenant gets a mail.
 
-use goqueue::prelude::*;
+use goqueue::{Dead, prelude::*};
 use serde::{Deserialize, Serialize};
 
 use crate::services::Services;
@@ -14,7 +14,7 @@ use crate::services::Services;
     max_attempts = 8,
     timeout = "10s"
 )]
-#[job(initial_delay = "20s", jitter = 0.2)]
+#[job(initial_delay = "20s", jitter = 0.2, on_dead = ReportUndelivered)]
 #[job(group = "self.tenant", group_concurrency = 2, group_rate = "5/s")]
 pub struct Webhook {
     /// The receiver.
@@ -28,6 +28,20 @@ impl Handler for Webhook {
         cx.state::<Services>()?
             .call(&self.tenant, cx.id(), &self.event)
             .await?;
+        Ok(())
+    }
+}
+
+/// Runs after the last attempt of a webhook.
+#[derive(Serialize, Deserialize, Job)]
+#[job(name = "webhook.report", queue = "mail")]
+struct ReportUndelivered(Dead<Webhook>);
+
+impl Handler for ReportUndelivered {
+    async fn handle(self, cx: JobContext) -> JobResult {
+        let Dead { id, job, error, .. } = self.0;
+        let text = format!("{} has missed \"{}\": {error}", job.tenant, job.event);
+        cx.state::<Services>()?.call("mailer", id, &text).await?;
         Ok(())
     }
 }

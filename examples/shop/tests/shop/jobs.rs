@@ -125,6 +125,19 @@ async fn a_backlog_of_webhooks_does_not_delay_another_tenant() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_tenant_is_told_of_a_webhook_that_has_used_up_its_attempts() -> Result<()> {
+    let shop = Shop::new();
+    shop.services.set_down(&["acme"]);
+    let (tenant, event) = ("acme".into(), "sale".into());
+    shop.test.queue().enqueue(Webhook { tenant, event }).await?;
+
+    let worker = shop.test.worker().state(shop.services.clone());
+    shop.test.run_for_with(60 * MINUTE, worker).await?;
+    assert_eq!(shop.count("mailer: acme has missed \"sale\""), 1);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn rates_are_refreshed_within_a_minute() -> Result<()> {
     let shop = Shop::new();
     shop.drain().await?; // declares the schedule
