@@ -20,7 +20,7 @@ use goqueue_core::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OnceCell, Semaphore},
+    sync::{OnceCell, Semaphore, SemaphorePermit},
     time::timeout,
 };
 
@@ -129,61 +129,28 @@ impl Inner {
         id: JobId,
         action: Action,
     ) -> Result<Option<(JobInfo, Standing)>> {
-        const START: (i8, u64) = (1, 0);
+        let mut search = Search::new(self, queue, id, action);
 
-        let turns = &self.lookups.turns;
-        let mut turn = turns.try_acquire().ok();
-        let mut may_read = turn.is_some();
-        let mut place = START;
-        let mut has_built = false;
-        let mut job = None;
-
+        // A complete index, or one look at the likely places, answers most lookups.
         loop {
-            // The arguments and the reply are described in `find.lua`.
-            let so_far = if has_built {
-                u8::from(job.is_some())
-            } else {
-                2
-            };
-            let mut command = FIND.command(&self.prefix, queue);
-            command.arg(id.as_uuid().as_bytes()).arg(action as u8);
-            command.arg(place).arg(so_far).arg(may_read);
-            let (part, cursor, found): (i8, u64, Option<Found>) =
-                self.connection.run("find a job", &FIND, &command).await?;
-            if turn.is_some() && part >= 0 {
-                self.lookups.calls.fetch_add(1, Relaxed);
+            match search.call(Index::NotTried).await? {
+                Next::Done => return Ok(search.found),
+                Next::NeedsTurn if search.gets_turn_soon().await => {}
+                Next::NeedsTurn | Next::GoOn => break,
             }
+        }
 
-            // After a deletion, another copy may turn out to be running.
-            if let Some(found) = found
-                && (job.is_none() || matches!(action, Action::Delete | Action::DeleteKeepingHold))
-            {
-                job = Some(described(found));
-            }
+        self.build_index(queue).await;
+        if search.found.is_none() {
+            search.place = Search::START;
+        }
 
-            match part {
-                0 => return Ok(job),
-                NEEDS_TURN if has_built => {
-                    let waited = timeout(LONGEST_WAIT, self.lookups.wait(turns.acquire())).await;
-                    turn = waited.map_err(|_| failure(NO_INDEX))?.and_then(Result::ok);
-                    may_read = true;
-                }
-                NEEDS_TURN => {
-                    let waited = timeout(PATIENCE, turns.acquire()).await;
-                    turn = waited.ok().and_then(Result::ok);
-                    may_read = turn.is_some();
-                }
-                NEEDS_INDEX => place = START,
-                _ => place = (part, cursor),
-            }
-
-            let has_got_turn = part == NEEDS_TURN && turn.is_some();
-            if !has_built && !has_got_turn {
-                has_built = true;
-                self.build_index(queue).await;
-                if job.is_none() {
-                    place = START;
-                }
+        // If the queue has got no index, this reads it part by part.
+        loop {
+            match search.call(Index::Tried).await? {
+                Next::Done => return Ok(search.found),
+                Next::NeedsTurn => search.wait_for_turn().await?,
+                Next::GoOn => {}
             }
         }
     }
@@ -216,6 +183,121 @@ impl Inner {
         if self.lookups.wait(build.get_or_init(steps)).await.is_none() {
             steps().await;
         }
+    }
+}
+
+/// One lookup, between its calls of `find.lua`.
+struct Search<'a> {
+    driver: &'a Inner,
+    queue: &'a QueueName,
+    id: JobId,
+    action: Action,
+    turn: Turn<'a>,
+    /// Where the next call continues: the number of a part of the queue, and its cursor.
+    place: (i8, u64),
+    found: Option<(JobInfo, Standing)>,
+}
+
+/// Whether a search may read a long queue.
+enum Turn<'a> {
+    Lacking,
+    Held {
+        _permit: SemaphorePermit<'a>,
+    },
+    /// It reads without a turn, since the callers that have one stand still.
+    Waived,
+}
+
+/// Whether the caller has tried to build the index. Until then, a call may ask for that.
+#[derive(Clone, Copy)]
+enum Index {
+    NotTried,
+    Tried,
+}
+
+/// What a call asks of its caller.
+enum Next {
+    Done,
+    GoOn,
+    NeedsTurn,
+}
+
+impl<'a> Search<'a> {
+    const START: (i8, u64) = (1, 0);
+
+    fn new(driver: &'a Inner, queue: &'a QueueName, id: JobId, action: Action) -> Self {
+        let turn = match driver.lookups.turns.try_acquire() {
+            Ok(permit) => Turn::Held { _permit: permit },
+            Err(_) => Turn::Lacking,
+        };
+
+        Self {
+            driver,
+            queue,
+            id,
+            action,
+            turn,
+            place: Self::START,
+            found: None,
+        }
+    }
+
+    /// Makes one call. `find.lua` describes its arguments and its reply.
+    async fn call(&mut self, index: Index) -> Result<Next> {
+        let driver = self.driver;
+        let so_far: u8 = match (index, &self.found) {
+            (Index::Tried, None) => 0,
+            (Index::Tried, Some(_)) => 1,
+            (Index::NotTried, _) => 2,
+        };
+        let may_read = !matches!(self.turn, Turn::Lacking);
+
+        let mut command = FIND.command(&driver.prefix, self.queue);
+        command.arg(self.id.as_uuid().as_bytes());
+        command.arg(self.action as u8).arg(self.place);
+        command.arg(so_far).arg(may_read);
+        let (part, cursor, copy): (i8, u64, Option<Found>) =
+            driver.connection.run("find a job", &FIND, &command).await?;
+
+        // Tells the callers that wait for a turn that this one does not stand still.
+        if matches!(self.turn, Turn::Held { .. }) && part >= 0 {
+            driver.lookups.calls.fetch_add(1, Relaxed);
+        }
+
+        // The first copy counts. But after a deletion, another one may turn out to be running.
+        let deletes = matches!(self.action, Action::Delete | Action::DeleteKeepingHold);
+        if let Some(copy) = copy
+            && (self.found.is_none() || deletes)
+        {
+            self.found = Some(described(copy));
+        }
+
+        self.place = match part {
+            0 => return Ok(Next::Done),
+            NEEDS_TURN => return Ok(Next::NeedsTurn),
+            NEEDS_INDEX => Self::START,
+            _ => (part, cursor),
+        };
+        Ok(Next::GoOn)
+    }
+
+    /// Waits briefly for a turn, and returns whether it has got one.
+    async fn gets_turn_soon(&mut self) -> bool {
+        let Ok(Ok(permit)) = timeout(PATIENCE, self.driver.lookups.turns.acquire()).await else {
+            return false;
+        };
+        self.turn = Turn::Held { _permit: permit };
+        true
+    }
+
+    async fn wait_for_turn(&mut self) -> Result<()> {
+        let lookups = &self.driver.lookups;
+        self.turn = match timeout(LONGEST_WAIT, lookups.wait(lookups.turns.acquire())).await {
+            Ok(Some(Ok(permit))) => Turn::Held { _permit: permit },
+            Ok(_) => Turn::Waived,
+            Err(_) => return Err(failure(NO_INDEX)),
+        };
+        Ok(())
     }
 }
 
