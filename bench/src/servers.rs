@@ -81,6 +81,18 @@ pub(crate) async fn redis() -> Result<(String, u32), Failure> {
     Ok((url, id))
 }
 
+/// Returns the URL of one of the databases of the Redis server, and empties only that one.
+pub(crate) async fn redis_numbered(number: u8) -> Result<String, Failure> {
+    let url = env::var(REDIS_URL)?;
+    let url = format!("{}/{number}", url.trim_end_matches("/0"));
+
+    let client = redis::Client::open(&*url)?;
+    let mut connection = client.get_multiplexed_async_connection().await?;
+    let mut flush = redis::cmd("FLUSHDB");
+    flush.arg("ASYNC").exec_async(&mut connection).await?;
+    Ok(url)
+}
+
 /// Returns the URL of an empty database. Its server flushes the log at every commit, which is the
 /// default, and its tables fit into memory.
 pub(crate) async fn mysql(kind: ServerKind) -> Result<String, Failure> {

@@ -9,8 +9,8 @@ use goqueue_core::{
     Error, JobId, QueueName, Result,
     dead_letter::DeadReason,
     driver::{
-        Blocking, DeadLetterInfo, Inspect, JobInfo, JobState, Page, PageRequest, QueueStats,
-        Removal, Selection,
+        Blocking, DeadLetterInfo, FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest,
+        QueueStats, Removal, Selection,
     },
 };
 use redis::cmd;
@@ -81,6 +81,16 @@ impl Inspect for RedisDriver {
         state: JobState,
         page: PageRequest,
     ) -> Result<Page<JobInfo>> {
+        Ok(self.peek_containing(queue, state, "", page).await?.page)
+    }
+
+    async fn peek_containing(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        text: &str,
+        page: PageRequest,
+    ) -> Result<FilteredPage> {
         // Moves jobs that became due to their places. Otherwise they are listed after the other
         // ready jobs.
         if !self.0.connection.is_to_replica() {
@@ -89,15 +99,16 @@ impl Inspect for RedisDriver {
 
         let after = page.after.as_deref().map(peek_cursor).transpose()?;
         let mut search_from = None;
-        let (now, next, records) = loop {
+        let (now, next, records, skipped) = loop {
             let mut command = PEEK.command(&self.0.prefix, queue);
             command.arg(state.to_string()).arg(limit(&page)?);
+            command.arg(text).arg(FilteredPage::MAX_COMPARED);
             command.arg(after).arg(search_from);
 
             let reply = self.0.connection.run("list jobs", &PEEK, &command).await?;
-            let (now, next, records, rest): (u64, Option<String>, Vec<Record>, Option<u64>) = reply;
+            let (now, next, records, skipped, rest): (_, _, Vec<Record>, _, Option<u64>) = reply;
             if rest.is_none() {
-                break (now, next, records);
+                break (now, next, records, skipped);
             }
             search_from = rest;
         };
@@ -106,10 +117,8 @@ impl Inspect for RedisDriver {
             let attempts = record.attempts + u32::from(state == JobState::Running);
             job_info(record, state, attempts, now)
         };
-        Ok(Page {
-            items: records.into_iter().map(info).collect(),
-            next,
-        })
+        let items = records.into_iter().map(info).collect();
+        Ok(FilteredPage::new(Page { items, next }, skipped))
     }
 
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {

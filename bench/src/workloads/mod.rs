@@ -42,7 +42,7 @@ pub(crate) enum Workload {
     /// worker
     Removals(Setup),
     /// Measure selections by id, unique key and tag beside a backlog and beside a tenth of it, and
-    /// a change of all jobs (PostgreSQL, MySQL, SQLite)
+    /// on SQL backends a change of all jobs
     Selections(Setup),
     /// Count the requests for a backlog with three priorities and with one (PostgreSQL)
     Priorities(Setup),

@@ -22,16 +22,19 @@ struct Selections {
     queue: Queue,
     by_id: JobSelection,
     by_key: JobSelection,
+    by_tag: JobSelection,
 }
 
 impl Selections {
-    async fn beside(setup: &Setup, database: &str, backlog: usize) -> Result<Self, Failure> {
+    /// Each `number` has a database of its own.
+    async fn beside(setup: &Setup, number: u8, backlog: usize) -> Result<Self, Failure> {
+        let database = &format!("bench_{number}");
         let url = match setup.backend {
             Kind::Postgres => servers::postgres_named(database).await?,
             Kind::Mariadb => servers::mysql_named(ServerKind::Mariadb, database).await?,
             Kind::Mysql => servers::mysql_named(ServerKind::Mysql, database).await?,
             Kind::Sqlite => empty_sqlite(database)?,
-            Kind::Redis => return Err("expected an SQL backend, got `redis`".into()),
+            Kind::Redis => servers::redis_numbered(number).await?,
         };
         let queue = Queue::connect_url(&url).await?;
         let keys = Vec::from_iter((0..SELECTED).map(|n| format!("order {n}")));
@@ -47,6 +50,7 @@ impl Selections {
         Ok(Self {
             by_id: queue.jobs().ids(ids),
             by_key: queue.jobs().unique_keys(keys),
+            by_tag: queue.jobs().tag("order"),
             queue,
         })
     }
@@ -67,11 +71,12 @@ async fn millis(jobs: &JobSelection) -> Result<f64, Failure> {
 }
 
 pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
-    let small = Selections::beside(setup, "bench_small", setup.jobs / 10).await?;
-    let large = Selections::beside(setup, "bench", setup.jobs).await?;
+    let small = Selections::beside(setup, 1, setup.jobs / 10).await?;
+    let large = Selections::beside(setup, 2, setup.jobs).await?;
     for (name, [short, long]) in [
         ("10 jobs by id", [&small.by_id, &large.by_id]),
         ("10 jobs by unique key", [&small.by_key, &large.by_key]),
+        ("10 jobs by tag", [&small.by_tag, &large.by_tag]),
     ] {
         let mut times = Vec::new();
         let mut ratios = Vec::new();
@@ -85,11 +90,10 @@ pub(super) async fn run(setup: &Setup) -> Result<(), Failure> {
         report::figure(name, "x that at a tenth", percentile(&ratios, 0.5));
     }
 
-    let mut times = Vec::new();
-    for _ in 0..setup.rounds {
-        times.push(millis(&large.queue.jobs().tag("order")).await?);
+    // Redis reads its list of ready jobs for each one that it takes out, so this would take hours.
+    if matches!(setup.backend, Kind::Redis) {
+        return Ok(());
     }
-    report::figure("10 jobs by tag", "ms", percentile(&times, 0.5));
 
     let began = Instant::now();
     let changed = large

@@ -1,20 +1,23 @@
 -- Lists jobs: first those that no other one blocks, then those blocked by their ordering key. Reads
 -- only.
 --
--- ARGV: `ready`, `scheduled` or `running`, the maximum number, the four numbers of the cursor if there is one, and
--- where to continue the search for its job.
--- Returns the time, the cursor of the next page if there is one, the records, and where to continue the search if the
--- client has to call again. The time of a running job is the end of its lease.
+-- ARGV: `ready`, `scheduled` or `running`, the maximum number, a text, the size up to which jobs without that text are
+-- skipped, the four numbers of the cursor if there is one, and where to continue the search for its job.
+-- Returns the time, the cursor of the next page if there is one, the records, the number of skipped jobs, and where to
+-- continue the search if the client has to call again. The time of a running job is the end of its lease.
 --
 -- A listing has parts: the ready list, and ranges of sorted sets. A position alone would skip jobs when earlier ones
 -- leave. So a cursor names the next job: its part, its position among the members with its score, a hash of it, and
 -- that score. If the job is gone, the page begins with the first member that has this score.
-local state, most = ARGV[1], tonumber(ARGV[2])
+local state, most, text, largest_compared = ARGV[1], tonumber(ARGV[2]), ARGV[3], tonumber(ARGV[4])
+local cursor_part, cursor_index, cursor_hash, cursor_score, search_from = unpack(ARGV, 5)
 local now = clock()
 -- The bytes that one call returns, and that it searches.
 local MOST_BYTES = 2 ^ 22
 -- The members that one call searches, and how far a job is expected to move back, behind released or unblocked ones.
 local MOST_SEARCHED, NEAR = 2000, 200
+-- The jobs that one call skips, and the most of them that it reads at once.
+local MOST_SKIPPED, LONGEST_READ = 4000, 1000
 
 local parts = {}
 
@@ -81,12 +84,12 @@ end
 -- Returns the index of the cursor's job, or `first` if it is gone. Jobs move towards the front, and so does the search.
 -- Returns nil and a position if it has to continue.
 local function search(part, first, last)
-  local expected, wanted = first + ARGV[4], tonumber(ARGV[5])
+  local expected, wanted = first + cursor_index, tonumber(cursor_hash)
   local there = expected <= last and range(part, expected, expected)[1]
   if there and hash(there) == wanted then
     return expected
   end
-  local at = math.min(last, ARGV[7] and first + ARGV[7] or expected + NEAR)
+  local at = math.min(last, search_from and first + search_from or expected + NEAR)
   local searched, size, largest, step = 0, 0, 1, 1
   while at >= first do
     if searched >= MOST_SEARCHED or size >= MOST_BYTES then
@@ -104,27 +107,37 @@ local function search(part, first, last)
   return first
 end
 
-local page, size, listed, start = {}, 0, 0, ARGV[3] and ARGV[3] - FIRST_PART + 1
+local page, size, listed, skipped = {}, 0, 0, 0
+local start = cursor_part and cursor_part - FIRST_PART + 1
 for number = math.max(start or 1, 1), #parts do
   local part = parts[number]
-  local first, last = bounds(part, number == start and ARGV[6])
+  local first, last = bounds(part, number == start and cursor_score)
   if number == start then
     local index, rest = search(part, first, last)
     if not index then
-      return { now, false, page, rest }
+      return { now, false, page, 0, rest }
     end
     first = index
   end
-  for i, member in ipairs(first <= last and range(part, first, math.min(last, first + most - listed)) or {}) do
-    if listed == most or size > MOST_BYTES then
-      return { now, cursor_at(number, first + i - 1, member), page, false }
+  while first <= last do
+    -- Each read walks the list from its nearer end, so reads get longer while jobs are skipped. The client chooses the
+    -- maximum by the size of the jobs, so a first read is never longer than that.
+    local count = math.max(most - listed + 1, math.min(skipped, LONGEST_READ, MOST_SKIPPED - skipped + 1))
+    for i, member in ipairs(range(part, first, math.min(last, first + count - 1))) do
+      if listed == most or skipped == MOST_SKIPPED or size > MOST_BYTES then
+        return { now, cursor_at(number, first + i - 1, member), page, skipped, false }
+      end
+      local record = part.read(member, now)
+      if not record then
+        listed = listed + 1
+      elseif #record <= largest_compared and not string.find(record, text, 1, true) then
+        skipped, size = skipped + 1, size + #record
+      else
+        page[#page + 1] = record
+        listed, size = listed + 1, size + #record
+      end
     end
-    local record = part.read(member, now)
-    listed = listed + 1
-    if record then
-      page[#page + 1] = record
-      size = size + #record
-    end
+    first = first + count
   end
 end
-return { now, false, page, false }
+return { now, false, page, skipped, false }
