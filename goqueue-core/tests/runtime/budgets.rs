@@ -341,9 +341,12 @@ struct Served {
     bytes_stored: usize,
 }
 
-/// Each tenant with room sends one job, at 20 a second. Every tenth has used up its budget, and has a
-/// backlog if `has_backlogs` is set. The workers are 10 ms away.
+/// Each tenant with room sends one job. Every tenth has used up its budget, and has a backlog if
+/// `has_backlogs` is set. The workers are 10 ms away.
 async fn serve(tenants: u32, has_backlogs: bool) -> Served {
+    // The longest pause of a parked job, so each of them is delivered while the others are served.
+    const SPAN: Duration = Duration::from_secs(600);
+
     let service = Service::on(&Queue::new(MemoryDriver::new()), "1000/30d", "900000/1m").await;
     let meter = Arc::<Meter>::default();
     let workers = [(); 2].map(|()| service.start_on(&meter.connect(&service.queue)));
@@ -351,11 +354,11 @@ async fn serve(tenants: u32, has_backlogs: bool) -> Served {
     for tenant in (0..tenants).step_by(10).filter(|_| has_backlogs) {
         service.ask(prompt(tenant, 1_000), 20).await;
     }
-    pass(u64::from(tenants) / 50).await;
+    sleep(SPAN).await;
 
     for tenant in (0..tenants).filter(|tenant| tenant % 10 > 0) {
         service.ask(prompt(tenant, 100), 1).await;
-        sleep(Duration::from_millis(50)).await;
+        sleep(SPAN / (tenants / 10 * 9)).await;
     }
     pass(10).await;
     workers.iter().for_each(WorkerHandle::abort);
@@ -392,8 +395,7 @@ async fn calls_and_records_grow_no_faster_than_the_tenants() {
     let (few, many) = (serve(1_000, true).await, serve(10_000, true).await);
     println!("1,000: {few:?}\n10,000: {many:?}");
 
-    // The longer run also has more checks of parked jobs, whose number grows with the logarithm of time.
-    assert!(many.calls <= few.calls * 11 && many.bytes_stored <= few.bytes_stored * 10);
+    assert!(many.calls <= few.calls * 10 && many.bytes_stored <= few.bytes_stored * 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -429,4 +431,96 @@ async fn the_provider_is_used_beside_tenants_without_budget() {
     let percent = used * 100 / (MINUTES * 60_000);
     println!("{percent} % of the quota in {:?}", began.elapsed());
     assert!(percent >= 85 && books.served[before..].iter().all(|one| one.0 >= 100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_waits_for_the_provider_has_spent_no_budget() {
+    let service = Service::on(&Rig::new().queue, "1000/30d", "100/1m").await;
+    service.start();
+    service.ask(prompt(1, 100), 1).await;
+    pass(1).await;
+
+    service.ask(prompt(2, 100), 1).await;
+    pass(10).await;
+    assert_eq!((service.books.lock().starts, service.used_by(2)), (2, 0));
+    assert_eq!(service.counted(2).await, 0);
+    pass(60).await;
+    assert_eq!(service.counted(2).await, 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shorter_window_applies_to_the_units_that_are_spent() {
+    let service = Service::on(&Rig::new().queue, "1000/30d", "100/30d").await;
+    service.start();
+    service.ask(prompt(1, 100), 1).await;
+    pass(1).await;
+
+    let provider = Limit::new(["default"]).concurrency(10);
+    let provider = provider.units("100/2s".parse().unwrap());
+    service.queue.set_limit("provider", provider).await.unwrap();
+    service.ask(prompt(1, 100), 3).await;
+    pass(15).await;
+    assert_eq!(service.used_by(1), 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_steps_that_can_never_fit_fail_instead_of_being_snoozed() {
+    let queue = Service::on(&Rig::new().queue, "100/1m", "60000/1m")
+        .await
+        .queue;
+    let job = queue.enqueue(prompt(1, 30)).group(1);
+    job.max_attempts(1).await.unwrap();
+
+    let handle = async |job: Prompt, cx: JobContext| -> JobResult {
+        let request = async || {
+            cx.spend("tenant", job.estimate).await?;
+            pass(1).await;
+            JobResult::Ok(())
+        };
+        let steps = (0..5).map(|at| cx.step(format!("request {at}"), request));
+        futures_util::future::try_join_all(steps).await.map(drop)
+    };
+    let worker = Worker::builder(&queue).only_registered().handle(handle);
+    worker.build().unwrap().run_until(pass(10)).await.unwrap();
+
+    let dead = queue.jobs().state(State::Dead).error("units for one step");
+    assert_eq!(dead.count().await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bulk_call_has_the_jobs_of_one_payer() {
+    use goqueue_core::{
+        Handler,
+        bulk::{self, BulkHandler, Jobs},
+    };
+
+    #[derive(Serialize, Deserialize)]
+    struct Embed;
+
+    impl Job for Embed {
+        const NAME: &'static str = "embed";
+    }
+    impl Handler for Embed {
+        async fn handle(self, cx: JobContext) -> JobResult {
+            bulk::handle::<Self>(cx, 10, Duration::from_secs(1)).await
+        }
+    }
+    impl BulkHandler for Embed {
+        async fn handle_all(jobs: Jobs<Self>) -> JobResult {
+            let units = 10 * jobs.len() as u64;
+            jobs.context(0).spend("tenant", units).await.map(drop)
+        }
+    }
+
+    let service = Service::on(&Rig::new().queue, "100/30d", "60000/1m").await;
+    for tenant in [1, 2, 2, 3, 2] {
+        service.queue.enqueue(Embed).group(tenant).await.unwrap();
+    }
+    let worker = Worker::builder(&service.queue).only_registered();
+    let worker = worker.register::<Embed>().build().unwrap();
+    worker.run_until(pass(10)).await.unwrap();
+
+    for (tenant, units) in [(1, 10), (2, 30), (3, 10)] {
+        assert_eq!(service.counted(tenant).await, units);
+    }
 }

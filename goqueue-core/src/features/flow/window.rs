@@ -62,6 +62,13 @@ impl Window {
         self.recent.last().map(|(until, _)| *until)
     }
 
+    /// Lets no amount count beyond this time.
+    pub(crate) fn end_by(&mut self, end: u64) {
+        for (until, _) in &mut self.recent {
+            *until = end.min(*until);
+        }
+    }
+
     /// Returns from when at most `amount` still counts. `None` if that is so already.
     pub(crate) fn falls_to(&self, amount: u64) -> Option<u64> {
         let mut later = 0;

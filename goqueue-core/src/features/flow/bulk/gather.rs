@@ -1,7 +1,12 @@
 //! Gathers jobs for the calls of bulk handlers. A job keeps its slot until a call has room for it,
 //! so a worker never holds more jobs than its calls and slots can take.
 
-use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    future::ready,
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -149,9 +154,25 @@ async fn collect(
 
         let worker = Arc::clone(&shared);
         let task = async move {
-            call::run(kind, jobs, &worker).await;
+            for jobs in by_payer(jobs) {
+                call::run(kind, jobs, &worker).await;
+            }
             drop((of_queue, permit));
         };
         shared.tasks.spawn(task.boxed());
     }
+}
+
+/// Splits the jobs of a call by the group whose budget they spend. A handler spends through one of its
+/// jobs, so one tenant would otherwise pay for all.
+fn by_payer(jobs: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+    let mut calls = BTreeMap::<Option<String>, Vec<_>>::new();
+    for job in jobs {
+        let payer = match &job.cx.envelope().group {
+            Some(group) if !job.cx.budgets().is_empty() => Some(group.key.clone()),
+            _ => None,
+        };
+        calls.entry(payer).or_default().push(job);
+    }
+    calls.into_values().collect()
 }

@@ -7,7 +7,7 @@ use futures_util::future::try_join;
 
 use super::record::{LONGEST_PAUSE, Spending, budget_key};
 use crate::{
-    context::JobContext,
+    context::{Attachment, JobContext},
     error::Result,
     limit::{LIMITS, Limits, Rate, units::account::FRESH},
     store::decode,
@@ -20,6 +20,20 @@ use crate::{
 
 pub(crate) struct Budgets(pub(crate) Arc<Limits>);
 
+/// The names of the budgets that apply to a job.
+#[derive(Debug)]
+struct Applying(Vec<String>);
+
+impl Attachment for Applying {}
+
+impl JobContext {
+    /// Returns the names of the budgets of this job's queue, if the job has a group.
+    pub(in crate::features::flow) fn budgets(&self) -> &[String] {
+        let applying = self.running().attachments.get::<Applying>();
+        applying.map_or(&[], |names| &names.0)
+    }
+}
+
 impl BeforeRun for Budgets {
     fn check<'a>(&'a self, shared: &'a Shared, job: &'a JobContext) -> Option<Check<'a>> {
         let group = job.envelope().group.as_ref()?;
@@ -27,6 +41,9 @@ impl BeforeRun for Budgets {
         if budgets.is_empty() || job.running().is_in_place() {
             return None;
         }
+
+        let names = Applying(budgets.iter().map(|(name, _)| name.clone()).collect());
+        job.running().attachments.add(Box::new(names));
 
         let admission = admit(shared, &group.key, budgets);
         Some(check_in_turn(shared, job, admission))

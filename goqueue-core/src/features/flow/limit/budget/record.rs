@@ -36,8 +36,8 @@ pub(super) fn budget_key(limit: &str, group: &str) -> RecordKey {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Spending {
-    /// Has the times at which units were spent, not those until which they count. So a budget with
-    /// another window applies to them too.
+    /// Unlike other windows, it has the times at which units were spent, and [`at`](Self::at) expires
+    /// them one period late. So a budget with another period applies to them too.
     #[serde(flatten)]
     window: Window,
     /// The budget that was set for this group, in place of that of the limit.

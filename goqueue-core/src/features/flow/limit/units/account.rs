@@ -50,7 +50,8 @@ pub(in crate::features::flow::limit) enum Request {
 pub(in crate::features::flow::limit) struct Claim {
     pub(super) token: u32,
     pub(in crate::features::flow::limit) units: u64,
-    /// These units, and those that the job would spend again before this call if it were snoozed.
+    /// These units, and those that the job would spend again before or beside this call if it were
+    /// snoozed.
     pub(in crate::features::flow::limit) needs: u64,
     /// Whether it takes a place among the waiters if its units are not free.
     pub(super) waits: bool,
@@ -142,6 +143,11 @@ impl Account {
 
         entry.value.expire(terms.now);
         let before = entry.value.clone();
+        // After a change from a month to a minute, the old units would otherwise count for a month.
+        let window = &mut entry.value.window;
+        if window.end() > Some(terms.until + LONGEST_WAIT) {
+            window.end_by(terms.until);
+        }
         let answers = terms.apply(&mut entry.value, &requests);
         if entry.value == before {
             return Ok(Attempt::Done(answers));
@@ -191,8 +197,8 @@ impl Account {
             Refusal::NoGroup => "a limit with `units`, since a budget needs a job with a `group`",
             Refusal::TooMany { needs, quota } => {
                 return JobError::from(format!(
-                    "this job needs {needs} units without a step in between, but limit `{name}` \
-                     allows only {quota}: raise that, or put each request into a step"
+                    "this job needs {needs} units for one step, but limit `{name}` allows only \
+                     {quota}: raise that, or make several requests in steps, one after the other"
                 ));
             }
         };

@@ -69,6 +69,44 @@ struct SinceStep {
 
 impl Attachment for Tally {}
 
+/// The units that the unanswered calls of a run ask for, by the name of the limit.
+#[derive(Debug, Default)]
+struct Asked(Mutex<BTreeMap<String, u64>>);
+
+impl Attachment for Asked {}
+
+/// Counts a call in [`Asked`] until it is dropped.
+struct Asking<'a> {
+    all: &'a Asked,
+    limits: &'a [&'a str],
+    units: u64,
+}
+
+impl<'a> Asking<'a> {
+    fn new(cx: &'a JobContext, limits: &'a [&'a str], units: u64) -> Self {
+        let all = cx.running().attachments.get_or_default::<Asked>();
+        for limit in limits {
+            *all.0.lock().entry((*limit).into()).or_default() += units;
+        }
+        Self { all, limits, units }
+    }
+
+    /// Returns what this call and the concurrent ones ask of a limit.
+    fn of(&self, limit: &str) -> u64 {
+        self.all.0.lock()[limit]
+    }
+}
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        for limit in self.limits {
+            if let Some(sum) = self.all.0.lock().get_mut(*limit) {
+                *sum -= self.units;
+            }
+        }
+    }
+}
+
 /// The units that a call has got from its first limits. Gives them back unless it gets them from all.
 struct Unfinished(Option<Spent>);
 
@@ -115,15 +153,15 @@ impl JobContext {
     ///
     /// - There is no such limit, or it has neither `units` nor a `budget`.
     /// - The limit has a budget, and the job has no group.
-    /// - The job would be snoozed, and has needed more than the whole budget or quota since its last
-    ///   step. It could never finish.
+    /// - The job would be snoozed, and needs more than the whole budget or quota in concurrent calls, or
+    ///   since its last step. It could never finish.
     pub async fn spend(&self, limit: &str, units: u64) -> Result<Spent, JobError> {
         self.spend_all(&[limit], units).await
     }
 
     /// Like [`spend`](Self::spend), from each of these limits in turn. If one refuses, the earlier ones
-    /// get their units back. Name the budget of a tenant first, so that its job does not wait for the
-    /// provider in vain.
+    /// get their units back. Budgets come last, so a job that is killed while it waits for the provider
+    /// costs its tenant nothing.
     ///
     /// ```
     /// # use goqueue_core::{JobContext, JobResult};
@@ -143,9 +181,17 @@ impl JobContext {
             grants: Vec::new(),
         };
 
+        let mut limits = limits.to_vec();
+        limits.sort_by_key(|limit| self.budgets().iter().any(|budget| budget == limit));
+
+        // A snooze also drops the concurrent steps of the run, so it has to wait for room for all.
+        let asking = Asking::new(self, &limits, estimate);
+
         let mut unfinished = Unfinished(None);
-        for limit in limits {
-            let grant = self.wait_for_units(limit, estimate).await?;
+        for limit in &limits {
+            let grant = self
+                .wait_for_units(limit, estimate, asking.of(limit))
+                .await?;
             unfinished.0.get_or_insert_with(new).grants.push(grant);
         }
 
@@ -155,7 +201,8 @@ impl JobContext {
         Ok(spent)
     }
 
-    async fn wait_for_units(&self, limit: &str, units: u64) -> Result<Grant, JobError> {
+    /// `asked` are these units, and those of the run's concurrent calls.
+    async fn wait_for_units(&self, limit: &str, units: u64, asked: u64) -> Result<Grant, JobError> {
         let Some(worker) = Shared::of(self) else {
             return Err("cannot spend units: the worker of this job has ended".into());
         };
@@ -167,7 +214,7 @@ impl JobContext {
         let claim = Claim {
             token: random_number() as u32,
             units,
-            needs: units + earlier.unwrap_or_default(),
+            needs: asked + earlier.unwrap_or_default(),
             waits: !is_test || earlier.is_some(),
         };
 
@@ -189,6 +236,14 @@ impl JobContext {
         let since = tally.as_ref()?;
         let is_current = since.stored_steps == self.running().stored_steps();
         is_current.then(|| since.units.get(limit).copied().unwrap_or_default())
+    }
+
+    fn has_spent_since_step(&self) -> bool {
+        let stored_steps = self.running().stored_steps();
+        let tally = self.tally().lock();
+        tally
+            .as_ref()
+            .is_some_and(|since| since.stored_steps == stored_steps)
     }
 
     fn tally(&self) -> &Mutex<Option<SinceStep>> {
@@ -213,7 +268,7 @@ impl Spent {
     /// write goes on in the background.
     pub async fn correct(self, units: u64) {
         let units = units.min(MOST_UNITS);
-        if self.cx.spent_since_step("").is_some() {
+        if self.cx.has_spent_since_step() {
             self.tally(|sum| (sum + units).saturating_sub(self.estimate));
         }
 
