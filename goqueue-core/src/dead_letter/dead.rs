@@ -33,7 +33,8 @@ use crate::job::{DEFAULT_QUEUE, Job, JobId};
 /// - It follows each death, for any [reason](DeadReason), also if a sink takes the dead letter or the
 ///   worker discards it. A job that is cancelled or discarded has not died.
 /// - It is an ordinary job, with the attributes of its own type. It inherits the tags and the headers
-///   of the dead job, except its deadline, and belongs to no batch or workflow.
+///   of the dead job, except its deadline, and belongs to no batch or workflow. It can read the
+///   [inputs](crate::workflow::Input) of the dead job.
 /// - A worker that is lost just after it has enqueued the follow-up leaves the job to another one,
 ///   which enqueues it again. So use [`id`](Self::id) as the key of an effect that must not repeat.
 /// - If only the call has named it, the worker of the dead job has to have its type too. Otherwise it

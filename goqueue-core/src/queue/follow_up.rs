@@ -13,6 +13,9 @@ use crate::{
     job::{Envelope, FollowUp, JobOptions, QueueName, reserved::BATCH_START},
 };
 
+/// The header of a follow-up that has the batch or workflow of the dead job.
+pub(crate) const DIED_IN: &str = "goqueue-died-in";
+
 impl IncomingJob {
     /// Refuses a follow-up that could not run. That would otherwise only show when a job dies.
     pub(super) fn check_follow_up(&self, follow_up: &FollowUp) -> Result<()> {
@@ -77,6 +80,11 @@ impl Queue {
         new.over.headers.clone_from(&job.headers);
         new.over.headers.remove(EXPIRES_AT);
         new.over.headers.remove(RELATIVE);
+        if let Some(member) = &job.batch {
+            new.over
+                .headers
+                .insert(DIED_IN.into(), member.id.to_string());
+        }
 
         // The dead job still holds its unique key. In its scope, a follow-up with the same key waits
         // for that key, and is not dropped as a duplicate.

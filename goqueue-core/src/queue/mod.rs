@@ -63,6 +63,7 @@ pub(crate) use encryption::ENCRYPTED;
 pub use enqueue::Enqueue;
 pub(crate) use enqueue::setters;
 pub(crate) use expiry::{EXPIRES_AT, RELATIVE, postpone_expiry};
+pub(crate) use follow_up::DIED_IN;
 pub(crate) use form::Form;
 pub(crate) use former_keys::former_keys;
 pub use health::QueueHealth;

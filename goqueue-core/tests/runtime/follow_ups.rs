@@ -10,6 +10,7 @@ use goqueue_core::{
     job::FollowUp,
     queue::hook_fn,
     select::State,
+    workflow::Input,
 };
 use goqueue_memory::{MemoryDriver, testing::TestQueue};
 use parking_lot::Mutex;
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 use crate::{
     meddling::records,
     rig::{Rig, pass},
-    wrap::Op,
+    wrap::{Faults, Op},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -160,12 +161,14 @@ async fn it_follows_a_job_that_kills_its_workers() {
     rig.queue.enqueue(Ship::Hangs).await.unwrap();
 
     for _ in 0..4 {
-        let worker = shop.worker(&rig.process().queue).build().unwrap();
+        let process = Rig::on(Arc::clone(rig.queue.driver()));
+        let worker = shop.worker(&process.queue).build().unwrap();
         let (handle, runs) = (worker.handle(), *shop.runs.lock());
         tokio::spawn(worker.run());
         while *shop.runs.lock() == runs && shop.refunded().is_empty() {
             pass(1).await;
         }
+        process.faults.cut().await;
         handle.abort();
     }
     assert_eq!(shop.refunded(), [(Ship::Hangs, DeadReason::WorkerLost)]);
@@ -323,4 +326,53 @@ async fn a_test_queue_runs_it_in_the_same_drain() {
     test.queue().enqueue(Ship::FailsForGood).await.unwrap();
     test.drain_with(shop.worker(test.queue())).await.unwrap();
     assert_eq!((shop.refunded().len(), test.dead_letters().len()), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_reads_the_inputs_of_a_dead_job_of_a_workflow() {
+    #[derive(Serialize, Deserialize)]
+    struct Charge;
+    #[derive(Serialize, Deserialize)]
+    struct Send(Input<String>);
+    #[derive(Serialize, Deserialize)]
+    struct Undo(Dead<Send>);
+
+    impl Job for Charge {
+        const NAME: &'static str = "charge";
+    }
+    impl goqueue_core::HasOutput for Charge {
+        type Output = String;
+    }
+    impl Job for Send {
+        const NAME: &'static str = "send";
+
+        fn on_dead() -> Option<FollowUp> {
+            Some(FollowUp::of::<Undo>())
+        }
+    }
+    impl Job for Undo {
+        const NAME: &'static str = "undo";
+    }
+
+    let queue = Rig::new().queue;
+    let mut flow = queue.workflow("order");
+    let paid = flow.wire("charge", |_| Charge);
+    flow.wire("send", |w| Send(w.output(&paid)));
+    flow.enqueue().await.unwrap();
+
+    let undone = Arc::<Mutex<Vec<String>>>::default();
+    let receipts = Arc::clone(&undone);
+    let worker = Worker::builder(&queue)
+        .only_registered()
+        .handle_with_output(async |_: Charge, _: JobContext| {
+            Ok::<_, JobError>("receipt 12".to_owned())
+        })
+        .handle(async |_: Send, _: JobContext| JobResult::Err(JobError::permanent("no address")))
+        .handle(async move |Undo(dead), cx: JobContext| {
+            let receipt = dead.job.0.get(&cx).await?;
+            receipts.lock().push(receipt);
+            JobResult::Ok(())
+        });
+    worker.build().unwrap().run_until(pass(5)).await.unwrap();
+    assert_eq!(*undone.lock(), ["receipt 12"]);
 }

@@ -30,7 +30,8 @@ use crate::{
 
 /// The most follow-ups that share a call.
 const MAX_GROUP: usize = 100;
-/// For how long a stored death waits for the next worker. It is deleted once its job is settled.
+/// For how long an outcome that is stored here waits for the next worker. A death is deleted sooner,
+/// once its job is settled.
 const OUTCOME_KEPT_FOR: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) struct FollowUps {
@@ -49,8 +50,9 @@ impl FollowUps {
         }
     }
 
-    /// Returns the follow-up that the call has named, or else the type as this worker has it. If that
-    /// names none, this worker may be older than the producer, so the stored one applies.
+    /// Returns the follow-up of a job. One that the call has named comes first, and then the one that
+    /// this worker's code names. The one that the producer's code has named comes last, and applies if
+    /// this worker is older.
     fn of(&self, job: &Envelope) -> Option<FollowUp> {
         match job.on_dead.as_deref() {
             Some(of_call) if !of_call.is_of_type => Some(of_call.clone()),
@@ -125,8 +127,8 @@ impl FollowUps {
 
         let mut backoff = TransientBackoff::new();
         let mut _failing = None;
-        // After an error, any job of a call may be stored. Calls with one job find the invalid one,
-        // and repeat fewer others.
+        // After an error, the jobs are pushed one by one. That shows which of them is invalid, and each
+        // further error then repeats only one job that may be stored already.
         let mut per_call = MAX_GROUP;
 
         while !open.is_empty() {

@@ -19,6 +19,7 @@ use crate::{
     codec::StoredValue,
     context::JobContext,
     job::{JobError, membership::Role},
+    queue::DIED_IN,
     telemetry::warn_once,
 };
 
@@ -47,7 +48,7 @@ impl JobContext {
     /// An error that is retried if the named job has not succeeded, or the store fails. A permanent
     /// error if there is no such job, or its output is not a `T`.
     pub async fn output_of<T: DeserializeOwned>(&self, name: &str) -> Result<T, JobError> {
-        let ledger = self.workflow_ledger()?;
+        let ledger = self.ledger_of_outputs()?;
         let at = self.position_to_read(&ledger, name).await?;
 
         // A run that was lost before its end counted may have left an output.
@@ -89,7 +90,7 @@ impl JobContext {
         name: &str,
     ) -> BoxStream<'static, Result<T, JobError>> {
         let cx = self.clone();
-        let ledger = self.workflow_ledger();
+        let ledger = self.ledger_of_outputs();
         let name = name.to_owned();
 
         let outputs = async move {
@@ -132,6 +133,16 @@ impl JobContext {
         };
 
         outputs.try_flatten_stream().boxed()
+    }
+
+    /// A follow-up belongs to no workflow, but its payload has the inputs of the dead job.
+    fn ledger_of_outputs(&self) -> Result<Arc<Ledger>, JobError> {
+        match self.envelope().headers.get(DIED_IN) {
+            Some(id) if self.running().member().is_none() => {
+                Ok(Arc::new(Ledger::new(self.queue_handle(), id.parse()?)))
+            }
+            _ => self.workflow_ledger(),
+        }
     }
 
     fn workflow_ledger(&self) -> Result<Arc<Ledger>, JobError> {

@@ -78,7 +78,8 @@ impl Writer {
     /// A run that does not fit into memory gets 0, which needs no wait.
     pub(super) fn add(&self, queue: &Queue, run: StoredRun) -> u64 {
         let mut state = self.state.lock();
-        // While jobs wait for the store, their number bounds the runs.
+        // While the store answers, each job waits for its run to be stored, so few runs are in memory.
+        // Only an outage, in which jobs go on, needs a bound.
         if state.is_away && state.bytes + run.size() > MAX_WAITING {
             let missed = queue.miss_runs(1);
             let may_warn = state.may_warn();

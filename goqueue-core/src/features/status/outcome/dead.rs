@@ -30,9 +30,10 @@ use crate::{
 /// The maximum number of outcomes per call.
 const CHUNK: usize = 200;
 
-/// A job, the number of the delivery that has died, and how long its outcome is kept. Without that
-/// time, the outcome was only stored for a follow-up, and is deleted in place of the note. It would
-/// otherwise outlast a retry that succeeds, which stores none.
+/// A job, the number of the delivery that has died, and for how long the job is tracked.
+///
+/// The death of an untracked job was only stored for its follow-up, and is deleted once the job is
+/// settled. A retry that succeeds stores no outcome, so the job would otherwise still seem dead.
 type Dead = (JobId, u32, Option<Duration>);
 
 /// Changes a record, given the number of the delivery that has died. Returns whether anything has
