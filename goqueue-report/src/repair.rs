@@ -9,7 +9,11 @@ use goqueue_core::{
 };
 use serde::Serialize;
 
-use super::{human::now, json::millis, select::quoted};
+use super::{
+    human::{counted, now, plain},
+    json::millis,
+    select::quoted,
+};
 
 /// The conditions for batches or workflows, as the command, the dashboard and the HTTP API take them.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -128,5 +132,17 @@ impl From<&Repaired> for RepairOutcome {
             jobs: jobs.collect(),
             continued_from: report.continued_from,
         }
+    }
+}
+
+impl Unchanged {
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        let workflows = counted(self.workflows, "workflow");
+        let each = if self.workflows == 1 { "" } else { ", each" };
+        format!(
+            "{workflows} unchanged{each} because {}",
+            plain(&self.reason)
+        )
     }
 }

@@ -113,7 +113,7 @@ pub(crate) enum Command {
     /// List, show and cancel batches
     #[command(subcommand, after_help = batch::BATCHES)]
     Batch(batch::Batch),
-    /// List, show and cancel workflows
+    /// List, show, rerun, continue and cancel workflows
     #[command(subcommand, after_help = batch::WORKFLOWS)]
     Workflow(batch::Workflow),
     /// List, hold and resume the groups of queues, such as tenants

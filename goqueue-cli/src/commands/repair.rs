@@ -112,8 +112,10 @@ fn describe(outcome: &RepairOutcome, verb: &Verb) {
 
 fn report_unchanged(outcome: &RepairOutcome) {
     for one in &outcome.unchanged {
-        let workflows = counted(one.workflows, "workflow");
-        say!("note: {workflows} unchanged: {}", plain(&one.reason));
+        say!("note: {}", one.sentence());
+    }
+    if outcome.matched == 0 {
+        say!("note: no workflow meets the conditions");
     }
 }
 

@@ -90,7 +90,8 @@ async fn workflows_are_counted_rerun_continued_and_cancelled(kind: Kind) {
         "{asked}"
     );
     let dry = run("workflow rerun --state succeeded --from total --dry-run --json").json();
-    compare_fields("goqueue workflow rerun --dry-run --json", &dry);
+    let mixed = run("workflow continue --name invoice --dry-run --json").json();
+    compare_fields("goqueue workflow rerun --dry-run --json", &mixed);
     assert_eq!(
         (
             &dry["left"],

@@ -140,7 +140,7 @@ async fn a_plan_names_what_will_run_and_only_the_selected_workflows_are_rerun() 
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_is_killed_at_any_call_and_repeats_it_reruns_each_workflow_once() {
     let mut kills = 0;
-    for calls in 0.. {
+    for calls in 1.. {
         let office = Office::new();
         for number in 0..2 {
             office.start("invoice", number).await;
@@ -155,7 +155,7 @@ async fn a_caller_that_is_killed_at_any_call_and_repeats_it_reruns_each_workflow
         doomed.faults.cut_after(calls);
         let is_complete = timeout(Duration::from_secs(1), repair(&doomed.queue))
             .await
-            .is_ok();
+            .is_ok_and(|repaired| repaired.is_ok());
         office.work().await;
 
         // A caller that is killed in its last call has completed the repair.
@@ -249,4 +249,63 @@ async fn bad_input_is_named_and_changes_nothing() {
     }
     assert_eq!(office.queue.jobs().count().await.unwrap(), 0);
     assert!(records(&office.queue, "repair").await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_workflow_is_only_rerun_if_its_state_is_named() {
+    let office = Office::new();
+    office.start("invoice", 0).await;
+    office.start("invoice", 1).await.cancel().await.unwrap();
+    office.work().await;
+
+    let invoices = office.queue.select_workflows().name("invoice");
+    let repaired = invoices.rerun_from("total").await.unwrap();
+    assert_eq!((repaired.done, repaired.matched), (1, 2));
+    office.work().await;
+    assert_eq!(office.runs_of("mail"), [2]);
+
+    let cancelled = invoices.state(BatchState::Cancelled);
+    assert_eq!(cancelled.rerun_from("total").await.unwrap().done, 1);
+    office.work().await;
+    assert_eq!(office.runs_of("mail"), [2, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rerun_that_is_repeated_after_another_repair_changes_no_workflow_twice() {
+    let office = Office::new();
+    office.start("invoice", 0).await;
+    office.work().await;
+    office.start("invoice", 1).await;
+
+    let invoices = office.queue.select_workflows().name("invoice");
+    assert_eq!(invoices.rerun_from("total").await.unwrap().done, 1);
+    office.is_mail_down.store(true, Relaxed);
+    office.work().await;
+    office.is_mail_down.store(false, Relaxed);
+    assert_eq!(invoices.retry().await.unwrap().done, 2);
+    office.work().await;
+
+    assert_eq!(invoices.rerun_from("total").await.unwrap().done, 1);
+    office.work().await;
+    assert_eq!(office.runs_of("total"), [2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_reaches_the_workflows_that_are_still_packed() {
+    let office = Office::new();
+    for number in 0..2 {
+        let mut flow = office.queue.workflow("invoice");
+        flow.add("mail", Stage(number, "mail".into()));
+        let packed = office.queue.enqueue(flow.into_job().unwrap());
+        packed.tag(format!("customer:{number}")).await.unwrap();
+    }
+
+    let selected = office.queue.select_workflows().tag("customer:1");
+    let cancelled = selected.cancel().await.unwrap();
+    assert_eq!((cancelled.done, cancelled.jobs["mail"]), (1, 1));
+    office.work().await;
+    assert_eq!(
+        Vec::from_iter(office.runs.lock().keys().map(|run| run.0)),
+        [0]
+    );
 }

@@ -27,7 +27,7 @@ fn plain(name: &str) -> Option<&'static str> {
     Some(match name {
         "bool" => "boolean",
         "u16" | "u32" | "u64" | "usize" | "i64" | "f64" => "number",
-        "str" | "String" | "QueueName" | "JobId" | "BatchId" => "string",
+        "str" | "String" | "QueueName" | "JobId" | "BatchId" | "Rate" => "string",
         "Vec" => "array",
         "BTreeMap" => "object",
         "RawValue" | "Value" => "any JSON",

@@ -15,11 +15,7 @@ use crate::{
     dashboard::{Reply, RequestContext, invalid},
     link::Params,
     pages::parts::{button, cell, count, meter},
-    report::{
-        human::{counted, plain},
-        repair::RepairOutcome,
-        select::quoted,
-    },
+    report::{human::counted, repair::RepairOutcome, select::quoted},
     sent,
 };
 
@@ -178,6 +174,6 @@ impl Step<'_> {
 
 fn unchanged(outcome: &RepairOutcome) -> Markup {
     html! { @for one in &outcome.unchanged {
-        p { (counted(one.workflows, "workflow")) " unchanged: " (plain(&one.reason)) "." }
+        p { (one.sentence()) "." }
     } }
 }

@@ -306,6 +306,7 @@ async fn the_workflows_of_a_list_are_rerun_once_after_a_question_with_their_numb
         "{page}"
     );
     let mut form = form_of(&page, "", "rerun-workflows");
+    form.retain(|(name, _)| name != "from");
     form.push(("from".into(), " job 1 ".into()));
 
     let question = browser.send_form(link, &form).await.text;

@@ -107,7 +107,9 @@ async fn a_dead_part_is_shown_and_continued_while_another_is_pending() {
 
     tokio::time::sleep(Duration::from_millis(10)).await;
     let form = [("batch", &*flow.id().to_string()), ("action", "continue")];
-    has(&browser.post(&link, &form).await.text, &["1 job run again"]);
+    let sent = browser.post(&link, &form).await.response;
+    let next = sent.headers()["location"].to_str().unwrap();
+    has(&browser.see(next).await, &["1 job run again"]);
     work(&browser, true).await;
     assert_eq!(flow.status().await.unwrap().fan_out.succeeded, 7);
 }

@@ -133,7 +133,7 @@ async fn a_job_that_waits_or_is_dead_has_a_timeline_too() {
 async fn a_job_whose_payload_is_cut_cannot_be_run_again() {
     let (queue, _logs) = keeping();
     let id = queue
-        .enqueue(Step::Say("x".repeat(5_000)))
+        .enqueue(Step::Say("x".repeat(300_000)))
         .await
         .unwrap()
         .id()
@@ -144,7 +144,7 @@ async fn a_job_whose_payload_is_cut_cannot_be_run_again() {
         format!("?queue=orders&job={id}"),
     );
     let page = browser.see(&link).await;
-    says(&page, "Only the first 4 KiB of 5,010 bytes");
+    says(&page, "Only the first 4 KiB of 300,010 bytes");
     says(&page, "The log is cut");
     assert!(!page.contains("run-again"));
     let refused = browser

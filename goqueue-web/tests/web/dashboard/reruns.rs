@@ -47,5 +47,5 @@ async fn a_failed_workflow_is_run_again_and_shows_its_result() {
 
     work(true).await;
     let done = browser.see(&page(&all().await[0].id.to_string())).await;
-    assert!(done.contains("<h2>Result</h2>") && done.contains("seven &lt;words&gt;"));
+    assert!(done.contains("<h2>Outputs</h2>") && done.contains("seven &lt;words&gt;"));
 }

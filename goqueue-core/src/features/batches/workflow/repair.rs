@@ -214,10 +214,16 @@ impl Repair {
         let mut scan = self.selection.scan(plan.mark.began_at)?;
         let report = &mut plan.report;
 
+        // These are read first, since a worker may unpack one meanwhile.
+        let mut packed = match self.action {
+            Action::Cancel => scan.packed().await?,
+            _ => BTreeMap::new(),
+        };
+
         while let Some(mut heads) = scan.next().await? {
             // These are counted although their new state may no longer match.
-            let token = Some(plan.mark.token);
-            let done = heads.extract_if(.., |(_, head)| head.repaired_by == token);
+            let token = plan.mark.token;
+            let done = heads.extract_if(.., |(_, head)| head.repaired_by.contains(&token));
             let done = done.count() as u64;
             heads.retain(|(_, head)| scan.matches(head));
             report.done_before += done;
@@ -228,6 +234,7 @@ impl Repair {
             let choices: Vec<_> = choices.try_collect().await?;
 
             for ((ledger, head), choice) in heads.iter().zip(choices) {
+                packed.remove(&ledger.id);
                 match choice {
                     Choice::Jobs(jobs) => {
                         plan.chosen.push((ledger.id, head.run));
@@ -242,6 +249,15 @@ impl Repair {
                     }
                     Choice::Never(reason) => report.leave(reason),
                 }
+            }
+        }
+
+        for (id, jobs) in packed {
+            plan.chosen.push((id, 0));
+            report.matched += 1;
+            report.left += 1;
+            for name in jobs {
+                *report.jobs.entry(name).or_default() += 1;
             }
         }
         Ok(())
@@ -261,6 +277,10 @@ impl Repair {
                 let Some(from) = graph.0.iter().position(|node| node.name == *job) else {
                     return Ok(Choice::Never(lacks(job)));
                 };
+                // A rerun would charge for an order that was withdrawn.
+                if head.cancelled_at.is_some() && !self.selection.names_cancelled() {
+                    return Ok(Choice::Never(WAS_CANCELLED.into()));
+                }
                 if head.state == BatchState::Running && head.cancelled_at.is_none() {
                     return Ok(Choice::NotYet(IS_RUNNING));
                 }
@@ -305,7 +325,7 @@ impl Repair {
                 Ok(0) => Ok(Some(NO_LETTERS)),
                 Ok(_) => {
                     // A caller that is lost before this write only retries the jobs once more.
-                    let note = |head: &mut Head| head.repaired_by = Some(token);
+                    let note = |head: &mut Head| head.note_repair(token);
                     let ledger = Ledger::new(self.queue(), id);
                     ledger.update_head(note).await.map(|_| None)
                 }
@@ -327,6 +347,7 @@ impl Repair {
 }
 
 const IS_GONE: &str = "it is no longer kept";
+const WAS_CANCELLED: &str = "it was cancelled, and the conditions do not name that state";
 const HAS_ENDED: &str = "it has ended, or is cancelled already";
 const NO_LETTERS: &str = "it has no dead letter that can run again";
 

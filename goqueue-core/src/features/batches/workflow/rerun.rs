@@ -175,7 +175,9 @@ impl Rerun {
         let begin = |current: &mut Head| {
             if self.is_as_planned(current) {
                 current.begin_rerun(*from, &ways, now);
-                current.repaired_by = repair.or(current.repaired_by);
+                if let Some(token) = repair {
+                    current.note_repair(token);
+                }
             }
         };
         let begun = ledger.advance(REPAIR, begin).await?;

@@ -1,20 +1,22 @@
 //! Selects many workflows. `repair.rs` changes them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
 use super::repair::{Action, Repair};
 use crate::{
     batch::{
-        BatchFilter, BatchState,
+        BatchFilter, BatchId, BatchStart, BatchState,
         list::CHUNK,
         records::{
             head::{Head, Kind},
             ledger::Ledger,
         },
     },
+    driver::JobState,
     error::{Error, Result, capability},
+    job::{Envelope, QueueName, reserved::BATCH_START},
     queue::Queue,
     store::{Pages, millis},
 };
@@ -142,7 +144,7 @@ impl WorkflowSelection {
 
     /// Runs each workflow again from the job with this name, as
     /// [`Workflow::rerun_from`](super::Workflow::rerun_from) does. One that is still running, or has
-    /// no such job, stays as it is.
+    /// no such job, stays as it is. So does a cancelled one, unless the selection names that state.
     pub fn rerun_from(&self, job: impl Into<String>) -> Repair {
         Repair::new(self, Action::RerunFrom(job.into()))
     }
@@ -155,9 +157,15 @@ impl WorkflowSelection {
     }
 
     /// Cancels each workflow that has not ended, as [`Workflow::cancel`](super::Workflow::cancel)
-    /// does.
+    /// does. Except on SQS, that includes the packed ones that no worker has unpacked yet, so this also
+    /// searches the jobs of all queues.
     pub fn cancel(&self) -> Repair {
         Repair::new(self, Action::Cancel)
+    }
+
+    pub(super) fn names_cancelled(&self) -> bool {
+        let mut conditions = self.conditions.iter();
+        conditions.any(|one| matches!(one, Condition::State(BatchState::Cancelled)))
     }
 
     /// Begins to read the workflows that were created up to `now`.
@@ -190,6 +198,43 @@ impl Scan<'_> {
         }
         let heads = self.queue.next_heads(Kind::Workflow, &mut self.pages);
         heads.await.map(Some)
+    }
+
+    /// Returns the matching workflows whose packed jobs are in a queue, with the names of their jobs.
+    /// Such a workflow has no head until it is unpacked.
+    pub(super) async fn packed(&self) -> Result<BTreeMap<BatchId, Vec<String>>> {
+        let mut found = BTreeMap::new();
+        if !self.queue.can_look_up() {
+            return Ok(found);
+        }
+
+        let inspect = self.queue.driver_inspect()?;
+        for name in &inspect.queues().await? {
+            // In the order in which a job passes them, so that one that moves is not missed.
+            for state in [JobState::Scheduled, JobState::Ready] {
+                let peek = async |page| {
+                    let jobs = inspect.peek_containing(name, state, BATCH_START, page);
+                    Ok(jobs.await?.page)
+                };
+                let mut pages = Pages::of(CHUNK);
+                while let Some(jobs) = pages.next(&peek).await? {
+                    found.extend(jobs.iter().filter_map(|job| self.inside(name, &job.body)));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the workflow inside a stored job, if there is one and it matches.
+    fn inside(&self, queue: &QueueName, body: &[u8]) -> Option<(BatchId, Vec<String>)> {
+        let job = Envelope::decode(body).ok().filter(Envelope::is_packed)?;
+        let start = BatchStart::of(&job, queue).ok()?;
+        let id = start.id();
+
+        let (mut head, graph) = start.into_workflow()?;
+        head.created_at = job.enqueued_at;
+        let names = graph.0.into_iter().map(|node| node.name);
+        self.matches(&head).then(|| (id, names.collect()))
     }
 
     pub(super) fn matches(&self, head: &Head) -> bool {

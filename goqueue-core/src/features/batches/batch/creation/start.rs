@@ -20,6 +20,7 @@ use crate::{
         BatchId,
         end::wake::Caller,
         records::{
+            graph::Graph,
             head::{CALLBACKS, Head, Kind, ON_END},
             ledger::Ledger,
             marks::{Mark, Marks},
@@ -145,6 +146,11 @@ impl BatchStart {
             head.defaults = Some(defaults);
         }
         Ok(start)
+    }
+
+    /// Returns the head and the graph that it will have. `None` for a batch.
+    pub(crate) fn into_workflow(self) -> Option<(Head, Graph)> {
+        Some((self.definition.head, self.definition.graph?))
     }
 
     /// Returns the queue of the first member or job of the workflow, or else that of a callback.

@@ -179,15 +179,23 @@ pub(crate) struct Head {
     /// The last rerun of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rerun: Option<Box<Rerun>>,
-    /// The token of the last repair of many workflows that has changed this one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) repaired_by: Option<u64>,
+    /// The tokens of the last repairs of many workflows that have changed this one, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) repaired_by: Vec<u64>,
     /// In a cancelled workflow, whether the jobs that were never released have got their outcomes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_ended_unpushed: bool,
 }
 
 impl Head {
+    pub(crate) fn note_repair(&mut self, token: u64) {
+        const REMEMBERED: usize = 8;
+
+        self.repaired_by.push(token);
+        let forgotten = self.repaired_by.len().saturating_sub(REMEMBERED);
+        self.repaired_by.drain(..forgotten);
+    }
+
     /// Returns for how long the batch may make no progress.
     pub(crate) fn patience(&self) -> u64 {
         self.patience.unwrap_or(self.deadline)
