@@ -442,7 +442,8 @@ async fn a_job_that_waits_for_the_provider_has_spent_no_budget() {
 
     service.ask(prompt(2, 100), 1).await;
     pass(10).await;
-    assert_eq!((service.books.lock().starts, service.used_by(2)), (2, 0));
+    assert_eq!(service.books.lock().starts, 2);
+    assert_eq!(service.used_by(2), 0);
     assert_eq!(service.counted(2).await, 0);
     pass(60).await;
     assert_eq!(service.counted(2).await, 100);

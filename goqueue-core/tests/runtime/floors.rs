@@ -179,6 +179,9 @@ fn paths_after<'a>(start: &str, code: &'a str) -> Vec<Vec<&'a str>> {
         let groups = path.iter().take_while(|name| GROUPS.contains(name)).count();
         path.drain(..groups);
     }
+
+    // A path that ends at a group is the scope of a `pub(in …)`, and imports nothing.
+    paths.retain(|path| !path.is_empty());
     paths
 }
 

@@ -27,7 +27,11 @@ const REFUSALS: &[Refusal] = &[
     ),
     // What the README of the SQS driver lists as refused.
     (&["priority", "move_to_priority"], is_on_sqs, "priority"),
-    (&["group"], is_on_sqs, "group_concurrency"),
+    (
+        &["group", "budget", "budget_used_up"],
+        is_on_sqs,
+        "group_concurrency",
+    ),
     (&["group_rate"], is_on_sqs, "group_rate"),
     (
         &[
