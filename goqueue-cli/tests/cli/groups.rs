@@ -68,12 +68,17 @@ async fn a_group_is_listed_held_and_resumed(kind: Kind) {
     let backlog = run("backlog imports --json").json();
     assert_eq!(backlog["queues"][0]["startable"], 0);
     compare("goqueue backlog --json", &[backlog]);
-    let (held, empty) = (
-        run("group list --json"),
-        run("group show imports acne --json"),
-    );
-    compare("goqueue group show --json", &[open, empty.json()]);
-    compare_fields("goqueue group list --json", &held.json());
+
+    run("limit set tokens --queues imports --budget 5/1d").out();
+    let held = run("group list --json").json();
+    let empty = run("group show imports acne --json").json();
+    run("limit reset tokens").out();
+
+    // Only a worker uses up a budget. `tenants.rs` has the real output.
+    let mut spent = empty.clone();
+    spent["budgets"][0]["held_until"] = 1.into();
+    compare("goqueue group show --json", &[open, empty, spent]);
+    compare_fields("goqueue group list --json", &held);
 
     assert_eq!(on_group("resume").out(), format!("resumed {group}\n"));
     assert_eq!(on_group("resume").out(), format!("{group} is not held\n"));

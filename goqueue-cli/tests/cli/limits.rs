@@ -90,11 +90,13 @@ async fn a_limit_is_set_listed_held_and_reset(kind: Kind) {
     let held = run("list --json").json();
     run("resume stripe").out();
     run("set stripe --no-rate --concurrency 1 --units 100/m").out();
+    run("set tenant --queues cards --budget 5/1d").out();
     compare(
         "goqueue limit list --json",
         &[held, run("list --json").json()],
     );
     run("reset stripe").out();
+    run("reset tenant").out();
     assert_eq!(queue.limits().await.unwrap(), []);
     handle.shutdown();
     task.await.unwrap().unwrap();

@@ -271,7 +271,8 @@ async fn the_advised_limit_ends_the_crashes_of_ten_videos(kind: Kind) {
 
     drop(worker);
     for command in first_commands(&fix) {
-        place.run(&command).out();
+        let words = Vec::from_iter(command.iter().map(String::as_str));
+        place.run(&words).out();
     }
 
     std::fs::write(file(&place, "fixed"), "").unwrap();

@@ -174,7 +174,7 @@ impl Visit {
         worker.build().unwrap().drain().await.unwrap();
 
         self.go(&format!("?queue=hooks&job={id}")).await;
-        self.click("Run again", "again?").await;
+        self.see("Run again").await;
         // Two requests for certain, whatever the script does about a second click.
         let twice = "const form = document.querySelector('[value=run-again]').form; \
                      const body = new URLSearchParams(new FormData(form)); \

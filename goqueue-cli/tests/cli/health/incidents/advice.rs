@@ -12,13 +12,13 @@ use goqueue::{
 use super::super::scene::Scene;
 
 /// Returns the commands of the first thing that a fix advises. Alternatives follow a `;` or an `or`.
-pub(in crate::health) fn first_commands(fix: &str) -> Vec<Vec<&str>> {
+pub(in crate::health) fn first_commands(fix: &str) -> Vec<Vec<String>> {
     let first = fix.split("; ").next().unwrap();
     let first = first.split(", or ").next().unwrap();
 
     let quoted = first.split('`').skip(1).step_by(2);
     let commands = quoted.filter_map(|text| text.strip_prefix("goqueue "));
-    commands.map(|text| text.split(' ').collect()).collect()
+    commands.map(|text| shlex::split(text).unwrap()).collect()
 }
 
 /// Does `by_hand`, and then runs the first commands of the only problem.
@@ -28,7 +28,8 @@ pub(super) async fn follow(scene: &Scene, begins: &str, by_hand: impl Future<Out
 
     by_hand.await;
     for command in first_commands(&fix) {
-        run(scene, &command).await;
+        let words = Vec::from_iter(command.iter().map(String::as_str));
+        run(scene, &words).await;
     }
 }
 
@@ -91,6 +92,7 @@ fn select(scene: &Scene, arguments: &[&str]) -> JobSelection {
             "--all-queues" => jobs,
             "--retries" => jobs.state(State::Retrying),
             "--name" => jobs.name(value()),
+            "--error" => jobs.error(value()),
             "--group" => jobs.group(value()),
             "--running-for" => jobs.running_for(parse_duration(value()).unwrap()),
             "--newer-than" => jobs.newer_than(parse_duration(value()).unwrap()),

@@ -208,7 +208,8 @@ async fn are_valid(commands: impl Iterator<Item = &str>) {
             continue;
         }
         let command = command.replace(" ID", &format!(" {id}"));
-        let answer = place.run(&Vec::from_iter(command.split(' ').skip(1)));
+        let words = shlex::split(&command).unwrap();
+        let answer = place.run(&Vec::from_iter(words[1..].iter().map(String::as_str)));
         let asks_to_confirm = answer.stderr.contains("pass `--yes` to confirm");
         assert!(
             answer.code != Some(2) || asks_to_confirm,
