@@ -84,6 +84,12 @@ impl Cell {
         self.outbox = self.outbox.with_hook(hook);
     }
 
+    pub(super) fn keep_payloads_up_to(&mut self, bytes: usize) {
+        let mut config = self.queue.config().clone();
+        config.finished.max_payload = bytes;
+        self.queue = self.queue.with_config(config);
+    }
+
     pub(super) fn keep_finished_jobs(&mut self) {
         let mut config = self.queue.config().clone();
         config.finished.keep = Some(HOUR);

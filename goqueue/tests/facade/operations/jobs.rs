@@ -16,6 +16,10 @@ pub(super) const ERROR: &str = "the card was declined";
 /// The real cost of a task that spends units.
 pub(super) const UNITS: u64 = 7;
 
+pub(super) fn provider_of(cell: &str) -> String {
+    format!("{cell}-provider")
+}
+
 /// The place of a job in its work.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Stage {
@@ -47,6 +51,8 @@ pub(super) enum Conduct {
     FailsOnce,
     /// Spends units of the cell's limit, as all other tasks then do.
     Spends,
+    /// The same, and from the limit of its [provider](provider_of).
+    SpendsFromTwo,
     /// No worker can read the payloads of its work.
     #[serde(skip_deserializing)]
     IsUnreadable,
@@ -142,9 +148,13 @@ impl Task {
             return Err("the service is busy".into());
         }
 
-        if self.conduct == Conduct::Spends && is_task {
+        if matches!(self.conduct, Conduct::Spends | Conduct::SpendsFromTwo) && is_task {
             let call = async || {
-                cx.spend(&self.cell, 10).await?.correct(UNITS).await;
+                let spent = match self.conduct {
+                    Conduct::Spends => cx.spend(&self.cell, 10).await?,
+                    _ => cx.spend_all(&[&self.cell, &provider_of(&self.cell)], 10).await?,
+                };
+                spent.correct(UNITS).await;
                 Ok::<_, JobError>(())
             };
             cx.step("spend", call).await?;
@@ -190,7 +200,7 @@ impl Task {
         }
 
         match self.conduct {
-            Conduct::Succeeds | Conduct::Spends | Conduct::FailsOnce | Conduct::IsUnreadable => {}
+            Conduct::Succeeds | Conduct::Spends | Conduct::SpendsFromTwo | Conduct::FailsOnce | Conduct::IsUnreadable => {}
             Conduct::Waits => drop(cx.wait_for::<()>(&self.cell, HOUR).await?),
             Conduct::Dies | Conduct::ChargesAndDies if is_first_run => {
                 return Err(JobError::permanent(ERROR));

@@ -46,6 +46,7 @@ impl Process {
             return queue;
         }
         config.finished.keep = Some(KEEP);
+        config.finished.max_payload = self.world.max_payload();
         let has_store = server.finished().is_some() && setup.imitates.is_none();
         queue.with_finished(self.line(if has_store { Site::Server } else { Site::Store }, server))
     }
@@ -94,6 +95,11 @@ impl World {
             .then_some(TAGS[key.label as usize % 2])
     }
 
+    /// Returns `finished.max_payload`, which is the default in every third program.
+    fn max_payload(&self) -> usize {
+        [262_144, 4_096, 20_000][self.program.seed as usize % 3]
+    }
+
     /// Records the finished jobs, and erases a tag. No job is live.
     pub(super) async fn audit_finished(self: &Arc<Self>) {
         if !self.program.setup.finished || self.network.is_spent() {
@@ -120,6 +126,11 @@ impl World {
             }
         };
         if let Some(jobs) = observer.expect(finished_jobs(&observer.queue()).await) {
+            for job in &jobs {
+                if job.is_payload_cut() && job.payload_size <= self.max_payload() as u64 {
+                    observer.report("payload cut", format!("{job:?}"));
+                }
+            }
             let entries = jobs.into_iter().map(entry).collect();
             observer.note(Event::FinishedSeen(entries));
         }

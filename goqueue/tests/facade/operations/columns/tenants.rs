@@ -1,13 +1,13 @@
 //! Follow-ups, budgets, the repair of many workflows, and running a kept job again.
 
-use goqueue::{Error, QueueName, limit::Limit, queue::hook_fn, select::State as Selected};
+use goqueue::{Error, QueueName, finished::FinishedJob, limit::Limit, queue::hook_fn, select::State as Selected};
 
 use super::{
     encryption::encrypt,
     pipelines::{enqueue, has_result},
     prelude::*,
 };
-use crate::operations::jobs::{FollowUp, UNITS};
+use crate::operations::jobs::{FollowUp, UNITS, provider_of};
 
 columns![
     follow_up,
@@ -19,11 +19,14 @@ columns![
     follow_up_of_a_cancellation,
     follow_up_of_a_packed_job,
     budget,
+    budget_and_provider,
     budget_used_up,
+    own_budget_is_reset,
     repair_by_rerun,
     repair_by_retry,
     repair_by_cancel,
     run_large_job_again,
+    payload_beyond_the_bound,
 ];
 
 /// Gives each declared task a follow-up.
@@ -69,7 +72,7 @@ async fn is_followed(cell: &mut Cell, times: usize) -> Check<Run> {
     Ok(runs.remove(0))
 }
 
-/// The follow-up has the tags and headers of the dead job, and is no part of its work.
+/// The follow-up has the tags and headers of the dead job, and does not belong to its work.
 async fn follow_up(cell: &mut Cell) -> Check {
     dying_task(cell)?;
     let plan = followed(cell)
@@ -158,7 +161,7 @@ async fn follow_up_is_erased(cell: &mut Cell) -> Check {
     Ok(())
 }
 
-/// A cancellation is no death.
+/// A cancelled job gets no follow-up.
 async fn follow_up_of_a_cancellation(cell: &mut Cell) -> Check {
     only_if(cell.row.has_call() && cell.backend.can_look_up())?;
     let plan = followed(cell);
@@ -183,18 +186,18 @@ async fn follow_up_of_a_packed_job(cell: &mut Cell) -> Check {
 }
 
 /// Enqueues work whose tasks are all in one group, and spend from its budget.
-async fn spender(cell: &mut Cell, budget: &str) -> Check<Work> {
+async fn spender(cell: &mut Cell, budget: &str, conduct: Conduct) -> Check<Work> {
     only_if(cell.row.tasks_with_options() == cell.row.kind.tasks())?;
     let limit = Limit::new([&cell.name]).budget(budget.parse()?);
     cell.queue.set_limit(&cell.name, limit).await?;
 
-    let plan = cell.plan("a").conduct(Conduct::Spends);
+    let plan = cell.plan("a").conduct(conduct);
     cell.enqueue(&plan.options(|job| job.group("acme"))).await
 }
 
 /// The real costs of all jobs of the work count for their group, each once.
 async fn budget(cell: &mut Cell) -> Check {
-    let work = spender(cell, "100/30d").await?;
+    let work = spender(cell, "100/30d", Conduct::Spends).await?;
     cell.succeeds(&work).await?;
 
     let expected = UNITS * work.kind.tasks().len() as u64;
@@ -202,10 +205,27 @@ async fn budget(cell: &mut Cell) -> Check {
     cell.until("the real costs count", are_counted).await
 }
 
-/// Work that has used up its budget stays open and holds up no other. A higher budget lets it go on.
-async fn budget_used_up(cell: &mut Cell) -> Check {
-    only_if(cell.row.kind.is_batch())?;
-    let work = spender(cell, "10/30d").await?;
+/// One call spends from the budget and from the units of a provider, and corrects both.
+async fn budget_and_provider(cell: &mut Cell) -> Check {
+    let work = spender(cell, "100/30d", Conduct::SpendsFromTwo).await?;
+    let name = provider_of(&cell.name);
+    let provider = Limit::new([&cell.name]).concurrency(50);
+    let provider = provider.units("1000/30d".parse()?);
+    cell.queue.set_limit(&name, provider).await?;
+    cell.succeeds(&work).await?;
+
+    let expected = UNITS * work.kind.tasks().len() as u64;
+    let are_counted = async || {
+        let limits = cell.queue.limits().await?;
+        let provider = limits.iter().find(|limit| limit.name == name).unwrap();
+        let budget = cell.queue.budget(&cell.name, "acme").await?;
+        Ok([provider.units_used, budget.used] == [expected; 2])
+    };
+    cell.until("the real costs count twice", are_counted).await
+}
+
+/// Starts work that uses up its budget. It stays open, and holds up no other.
+async fn runs_out_of_budget(cell: &mut Cell, work: &Work) -> Check {
     cell.start()?;
 
     let budget = async || cell.queue.budget(&cell.name, "acme").await;
@@ -213,10 +233,30 @@ async fn budget_used_up(cell: &mut Cell) -> Check {
     cell.until("the group is out of budget", is_held).await?;
     cell.deploy_if_hourly().await?;
     cell.run_probe().await?;
-    cell.is_open(&work).await?;
+    cell.is_open(work).await
+}
+
+/// A higher budget lets the work go on.
+async fn budget_used_up(cell: &mut Cell) -> Check {
+    only_if(cell.row.kind.is_batch())?;
+    let work = spender(cell, "10/30d", Conduct::Spends).await?;
+    runs_out_of_budget(cell, &work).await?;
 
     let more = "100/30d".parse()?;
     cell.queue.set_budget(&cell.name, "acme", more).await?;
+    cell.succeeds(&work).await
+}
+
+/// The work goes on when its group gets the higher budget of the limit again.
+async fn own_budget_is_reset(cell: &mut Cell) -> Check {
+    only_if(cell.row.kind.is_batch())?;
+    let work = spender(cell, "100/30d", Conduct::Spends).await?;
+    let less = "10/30d".parse()?;
+    cell.queue.set_budget(&cell.name, "acme", less).await?;
+    runs_out_of_budget(cell, &work).await?;
+
+    let had_own = cell.queue.reset_budget(&cell.name, "acme").await?;
+    ensure!(had_own, "the group has no budget of its own");
     cell.succeeds(&work).await
 }
 
@@ -278,22 +318,37 @@ async fn repair_by_cancel(cell: &mut Cell) -> Check {
     cell.never_started(&work, &[Stage::Last])
 }
 
-/// A kept job runs again with its whole payload, which is far larger than what lists show.
-async fn run_large_job_again(cell: &mut Cell) -> Check {
+/// Runs a job with this label, and returns what is kept of it.
+async fn kept_job(cell: &mut Cell, label: &str) -> Check<FinishedJob> {
     only_if(cell.row.kind == Kind::Job)?;
     cell.keep_finished_jobs();
-    let label = "large ".repeat(40_000);
-    let work = cell.enqueue(&cell.plan(&label)).await?;
+    let work = cell.enqueue(&cell.plan(label)).await?;
     cell.start()?;
 
     let id = work.job.as_ref().unwrap().id();
     let is_kept = async || Ok(cell.queue.finished_job(id).await?.is_some());
     cell.until("the job is kept", is_kept).await?;
+    Ok(cell.queue.finished_job(id).await?.unwrap())
+}
 
-    let kept = cell.queue.finished_job(id).await?.unwrap();
+/// A kept job runs again with its whole payload, which is far larger than what lists show.
+async fn run_large_job_again(cell: &mut Cell) -> Check {
+    let label = "large ".repeat(40_000);
+    let kept = kept_job(cell, &label).await?;
+
     let again = cell.queue.enqueue_again(&kept);
     ensure!(again.is_some(), "the job cannot run again");
     again.unwrap().await?;
     let has_run = async || Ok(cell.log.successes(&label, Stage::Middle) == 2);
     cell.until("the job runs again", has_run).await
+}
+
+/// A payload that is larger than `finished.max_payload` is cut, and never runs again like that.
+async fn payload_beyond_the_bound(cell: &mut Cell) -> Check {
+    cell.keep_payloads_up_to(9_000);
+    let kept = kept_job(cell, &"large ".repeat(2_000)).await?;
+
+    let is_refused = cell.queue.enqueue_again(&kept).is_none();
+    ensure!(kept.is_payload_cut() && is_refused, "the payload is whole");
+    Ok(())
 }
