@@ -5,16 +5,16 @@
 //! snoozed instead, and its limit or its group is held, so that the backlog does not follow it.
 //!
 //! `waiter.rs` makes the calls for each caller. `record.rs` decides whose turn it is, and
-//! `account.rs` calls the store. The units of single groups are in `../budget/`.
+//! `account.rs` calls the store. `tally.rs` counts what a snooze would repeat. The units of single groups are in `../budget/`.
 
 pub(super) mod account;
 pub(super) mod record;
+mod tally;
 mod waiter;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::join_all};
-use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
     task::JoinHandle,
@@ -23,11 +23,12 @@ use tokio::{
 
 use self::{
     account::{Account, Claim, Request},
+    tally::Tally,
     waiter::Waiter,
 };
 use crate::{
     config::limit::LONGEST_WINDOW,
-    context::{Attachment, JobContext},
+    context::JobContext,
     job::JobError,
     retry::TransientBackoff,
     system::random_number,
@@ -54,57 +55,6 @@ struct Grant {
     account: Account,
     /// The time of its entry in the record, for a refund.
     until: u64,
-}
-
-/// What a run has spent since its last step, and would spend again after a snooze.
-#[derive(Debug, Default)]
-struct Tally(Mutex<Option<SinceStep>>);
-
-#[derive(Debug)]
-struct SinceStep {
-    stored_steps: u32,
-    /// By the name of the limit.
-    units: BTreeMap<Arc<str>, u64>,
-}
-
-impl Attachment for Tally {}
-
-/// The units that the unanswered calls of a run ask for, by the name of the limit.
-#[derive(Debug, Default)]
-struct Asked(Mutex<BTreeMap<String, u64>>);
-
-impl Attachment for Asked {}
-
-/// Counts a call in [`Asked`] until it is dropped.
-struct Asking<'a> {
-    all: &'a Asked,
-    limits: &'a [&'a str],
-    units: u64,
-}
-
-impl<'a> Asking<'a> {
-    fn new(cx: &'a JobContext, limits: &'a [&'a str], units: u64) -> Self {
-        let all = cx.running().attachments.get_or_default::<Asked>();
-        for limit in limits {
-            *all.0.lock().entry((*limit).into()).or_default() += units;
-        }
-        Self { all, limits, units }
-    }
-
-    /// Returns what this call and the concurrent ones ask of a limit.
-    fn of(&self, limit: &str) -> u64 {
-        self.all.0.lock()[limit]
-    }
-}
-
-impl Drop for Asking<'_> {
-    fn drop(&mut self) {
-        for limit in self.limits {
-            if let Some(sum) = self.all.0.lock().get_mut(*limit) {
-                *sum -= self.units;
-            }
-        }
-    }
 }
 
 /// The units that a call has got from its first limits. Gives them back unless it gets them from all.
@@ -184,38 +134,35 @@ impl JobContext {
         let mut limits = limits.to_vec();
         limits.sort_by_key(|limit| self.budgets().iter().any(|budget| budget == limit));
 
-        // A snooze also drops the concurrent steps of the run, so it has to wait for room for all.
-        let asking = Asking::new(self, &limits, estimate);
+        let tally = Tally::of(self);
+        let _asking = tally.ask(&limits, estimate);
 
         let mut unfinished = Unfinished(None);
         for limit in &limits {
-            let grant = self
-                .wait_for_units(limit, estimate, asking.of(limit))
-                .await?;
+            let grant = self.wait_for_units(limit, estimate).await?;
             unfinished.0.get_or_insert_with(new).grants.push(grant);
         }
 
         let spent = unfinished.0.take().unwrap_or_else(new);
         self.running().note_sign_of_life();
-        spent.tally(|sum| sum + estimate);
+        tally.add_spent(&limits, estimate);
         Ok(spent)
     }
 
-    /// `asked` are these units, and those of the run's concurrent calls.
-    async fn wait_for_units(&self, limit: &str, units: u64, asked: u64) -> Result<Grant, JobError> {
+    async fn wait_for_units(&self, limit: &str, units: u64) -> Result<Grant, JobError> {
         let Some(worker) = Shared::of(self) else {
             return Err("cannot spend units: the worker of this job has ended".into());
         };
 
         // A test moves the clock between its drains, so the job is snoozed. But a run that has spent
         // units since its last step would spend them again, and might never get to this call.
-        let earlier = self.spent_since_step(limit);
+        let tally = Tally::of(self);
         let is_test = worker.settings.skips_time() || worker.settings.leaves_groups();
         let claim = Claim {
             token: random_number() as u32,
             units,
-            needs: asked + earlier.unwrap_or_default(),
-            waits: !is_test || earlier.is_some(),
+            needs: tally.needs(limit),
+            waits: !is_test || tally.has_spent(),
         };
 
         let (reply, answer) = oneshot::channel();
@@ -227,27 +174,6 @@ impl JobContext {
             answer = answer => answer.map_err(|_| self.stopped_waiting(limit))?,
             () = self.cancelled() => Err(self.stopped_waiting(limit)),
         }
-    }
-
-    /// Returns what this run has spent of a limit since its last step. `None` if it has not spent from
-    /// any limit.
-    fn spent_since_step(&self, limit: &str) -> Option<u64> {
-        let tally = self.tally().lock();
-        let since = tally.as_ref()?;
-        let is_current = since.stored_steps == self.running().stored_steps();
-        is_current.then(|| since.units.get(limit).copied().unwrap_or_default())
-    }
-
-    fn has_spent_since_step(&self) -> bool {
-        let stored_steps = self.running().stored_steps();
-        let tally = self.tally().lock();
-        tally
-            .as_ref()
-            .is_some_and(|since| since.stored_steps == stored_steps)
-    }
-
-    fn tally(&self) -> &Mutex<Option<SinceStep>> {
-        &self.running().attachments.get_or_default::<Tally>().0
     }
 
     /// Returns the error of a wait that ends because its run has to stop.
@@ -268,30 +194,14 @@ impl Spent {
     /// write goes on in the background.
     pub async fn correct(self, units: u64) {
         let units = units.min(MOST_UNITS);
-        if self.cx.has_spent_since_step() {
-            self.tally(|sum| (sum + units).saturating_sub(self.estimate));
+        for grant in &self.grants {
+            Tally::of(&self.cx).correct(&grant.account.name, self.estimate, units);
         }
 
         let writes = self.begin_corrections(units);
         if !writes.is_empty() {
             let _excused = self.cx.running().excuse_time();
             let _ = timeout(CORRECTED_WITHIN, join_all(writes)).await;
-        }
-    }
-
-    /// Changes what the run has spent since its last step, in each of these limits.
-    fn tally(&self, change: impl Fn(u64) -> u64) {
-        let stored_steps = self.cx.running().stored_steps();
-        let mut tally = self.cx.tally().lock();
-        tally.take_if(|since| since.stored_steps != stored_steps);
-        let since = tally.get_or_insert_with(|| SinceStep {
-            stored_steps,
-            units: BTreeMap::new(),
-        });
-
-        for grant in &self.grants {
-            let sum = since.units.entry(grant.account.name.clone()).or_default();
-            *sum = change(*sum);
         }
     }
 
