@@ -52,12 +52,13 @@ pub(crate) use self::{
     purge::purge,
 };
 use crate::{
-    driver::{Inspect, JobInfo, JobState, Removal},
+    driver::{Inspect, JobInfo, JobState, Page, PageRequest, Removal},
     error::Result,
     job::{
         Envelope, JobId, QueueName,
         membership::{BatchId, Membership},
         parent::Parent,
+        reserved::BATCH_START,
     },
     queue::Queue,
     store::millis,
@@ -245,6 +246,18 @@ impl Queue {
     pub(crate) fn driver_inspect(&self) -> Result<&dyn Inspect> {
         let inspect = self.driver().inspect();
         inspect.ok_or_else(|| self.unsupported("inspection"))
+    }
+
+    /// Returns a page of the jobs in one state that may be packed batches or workflows.
+    pub(crate) async fn packed_jobs(
+        &self,
+        name: &QueueName,
+        state: JobState,
+        page: PageRequest,
+    ) -> Result<Page<JobInfo>> {
+        let inspect = self.driver_inspect()?;
+        let found = inspect.peek_containing(name, state, BATCH_START, page);
+        Ok(found.await?.page)
     }
 
     pub(crate) async fn look_up(&self, name: &QueueName, id: JobId) -> Result<Option<JobInfo>> {

@@ -14,7 +14,7 @@ use crate::{
         JobState, QueueShare, Removal, ReserveRequest, Reserved, Settlement, Transfer, Verdict,
     },
     error::{Error, Result},
-    job::{QueueName, membership::Role, reserved::BATCH_START},
+    job::{QueueName, membership::Role},
     queue::Queue,
     store::Pages,
 };
@@ -154,12 +154,8 @@ impl Purge<'_> {
 
     /// Removes the packed jobs that wait for their workflows, which cancels those.
     async fn remove_unpacked(&mut self) -> Result<()> {
-        let inspect = self.queue.driver_inspect()?;
-        let name = self.name;
-        let peek = async |page| {
-            let found = inspect.peek_containing(name, JobState::Scheduled, BATCH_START, page);
-            Ok(found.await?.page)
-        };
+        let (queue, name) = (self.queue, self.name);
+        let peek = |page| queue.packed_jobs(name, JobState::Scheduled, page);
 
         let mut pages = Pages::of(CHUNK);
         while let Some(listed) = pages.next(&peek).await? {

@@ -300,9 +300,6 @@ async fn a_cancellation_reaches_the_workflows_that_are_still_packed() {
         packed.tag(format!("customer:{number}")).await.unwrap();
     }
 
-    // The store's clock is paused, and would be behind the time in the envelopes.
-    pass(3_600).await;
-
     let selected = office.queue.select_workflows().tag("customer:1");
     let cancelled = selected.cancel().await.unwrap();
     assert_eq!((cancelled.done, cancelled.jobs["mail"]), (1, 1));

@@ -177,7 +177,7 @@ impl Repair {
                 ..Repaired::default()
             },
         };
-        Box::pin(self.choose_all(&mut plan)).await?;
+        Box::pin(self.choose_all(&mut plan, now)).await?;
 
         let report = &plan.report;
         if let Action::RerunFrom(job) = &self.action
@@ -210,13 +210,13 @@ impl Repair {
         }
     }
 
-    async fn choose_all(&self, plan: &mut RepairPlan) -> Result<()> {
+    async fn choose_all(&self, plan: &mut RepairPlan, now: u64) -> Result<()> {
         let mut scan = self.selection.scan(plan.mark.began_at)?;
         let report = &mut plan.report;
 
         // These are read first, since a worker may unpack one meanwhile.
         let mut packed = match self.action {
-            Action::Cancel => scan.packed().await?,
+            Action::Cancel => scan.packed(now).await?,
             _ => BTreeMap::new(),
         };
 

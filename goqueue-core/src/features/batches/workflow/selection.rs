@@ -16,7 +16,7 @@ use crate::{
     },
     driver::JobState,
     error::{Error, Result, capability},
-    job::{Envelope, QueueName, reserved::BATCH_START},
+    job::{Envelope, QueueName},
     queue::Queue,
     store::{Pages, millis},
 };
@@ -201,24 +201,20 @@ impl Scan<'_> {
     }
 
     /// Returns the matching workflows whose packed jobs are in a queue, with the names of their jobs.
-    /// Such a workflow has no head until it is unpacked.
-    pub(super) async fn packed(&self) -> Result<BTreeMap<BatchId, Vec<String>>> {
+    /// Such a workflow has no head until it is unpacked. `now` is the time of the store.
+    pub(super) async fn packed(&self, now: u64) -> Result<BTreeMap<BatchId, Vec<String>>> {
         let mut found = BTreeMap::new();
         if !self.queue.can_look_up() {
             return Ok(found);
         }
 
-        let inspect = self.queue.driver_inspect()?;
-        for name in &inspect.queues().await? {
+        for name in &self.queue.driver_inspect()?.queues().await? {
             // In the order in which a job passes them, so that one that moves is not missed.
-            for state in [JobState::Scheduled, JobState::Ready] {
-                let peek = async |page| {
-                    let jobs = inspect.peek_containing(name, state, BATCH_START, page);
-                    Ok(jobs.await?.page)
-                };
+            for state in [JobState::Scheduled, JobState::Ready, JobState::Running] {
+                let peek = |page| self.queue.packed_jobs(name, state, page);
                 let mut pages = Pages::of(CHUNK);
                 while let Some(jobs) = pages.next(&peek).await? {
-                    found.extend(jobs.iter().filter_map(|job| self.inside(name, &job.body)));
+                    found.extend(jobs.iter().filter_map(|job| self.inside(name, &job.body, now)));
                 }
             }
         }
@@ -226,13 +222,14 @@ impl Scan<'_> {
     }
 
     /// Returns the workflow inside a stored job, if there is one and it matches.
-    fn inside(&self, queue: &QueueName, body: &[u8]) -> Option<(BatchId, Vec<String>)> {
+    fn inside(&self, queue: &QueueName, body: &[u8], now: u64) -> Option<(BatchId, Vec<String>)> {
         let job = Envelope::decode(body).ok().filter(Envelope::is_packed)?;
         let start = BatchStart::of(&job, queue).ok()?;
         let id = start.id();
 
         let (mut head, graph) = start.into_workflow()?;
-        head.created_at = job.enqueued_at;
+        // The producer's clock may be ahead of the store's, but the job is not from the future.
+        head.created_at = job.enqueued_at.min(now);
         let names = graph.0.into_iter().map(|node| node.name);
         self.matches(&head).then(|| (id, names.collect()))
     }
