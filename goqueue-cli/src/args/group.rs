@@ -33,7 +33,7 @@ pub(crate) struct Backlog {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Group {
-    /// List the largest groups and the held ones, with their jobs and limits
+    /// List the largest groups, the held ones and those with their own budget
     ///
     /// PLACES is how much of the group's concurrency is taken. A count ends in + if there are more
     /// jobs than were counted.

@@ -92,7 +92,7 @@ pub(super) async fn run(repair: Repair, verb: &Verb, args: &Many) -> Result {
 fn describe(outcome: &RepairOutcome, verb: &Verb) {
     if let Some(began_at) = outcome.continued_from {
         say!(
-            "note: this continues the same command of {}, which has changed {}; to start anew, pass a new `--repair-key`",
+            "note: continuing the repair that began at {} and has changed {}; to start a new one, pass a new `--repair-key`",
             time(began_at),
             counted(outcome.done_before, "workflow")
         );

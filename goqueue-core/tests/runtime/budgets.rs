@@ -525,3 +525,22 @@ async fn a_bulk_call_has_the_jobs_of_one_payer() {
         assert_eq!(service.counted(tenant).await, units);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_group_is_listed_while_it_has_its_own_budget() {
+    let service = Service::on(&Rig::new().queue, "100/30d", "60000/1m").await;
+    let queue = &service.queue;
+    let more = "500/30d".parse().unwrap();
+    queue.set_budget("tenant", "1", more).await.unwrap();
+    service.start();
+    service.ask(prompt(1, 30), 1).await;
+    service.ask(prompt(2, 30), 1).await;
+    pass(5).await;
+
+    let listed = queue.groups("default", 20).await.unwrap().groups;
+    let used = listed.iter().map(|one| (&*one.key, one.budgets[0].used));
+    assert_eq!(Vec::from_iter(used), [("1", 30)]);
+
+    queue.reset_budget("tenant", "1").await.unwrap();
+    assert_eq!(queue.groups("default", 20).await.unwrap().groups, []);
+}

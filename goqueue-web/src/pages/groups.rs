@@ -81,7 +81,7 @@ pub(super) async fn show(cx: &RequestContext<'_>) -> Result<Reply> {
         } @else {
             (table(cx, &found.groups))
             p.faint {
-                "These are up to " (most) " of the largest groups of a queue, and the held ones. Only a job with a place can run; "
+                "These are up to " (most) " of the largest groups of a queue, the held ones, and those with their own budget. Only a job with a place can run; "
                 "the others are blocked, and more workers do not start them."
                 @if !found.is_complete { " There are too many groups to compare all, so a large one may be missing." }
             }

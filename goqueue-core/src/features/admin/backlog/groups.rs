@@ -34,7 +34,7 @@ const LISTING: &str = "listing groups";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Groups {
-    /// The largest groups and the held ones, largest first.
+    /// The largest groups, the held ones and those with their own budget, largest first.
     pub groups: Vec<GroupInfo>,
     /// False if a group that is not listed may be larger than one that is, which takes hundreds of
     /// groups.
@@ -121,8 +121,8 @@ async fn describe(
 }
 
 impl Queue {
-    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], and all held ones. It
-    /// compares 500 groups, and up to 500 more that have blocked jobs. Except on Redis, it stops
+    /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], all held ones, and
+    /// up to `most` with their [own budget](Queue::set_budget). It compares 500 groups, and up to 500 more that have blocked jobs. Except on Redis, it stops
     /// counting at 200,000 jobs over all groups.
     ///
     /// # Errors
@@ -145,22 +145,26 @@ impl Queue {
     async fn largest_groups(
         &self,
         queue: &QueueName,
-        holds: BTreeMap<String, GroupHold>,
+        mut holds: BTreeMap<String, GroupHold>,
         most: usize,
     ) -> Result<Groups> {
         let driver = self.with_groups(LISTING)?;
-        let holds = holds.into_iter();
-        let mut holds = BTreeMap::from_iter(holds.map(|one| (GroupId::of(&one.0), one)));
+        let most = most.min(MAX_GROUPS);
+
+        // These are listed even without jobs, since an operator has changed them.
+        let with_budget = self.groups_with_own_budget(queue, most).await?;
+        let named = holds.keys().cloned().chain(with_budget);
+        let mut named = BTreeMap::from_iter(named.map(|key| (GroupId::of(&key), key)));
 
         let (ids, mut is_complete) = driver.group_ids(queue, COMPARED).await?;
-        let ids = BTreeSet::from_iter(ids.into_iter().chain(holds.keys().copied()));
+        let ids = BTreeSet::from_iter(ids.into_iter().chain(named.keys().copied()));
         let mut all = Vec::from_iter(count(driver, queue, Vec::from_iter(ids)).await?);
         all.sort_by_key(|(_, counts)| Reverse(counts.places + counts.blocked));
 
         let mut listed = BTreeMap::new();
         for (rank, (id, counts)) in all.into_iter().enumerate() {
-            let is_large = rank < most.min(MAX_GROUPS) && counts.places + counts.blocked > 0;
-            if is_large || holds.contains_key(&id) {
+            let is_large = rank < most && counts.places + counts.blocked > 0;
+            if is_large || named.contains_key(&id) {
                 listed.insert(id, counts);
             } else {
                 is_complete &= counts.is_exact;
@@ -180,11 +184,14 @@ impl Queue {
         let mut groups = Vec::new();
         for (id, counts) in listed {
             let group = described.remove(&id);
-            let (held, hold) = holds.remove(&id).unzip();
-            match held.or_else(|| Some(group.as_ref()?.key.clone())) {
-                Some(key) => groups.push(GroupInfo::new(key, counts, group, hold)),
-                None => is_complete = false,
-            }
+            let key = named.remove(&id);
+            let Some(key) = key.or_else(|| Some(group.as_ref()?.key.clone())) else {
+                is_complete = false;
+                continue;
+            };
+
+            let hold = holds.remove(&key);
+            groups.push(GroupInfo::new(key, counts, group, hold));
         }
 
         self.add_budgets(queue, &mut groups).await?;

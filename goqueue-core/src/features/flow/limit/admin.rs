@@ -236,7 +236,7 @@ impl Queue {
             return Err(Error::Invalid {
                 what: "limit",
                 given: name.into(),
-                allowed: "a limit that is no budget; hold a group, or pause a queue",
+                allowed: "a limit without a `budget`; hold a group, or pause a queue",
             });
         }
 

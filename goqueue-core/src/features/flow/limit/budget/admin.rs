@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::record::{Spending, budget_key};
+use super::record::{BUDGET, Spending, budget_key};
 use crate::{
     config::limit::{LONGEST_WINDOW, Limit},
+    driver::PageRequest,
     error::{Error, Result},
     job::{GroupId, QueueName, check_key},
     limit::{LIMITS, Rate},
     queue::Queue,
-    store::Entry,
+    store::{Entry, decode},
     window::MICROS_PER_MILLI,
 };
 
@@ -106,6 +107,7 @@ impl Queue {
 
         let change = |mut entry: Entry<Spending>| async move {
             let before = std::mem::replace(&mut entry.value.own, own);
+            entry.value.group = own.map(|_| group.into());
             entry.value.at(now, of_limit).forget_refusal();
             let write = (before != own).then(|| entry.write_at(now, of_limit));
             Ok((write, before.is_some()))
@@ -134,6 +136,38 @@ impl Queue {
             given: name.into(),
             allowed: r#"a limit with a `budget`, such as `budget = "1000000/30d"`"#,
         })
+    }
+
+    /// Returns groups that have their own budget in a queue, up to `most` for each limit.
+    pub(crate) async fn groups_with_own_budget(
+        &self,
+        queue: &QueueName,
+        most: usize,
+    ) -> Result<Vec<String>> {
+        let mut groups = Vec::new();
+        let Some(store) = self.optional_store() else {
+            return Ok(groups);
+        };
+
+        for (name, limit) in self.listed_limits().await? {
+            if limit.budget.is_none() || !limit.covers(queue) || most == 0 {
+                continue;
+            }
+
+            // The ids of a limit's records begin with its name.
+            let prefix = format!("{name} ");
+            let page = PageRequest {
+                limit: most,
+                after: Some(prefix.clone()),
+            };
+            for (key, record) in store.list(BUDGET, page).await?.items {
+                if key.id.starts_with(&prefix) {
+                    let spending: Option<Spending> = decode(&key, Some(&record))?;
+                    groups.extend(spending.and_then(|spending| spending.group));
+                }
+            }
+        }
+        Ok(groups)
     }
 
     /// Returns for each of these groups what it has spent of the budgets of a queue.

@@ -43,6 +43,10 @@ pub(super) struct Spending {
     /// The budget that was set for this group, in place of that of the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) own: Option<Rate>,
+    /// The key of the group, which the key of the record has only as a hash. It is set with `own`, so
+    /// that these groups can be listed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     refused: Option<Refused>,
 }
@@ -86,7 +90,7 @@ impl Entry<Spending> {
     /// Returns the write that keeps the record while its units count, or its own budget is set.
     pub(super) fn write_at(&self, now: u64, of_limit: Rate) -> Write {
         if self.value.own.is_some() {
-            return self.write();
+            return self.write().listed();
         }
 
         let last = self.value.window.end().unwrap_or_default();
