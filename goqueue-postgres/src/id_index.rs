@@ -1,5 +1,5 @@
-//! Builds indexes on large tables that are in use. The indexes find jobs by id, group and priority,
-//! and list records.
+//! Builds indexes on large tables that are in use. The indexes find jobs by id, group, priority
+//! and tag, and list records.
 //!
 //! Such a build waits for all older transactions, which may take hours. Every statement works
 //! without the indexes, so only `migrate` waits. An interrupted build leaves an invalid index,
@@ -19,18 +19,19 @@ use crate::{
     sql,
 };
 
-pub(crate) const MISSING: &str = "an index is not built yet, so `status`, `cancel`, groups or signals may read a whole \
+pub(crate) const MISSING: &str = "an index is not built yet, so `status`, `cancel`, tags, groups or signals may read a whole \
      table, and scheduled jobs may lose their priority";
 pub(crate) const FIX: &str = "run `goqueue migrate` as the owner of the tables, without a pooler";
 
 /// The names and definitions, as in the migrations.
-const INDEXES: [(&str, &str); 4] = [
+const INDEXES: [(&str, &str); 5] = [
     ("goqueue_jobs_ids", "goqueue_jobs (id)"),
     (
         "goqueue_jobs_groups",
         "goqueue_jobs (group_key, seq) WHERE group_key IS NOT NULL",
     ),
     ("goqueue_jobs_priorities", sql::PRIORITY_INDEX),
+    ("goqueue_jobs_tags", sql!("parts/tag_index")),
     (
         "goqueue_records_listed",
         "goqueue_records (kind, id) WHERE expires_at IS NULL",

@@ -103,6 +103,16 @@ impl Inspect for PostgresDriver {
         self.filtered_page(queue, state, text, &page, WINDOW).await
     }
 
+    async fn peek_tagged(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        tag: &str,
+        page: PageRequest,
+    ) -> Result<Option<Page<JobInfo>>> {
+        self.tagged_page(queue, state, tag, &page, WINDOW).await
+    }
+
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         let find = || {
             sqlx::query(sql!("job"))

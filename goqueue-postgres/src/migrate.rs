@@ -21,7 +21,7 @@ use crate::{
 /// Each migration sets `version` in `goqueue_schema`. It raises `compatible_with` only if older
 /// programs cannot use the tables any more. From the third on, each must be safe to run twice: see
 /// `restore_version.sql`.
-const MIGRATIONS: [&str; 9] = [
+const MIGRATIONS: [&str; 10] = [
     include_str!("../migrations/0001_jobs.sql"),
     include_str!("../migrations/0002_records.sql"),
     include_str!("../migrations/0003_unblock.sql"),
@@ -31,6 +31,7 @@ const MIGRATIONS: [&str; 9] = [
     include_str!("../migrations/0007_finished.sql"),
     include_str!("../migrations/0008_plans.sql"),
     include_str!("../migrations/0009_group_order.sql"),
+    include_str!("../migrations/0010_tags.sql"),
 ];
 
 /// The schema version of this release.
@@ -40,10 +41,10 @@ pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
 /// which other statements can use the table.
 const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
-/// The condition under which migration 8 builds an optional index itself. That needs a lock on the
-/// records, which overlapping transactions may never leave free. So only the first try builds it,
+/// Ends the condition under which a migration builds an optional index itself. That needs a lock on
+/// the table, which overlapping transactions may never leave free. So only the first try builds it,
 /// and later ones leave it to `id_index`.
-const HAS_FEW_RECORDS: &str = "pg_relation_size('goqueue_records') < 1000000";
+const IF_SMALL: &str = "') < 1000000 THEN";
 
 /// Why existing tables have no version.
 pub(crate) const NO_VERSION: &str =
@@ -288,7 +289,7 @@ async fn migrate_once(
         let migration = if is_first_try {
             (*migration).to_owned()
         } else {
-            migration.replace(HAS_FEW_RECORDS, "false")
+            migration.replace(IF_SMALL, "') < 0 THEN")
         };
         sqlx::raw_sql(AssertSqlSafe(migration))
             .execute(&mut *tx)

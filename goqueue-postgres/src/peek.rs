@@ -59,6 +59,37 @@ impl PostgresDriver {
         Ok(page)
     }
 
+    /// Returns a page of the jobs that may have a tag. Returns `None` without the index, or if more than
+    /// `most` jobs may have it: each page sorts all of them, so a scan is then faster.
+    pub(crate) async fn tagged_page(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        tag: &str,
+        page: &PageRequest,
+        most: i64,
+    ) -> Result<Option<Page<JobInfo>>> {
+        let (seq, visible_after) = start_of(page)?;
+
+        let find = || rare(sql!("tagged")).bind(tag.as_bytes()).bind(most);
+        let rows = self.connections().rows("list jobs", find).await?;
+        let Some(tagged) = column::<Option<Vec<i64>>>(&rows[0], "jobs")? else {
+            return Ok(None);
+        };
+
+        let list = || {
+            rare(sql::PEEK_AMONG)
+                .bind(queue.as_str())
+                .bind(state.to_string())
+                .bind(visible_after)
+                .bind(seq)
+                .bind(limit(page))
+                .bind(&tagged)
+        };
+        let rows = self.connections().rows("list jobs", list).await?;
+        paged(page, &rows, |row| Ok((job(row, state)?, cursor(row)?))).map(Some)
+    }
+
     /// Compares up to `window` jobs, and returns those that may contain a text.
     pub(crate) async fn filtered_page(
         &self,

@@ -65,6 +65,7 @@ pub(crate) const PEEK: &str = sql!(
     ),
     listed_job = LISTED_JOB
 );
+pub(crate) const PEEK_AMONG: &str = sql!("peek_among", listed_job = LISTED_JOB);
 const LACKS_TEXT: &str = sql!("parts/lacks_text");
 const COMPARED: &str = sql!("parts/unblocked", is_skipped = LACKS_TEXT);
 pub(crate) const SKIP_WINDOW: &str = sql!("skip_window", unblocked = COMPARED);

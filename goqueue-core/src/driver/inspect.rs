@@ -61,6 +61,22 @@ pub trait Inspect: Send + Sync {
         Ok(FilteredPage::new(page, 0))
     }
 
+    /// Like [`peek`](Inspect::peek) with the same cursors, for the waiting jobs that an index has for
+    /// a tag. The page may also have jobs without the tag.
+    ///
+    /// Returns `None` if there is no such index, or it would not help. The caller then uses
+    /// [`peek_containing`](Inspect::peek_containing). That is the default.
+    async fn peek_tagged(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        tag: &str,
+        page: PageRequest,
+    ) -> Result<Option<Page<JobInfo>>> {
+        let _ = (queue, state, tag, page);
+        Ok(None)
+    }
+
     /// Returns one live job. If a repeated push has stored it twice and one copy is running,
     /// returns that copy. Supported with
     /// [`InspectCapability::Full`](super::InspectCapability::Full). The default returns

@@ -14,7 +14,7 @@ async fn a_build_blocks_no_call_and_is_repeated_after_an_interruption() {
     let definitions =
         "SELECT sum(hashtext(indexdef)) FROM pg_indexes WHERE tablename = 'goqueue_jobs'";
     let as_migrated = database.number(definitions).await;
-    let large_and_old = "DROP INDEX goqueue_jobs_ids, goqueue_jobs_groups, goqueue_jobs_priorities;
+    let large_and_old = "DROP INDEX goqueue_jobs_ids, goqueue_jobs_groups, goqueue_jobs_priorities, goqueue_jobs_tags;
         UPDATE goqueue_schema SET version = 4;
         INSERT INTO goqueue_jobs (queue, body) SELECT 'other', repeat('x', 1500)::bytea FROM generate_series(1, 700)";
     database.run(large_and_old).await;

@@ -28,6 +28,7 @@ mod set_ups;
 mod shared;
 mod skipped_jobs;
 mod support;
+mod tags;
 mod tls;
 mod transactions;
 mod unique_keys;

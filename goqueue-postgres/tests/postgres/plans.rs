@@ -28,6 +28,7 @@ const FILLED: [(&str, &str); 36] = [
     ("key_holders pinned", sql::PIN_HOLDERS),
     ("may_number", sql::MAY_NUMBER),
     ("peek", sql::PEEK),
+    ("peek_among", sql::PEEK_AMONG),
     ("peek_containing", sql::PEEK_CONTAINING),
     ("purge", sql::PURGE),
     ("push_if_free", sql::PUSH_IF_FREE),
@@ -54,7 +55,7 @@ const FILLED: [(&str, &str); 36] = [
 ];
 
 /// These are planned for each call, so a plan for small tables never runs on large ones.
-const NOT_PREPARED: [&str; 12] = [
+const NOT_PREPARED: [&str; 13] = [
     "dead_letter",
     "delete_dead",
     "delete_runs",
@@ -62,6 +63,7 @@ const NOT_PREPARED: [&str; 12] = [
     "maintain",
     "old_runs",
     "peek",
+    "peek_among",
     "peek_containing",
     "remove_jobs",
     "requeue",

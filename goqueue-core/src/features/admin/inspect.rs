@@ -202,6 +202,18 @@ impl Inspect for Inner {
         Ok(self.codecs.reveal(page))
     }
 
+    async fn peek_tagged(
+        &self,
+        queue: &QueueName,
+        state: JobState,
+        tag: &str,
+        page: PageRequest,
+    ) -> Result<Option<Page<JobInfo>>> {
+        let inspect = self.of_driver()?;
+        let page = inspect.peek_tagged(queue, state, tag, page).await?;
+        Ok(self.codecs.reveal(page))
+    }
+
     async fn job(&self, queue: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
         Ok(self.codecs.reveal(self.of_driver()?.job(queue, id).await?))
     }

@@ -30,7 +30,7 @@
 //! With a [`tag`](JobSelection::tag), a [`group`](JobSelection::group), an
 //! [`ordering_key`](JobSelection::ordering_key) or a [`name`](JobSelection::name), Redis and the SQL
 //! backends search the waiting jobs themselves, and return only those that contain the text or have
-//! more than 16 KiB.
+//! more than 16 KiB. PostgreSQL has an index for a tag that up to 10,000 jobs have.
 //!
 //! A job that has started with `unique_until_started`, or was replaced while it ran, no longer
 //! holds its unique key. `unique_keys` finds it by its ordering key. Redis and the memory driver

@@ -8,7 +8,7 @@ use super::{
     reader::{AT_ONCE, not_a_position},
 };
 use crate::{
-    driver::{Inspect, JobInfo, JobState, Page, PageRequest},
+    driver::{FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest},
     error::Result,
     job::{JobId, QueueName},
     worker::monitor::runs::Fleet,
@@ -29,6 +29,14 @@ impl JobSelection {
     /// Returns whether the live jobs are looked up instead of listed.
     pub(super) fn has_index(&self) -> bool {
         !matches!(self.access(), Access::Scan)
+    }
+
+    /// Returns a tag that every selected job has.
+    pub(super) fn required_tag(&self) -> Option<&str> {
+        self.conditions.iter().find_map(|one| match one {
+            Condition::Tag(tag) => Some(tag.as_str()),
+            _ => None,
+        })
     }
 
     fn access(&self) -> Access<'_> {
@@ -89,7 +97,7 @@ impl JobSelection {
             Access::Ids(ids) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
             Access::UniqueKeys(keys) => by_key::page(backend, name, keys, &request).await?,
             Access::Scan => {
-                let found = inspect.peek_containing(name, state, text, request).await?;
+                let found = self.search(inspect, name, state, text, request).await?;
                 skipped = found.skipped;
                 found.page
             }
@@ -109,6 +117,28 @@ impl JobSelection {
         });
         let items = jobs.collect();
         Ok((Page { items, next }, skipped))
+    }
+
+    /// Reads a page of the jobs that may contain `text`, from the backend's index of tags if that
+    /// applies.
+    async fn search(
+        &self,
+        inspect: &dyn Inspect,
+        name: &QueueName,
+        state: JobState,
+        text: &str,
+        request: PageRequest,
+    ) -> Result<FilteredPage> {
+        if let Some(tag) = self.required_tag()
+            && !text.is_empty()
+            && let Some(page) = inspect
+                .peek_tagged(name, state, tag, request.clone())
+                .await?
+        {
+            return Ok(FilteredPage::new(page, 0));
+        }
+
+        inspect.peek_containing(name, state, text, request).await
     }
 
     /// Reads the reports of the workers if a job is running. Only a condition on the runs fails

@@ -136,9 +136,15 @@ impl Reader {
     }
 
     /// Reads one page of up to `most` jobs, and returns all of them, whether they are selected or
-    /// not.
+    /// not. If the selection has a tag, the backend may skip the jobs without it.
     pub async fn next_page(&mut self, most: usize) -> Result<Vec<SelectedJob>> {
-        let (Page { items, next }, _) = self.read(self.page_size(most), None).await?;
+        let text = match self.selection.required_tag() {
+            Some(_) => self.filter.as_ref().and_then(Filter::text),
+            None => None,
+        };
+
+        let (Page { items, next }, skipped) = self.read(self.page_size(most), text).await?;
+        self.checked += skipped;
         self.adapt_page_size(&items);
         self.advance(items.len(), next);
         Ok(items)
