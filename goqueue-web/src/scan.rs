@@ -160,29 +160,34 @@ pub(crate) async fn scan(
     let filter = Filter::new(cx)?;
     let mut found = Found::default();
     let mut calls = 0;
+    // The jobs that the backend has returned. Those that it has skipped cost little.
+    let mut fetched = 0;
     let mut bytes = 0;
 
     let mut unread = VecDeque::new();
     for list in &mut lists {
-        let jobs = cx
+        let mut jobs = cx
             .queue()
             .jobs()
             .queue(list.queue.as_str())
             .state(list.state);
+        if let Some(tag) = &filter.exact.tag {
+            jobs = jobs.tag(tag);
+        }
         let mut reader = jobs.reader(list.next.as_deref()).await?;
         reader.is_newest_first = true;
         unread.push_back((list, reader));
     }
 
     while found.matches() < limits.enough
-        && found.checked < limits.checked
+        && fetched < limits.checked
         && calls < limits.calls
         && bytes < limits.bytes
         && (calls == 0 || started.elapsed() < READ_TIME)
         && let Some((source, mut reader)) = unread.pop_front()
     {
         let room = limits.matches - found.matches();
-        let left = limits.checked - found.checked;
+        let left = limits.checked - fetched;
         let limit = match can_page {
             true => reader.page_size(room.min(left)),
             false if !Filter::is_in(&cx.params) => room,
@@ -191,6 +196,7 @@ pub(crate) async fn scan(
         };
 
         calls += 1;
+        let checked_before = reader.checked;
         let sizes = match found.read(cx, &filter, source, &mut reader, limit).await {
             Err(error) if !error.is_transient() => {
                 source.error = Some(error.to_string());
@@ -200,9 +206,11 @@ pub(crate) async fn scan(
             sizes => sizes?,
         };
 
-        source.checked += sizes.len();
+        let checked = (reader.checked - checked_before) as usize;
+        source.checked += checked;
         source.complete = source.next.is_none();
-        found.checked += sizes.len();
+        found.checked += checked;
+        fetched += sizes.len();
         bytes += sizes.iter().sum::<usize>();
 
         // A short page of running jobs means that the backend has skipped thousands of scheduled
