@@ -214,7 +214,10 @@ impl Scan<'_> {
                 let peek = |page| self.queue.packed_jobs(name, state, page);
                 let mut pages = Pages::of(CHUNK);
                 while let Some(jobs) = pages.next(&peek).await? {
-                    found.extend(jobs.iter().filter_map(|job| self.inside(name, &job.body, now)));
+                    found.extend(
+                        jobs.iter()
+                            .filter_map(|job| self.inside(name, &job.body, now)),
+                    );
                 }
             }
         }

@@ -51,6 +51,8 @@ pub(crate) struct Controls {
 struct State {
     /// The versions of the records.
     versions: Vec<Option<u64>>,
+    /// When their read began.
+    asked: Option<Instant>,
     paused: Vec<QueueName>,
     cancelled: Arc<Lists>,
     /// The lists for which the running jobs were last checked.
@@ -119,9 +121,10 @@ impl Watch for Controls {
         shared.settings.queues.iter().flat_map(keys).collect()
     }
 
-    fn update(&self, shared: &Shared, _: &[RecordKey], records: &[Option<Record>], _: Instant) {
+    fn update(&self, shared: &Shared, _: &[RecordKey], records: &[Option<Record>], asked: Instant) {
         let versions = Vec::from_iter(records.iter().map(|one| Some(one.as_ref()?.version)));
         let mut state = self.state.lock();
+        state.asked = Some(asked);
         if state.versions == versions {
             return;
         }
@@ -226,9 +229,11 @@ impl Controls {
         let job = context.running();
         if self.may_be_cancelled(job) {
             // The worker's list may be a second old, and the job a dead letter that was requeued
-            // since. Dropping it cannot be undone, so only a new read decides.
+            // since. Dropping it cannot be undone, so only a read decides that began after the claim.
+            // One such read serves all jobs of that claim.
             // Test: `a_requeued_dead_letter_is_no_longer_cancelled`.
-            let is_cancelled = if shared.read_again(job).await {
+            let is_current = self.state.lock().asked > Some(job.started);
+            let is_cancelled = if is_current || shared.read_again(job).await {
                 self.is_cancelled(shared, job).await.ok()
             } else if job.interruption() == Some(Interruption::Cancelled) {
                 // That read has itself stopped the job in `follow_up`, which ends the wait for it.
