@@ -87,10 +87,6 @@ impl Runs {
     pub(crate) fn median(&self) -> f64 {
         percentile(&self.0, 0.5)
     }
-
-    fn spread(&self) -> (f64, f64) {
-        (percentile(&self.0, 0.0), percentile(&self.0, 1.0))
-    }
 }
 
 /// The result of a measurement.
@@ -124,6 +120,15 @@ impl Figure {
             peers: Vec::new(),
             level: Vec::new(),
             load: process::load(),
+        }
+    }
+
+    /// Returns the median of rounds, with their spread.
+    pub(crate) fn of_rounds(name: impl Into<String>, unit: &'static str, rounds: &[f64]) -> Self {
+        Self {
+            low: percentile(rounds, 0.0),
+            high: percentile(rounds, 1.0),
+            ..Self::plain(name, unit, percentile(rounds, 0.5))
         }
     }
 
@@ -192,9 +197,7 @@ pub(crate) fn print(figure: &Figure) {
 
 /// Prints a rate with its spread.
 pub(crate) fn rate(name: &str, runs: &Runs) {
-    let mut figure = Figure::plain(name, "jobs/s", runs.median());
-    (figure.low, figure.high) = runs.spread();
-    print(&figure);
+    print(&Figure::of_rounds(name, "jobs/s", &runs.0));
 }
 
 /// Prints a result without a spread and without peers.

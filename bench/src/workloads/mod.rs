@@ -1,7 +1,9 @@
 //! How the cost of a call or a job grows with the backlog.
 
 mod backlog;
+mod features;
 mod first_lookups;
+mod interfaces;
 mod kept_slots;
 mod old_snapshot;
 mod ordered;
@@ -53,6 +55,16 @@ pub(crate) enum Workload {
     Units(Setup),
     /// Drain a backlog in one of four queues, beside a worker that has only that queue
     KeptSlots(Setup),
+    /// Compare jobs that have tags, a follow-up or a budget, or are cancelled by name, with plain
+    /// ones, and a long chain with a short one
+    Features(Setup),
+    /// Time the command, the HTTP API, forwarding and the dashboard, beside a backlog and a tenth of it
+    Interfaces {
+        #[command(flatten)]
+        setup: Setup,
+        #[command(flatten)]
+        options: interfaces::Options,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -80,6 +92,8 @@ enum Kind {
 impl Workload {
     fn setup(&self) -> &Setup {
         let (Self::Ordered { setup, .. }
+        | Self::Interfaces { setup, .. }
+        | Self::Features(setup)
         | Self::Lookups(setup)
         | Self::FirstLookups(setup)
         | Self::Removals(setup)
@@ -124,6 +138,8 @@ impl Workload {
             Self::Priorities(setup) => priorities::run(setup).await,
             Self::Units(setup) => units::run(setup).await,
             Self::KeptSlots(setup) => kept_slots::run(setup).await,
+            Self::Features(setup) => features::run(setup).await,
+            Self::Interfaces { setup, options } => interfaces::run(setup, options).await,
             Self::OldSnapshot(setup) => old_snapshot::run(setup).await,
         }
     }
@@ -138,6 +154,18 @@ impl Setup {
             Kind::Mariadb => servers::mysql(ServerKind::Mariadb).await,
             Kind::Mysql => servers::mysql(ServerKind::Mysql).await,
             Kind::Sqlite => empty_sqlite("bench"),
+        }
+    }
+
+    /// Returns the URL of an empty database. Each `number` has its own.
+    async fn numbered_url(&self, number: u8) -> Result<String, Failure> {
+        let name = &format!("bench_{number}");
+        match self.backend {
+            Kind::Redis => servers::redis_numbered(number).await,
+            Kind::Postgres => servers::postgres_named(name).await,
+            Kind::Mariadb => servers::mysql_named(ServerKind::Mariadb, name).await,
+            Kind::Mysql => servers::mysql_named(ServerKind::Mysql, name).await,
+            Kind::Sqlite => empty_sqlite(name),
         }
     }
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 use goqueue::{Priority, prelude::*, select::JobSelection};
 use tokio::time::Instant;
 
-use super::{Kind, PAYLOAD, Setup, empty_sqlite};
+use super::{Kind, PAYLOAD, Setup};
 use crate::{
     measures, process, report,
     sample::{Failure, percentile},
-    servers::{self, ServerKind},
     work::Noop,
 };
 
@@ -26,17 +25,8 @@ struct Selections {
 }
 
 impl Selections {
-    /// Each `number` has a database of its own.
-    async fn beside(setup: &Setup, number: u8, backlog: usize) -> Result<Self, Failure> {
-        let database = &format!("bench_{number}");
-        let url = match setup.backend {
-            Kind::Postgres => servers::postgres_named(database).await?,
-            Kind::Mariadb => servers::mysql_named(ServerKind::Mariadb, database).await?,
-            Kind::Mysql => servers::mysql_named(ServerKind::Mysql, database).await?,
-            Kind::Sqlite => empty_sqlite(database)?,
-            Kind::Redis => servers::redis_numbered(number).await?,
-        };
-        let queue = Queue::connect_url(&url).await?;
+    async fn beside(setup: &Setup, database: u8, backlog: usize) -> Result<Self, Failure> {
+        let queue = Queue::connect_url(&setup.numbered_url(database).await?).await?;
         let keys = Vec::from_iter((0..SELECTED).map(|n| format!("order {n}")));
         let mut ids = Vec::new();
         for key in &keys {

@@ -152,7 +152,10 @@ impl Task {
             let call = async || {
                 let spent = match self.conduct {
                     Conduct::Spends => cx.spend(&self.cell, 10).await?,
-                    _ => cx.spend_all(&[&self.cell, &provider_of(&self.cell)], 10).await?,
+                    _ => {
+                        cx.spend_all(&[&self.cell, &provider_of(&self.cell)], 10)
+                            .await?
+                    }
                 };
                 spent.correct(UNITS).await;
                 Ok::<_, JobError>(())
@@ -200,7 +203,11 @@ impl Task {
         }
 
         match self.conduct {
-            Conduct::Succeeds | Conduct::Spends | Conduct::SpendsFromTwo | Conduct::FailsOnce | Conduct::IsUnreadable => {}
+            Conduct::Succeeds
+            | Conduct::Spends
+            | Conduct::SpendsFromTwo
+            | Conduct::FailsOnce
+            | Conduct::IsUnreadable => {}
             Conduct::Waits => drop(cx.wait_for::<()>(&self.cell, HOUR).await?),
             Conduct::Dies | Conduct::ChargesAndDies if is_first_run => {
                 return Err(JobError::permanent(ERROR));

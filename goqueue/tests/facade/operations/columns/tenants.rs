@@ -1,6 +1,9 @@
 //! Follow-ups, budgets, the repair of many workflows, and running a kept job again.
 
-use goqueue::{Error, QueueName, finished::FinishedJob, limit::Limit, queue::hook_fn, select::State as Selected};
+use goqueue::{
+    Error, QueueName, finished::FinishedJob, limit::Limit, queue::hook_fn,
+    select::State as Selected,
+};
 
 use super::{
     encryption::encrypt,
