@@ -59,7 +59,9 @@ impl Program {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.path);
-        command.args(arguments).env("GOQUEUE_DRIVER", &self.url);
+        // The program would take the benchmark's variables for settings.
+        command.env_clear().env("GOQUEUE_DRIVER", &self.url);
+        command.args(arguments);
         command.stdout(Stdio::null()).stderr(Stdio::piped());
         command.kill_on_drop(true);
         command
