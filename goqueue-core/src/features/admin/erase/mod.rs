@@ -18,6 +18,7 @@ use crate::{
     job::{Envelope, JobId, QueueName, check_tag},
     outcome::outcome_key,
     queue::Queue,
+    select::filter::peek_with_tag,
     step,
     store::{Pages, Write},
     wait::family,
@@ -257,8 +258,9 @@ async fn live_jobs(inspect: &dyn Inspect, name: &QueueName, tag: &str) -> Result
     let mut found = BTreeSet::new();
     // A job that fails meanwhile goes from running to scheduled.
     for state in [Running, Scheduled, Ready, Running] {
+        let peek = async |page| Ok(peek_with_tag(inspect, name, state, tag, page).await?.page);
         let mut pages = Pages::of(CHUNK);
-        while let Some(jobs) = pages.next(|page| inspect.peek(name, state, page)).await? {
+        while let Some(jobs) = pages.next(&peek).await? {
             found.extend(
                 jobs.iter()
                     .filter(|job| has_tag(&job.body, tag))

@@ -5,6 +5,11 @@
 //! in its payload, which is why the conditions are still checked on every job that is returned.
 
 use super::{SelectedJob, condition::Condition};
+use crate::{
+    driver::{FilteredPage, Inspect, JobState, PageRequest},
+    error::Result,
+    job::QueueName,
+};
 
 /// The text that every selected job contains, and whether the next page is searched for it.
 #[derive(Debug)]
@@ -52,6 +57,26 @@ impl Filter {
             page.len() >= limit
         };
     }
+}
+
+/// Reads a page of the jobs that may have a tag, from the backend's index if it has one.
+pub(crate) async fn peek_with_tag(
+    inspect: &dyn Inspect,
+    name: &QueueName,
+    state: JobState,
+    tag: &str,
+    page: PageRequest,
+) -> Result<FilteredPage> {
+    // An index has only the tags of waiting jobs, and running ones are few.
+    if state == JobState::Running {
+        return inspect.peek_containing(name, state, "", page).await;
+    }
+
+    if let Some(page) = inspect.peek_tagged(name, state, tag, page.clone()).await? {
+        return Ok(FilteredPage::new(page, 0));
+    }
+    let text = unescaped_part(tag);
+    inspect.peek_containing(name, state, &text, page).await
 }
 
 /// Returns the longest part of a JSON string, with its quotes, that all encoders write alike.

@@ -62,7 +62,7 @@ mod change;
 mod chosen;
 mod condition;
 mod cursor;
-mod filter;
+pub(crate) mod filter;
 mod followed;
 mod job;
 mod list;

@@ -5,10 +5,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use super::{
     JobSelection, SelectedJob, State, by_key,
     condition::Condition,
+    filter::peek_with_tag,
     reader::{AT_ONCE, not_a_position},
 };
 use crate::{
-    driver::{FilteredPage, Inspect, JobInfo, JobState, Page, PageRequest},
+    driver::{Inspect, JobInfo, JobState, Page, PageRequest},
     error::Result,
     job::{JobId, QueueName},
     worker::monitor::runs::Fleet,
@@ -97,7 +98,12 @@ impl JobSelection {
             Access::Ids(ids) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
             Access::UniqueKeys(keys) => by_key::page(backend, name, keys, &request).await?,
             Access::Scan => {
-                let found = self.search(inspect, name, state, text, request).await?;
+                let found = match self.required_tag() {
+                    Some(tag) if !text.is_empty() => {
+                        peek_with_tag(inspect, name, state, tag, request).await?
+                    }
+                    _ => inspect.peek_containing(name, state, text, request).await?,
+                };
                 skipped = found.skipped;
                 found.page
             }
@@ -117,28 +123,6 @@ impl JobSelection {
         });
         let items = jobs.collect();
         Ok((Page { items, next }, skipped))
-    }
-
-    /// Reads a page of the jobs that may contain `text`, from the backend's index of tags if that
-    /// applies.
-    async fn search(
-        &self,
-        inspect: &dyn Inspect,
-        name: &QueueName,
-        state: JobState,
-        text: &str,
-        request: PageRequest,
-    ) -> Result<FilteredPage> {
-        if let Some(tag) = self.required_tag()
-            && !text.is_empty()
-            && let Some(page) = inspect
-                .peek_tagged(name, state, tag, request.clone())
-                .await?
-        {
-            return Ok(FilteredPage::new(page, 0));
-        }
-
-        inspect.peek_containing(name, state, text, request).await
     }
 
     /// Reads the reports of the workers if a job is running. Only a condition on the runs fails
