@@ -41,9 +41,9 @@ pub(crate) const VERSION: i32 = MIGRATIONS.len() as i32;
 /// which other statements can use the table.
 const LOCK_TRIES: (u32, Duration) = (20, Duration::from_millis(1_500));
 
-/// Ends the condition under which a migration builds an optional index itself. That needs a lock on
-/// the table, which overlapping transactions may never leave free. So only the first try builds it,
-/// and later ones leave it to `id_index`.
+/// The end of the SQL condition under which a migration builds an optional index itself. That needs a
+/// lock on the table, which overlapping transactions may never leave free. So all tries but the first
+/// replace this text to make the condition false, and leave the index to `id_index`.
 const IF_SMALL: &str = "') < 1000000 THEN";
 
 /// Why existing tables have no version.

@@ -71,11 +71,20 @@ impl PostgresDriver {
     ) -> Result<Option<Page<JobInfo>>> {
         let (seq, visible_after) = start_of(page)?;
 
-        let find = || rare(sql!("tagged")).bind(tag.as_bytes()).bind(most);
+        let find = || {
+            rare(sql!("tagged"))
+                .bind(queue.as_str())
+                .bind(tag.as_bytes())
+                .bind(most)
+        };
         let rows = self.connections().rows("list jobs", find).await?;
         let Some(tagged) = column::<Option<Vec<i64>>>(&rows[0], "jobs")? else {
             return Ok(None);
         };
+        if tagged.is_empty() {
+            let items = Vec::new();
+            return Ok(Some(Page { items, next: None }));
+        }
 
         let list = || {
             rare(sql::PEEK_AMONG)

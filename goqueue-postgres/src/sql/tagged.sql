@@ -1,2 +1,2 @@
--- Returns the jobs of all queues that may have the tag $1, or null if they are more than $2 or there is no index.
-SELECT goqueue_tagged($1::bytea, $2::bigint) AS jobs
+-- Returns the waiting jobs of a queue that may have the tag $2, or null if a scan is better.
+SELECT goqueue_tagged($1::text, $2::bytea, $3::bigint) AS jobs

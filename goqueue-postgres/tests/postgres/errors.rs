@@ -95,7 +95,7 @@ async fn tables_of_an_older_version_are_migrated() {
     let first = include_str!("../../migrations/0001_jobs.sql");
     database.run(first).await;
     let change = driver::migrate(&database.config()).await.unwrap();
-    assert_eq!((change.from, change.to), (1, 9));
+    assert_eq!((change.from, change.to), (1, 10));
     database.drop().await;
 }
 

@@ -81,7 +81,7 @@ async fn a_version_that_a_dump_left_out_is_restored_or_named() {
         let driver = database.driver().await;
         assert_eq!(
             database.number("SELECT version FROM goqueue_schema").await,
-            9
+            10
         );
         push(&driver, vec![job("x")]).await;
         assert_eq!(take(&driver, 9).await.len(), 1);

@@ -23,6 +23,7 @@ async fn it_finds_a_tag_however_another_program_has_written_it() {
         ("a:1", r#""payload":1,"with_tags":["a:1"]"#.to_owned()),
         ("a:2", r#""with_tags":["x","a:2"],"payload":["y"]"#.into()),
         ("a:3", r#""payload":1,"with_tags": [ "x", "a:3" ]"#.into()),
+        ("c:1", r#""payload": 1, "with_tags": ["x", "c:1"]"#.into()),
         ("a:4", r#""payload":1,"with_tags":["a:4" ]"#.into()),
         ("a/5", r#""payload":1,"with_tags":["a\/5"]"#.into()),
         ("ü:6", r#""payload":1,"with_tags":["ü:6"]"#.into()),
@@ -43,7 +44,7 @@ async fn it_finds_a_tag_however_another_program_has_written_it() {
     let jobs = cases.iter().map(|(_, fields)| job(body(fields)));
     push(&driver, jobs.collect()).await;
 
-    // Bytes that are no text, and a tag that is too long for the index, must not be refused.
+    // Bytes that are no text, and a tag of any length, must not be refused.
     let noise = String::from_iter((0..400).map(|_| goqueue_core::JobId::new().to_string()));
     let odd = [
         b"\xff\0\"with_tags\":[\"\xfe\"]".to_vec(),
@@ -116,7 +117,7 @@ async fn a_frequent_tag_or_a_missing_index_is_left_to_a_scan() {
 
     // The counter is of this transaction alone.
     let rows_read = "SELECT seq_tup_read + idx_tup_fetch + 0 * cardinality(found)
-        FROM goqueue_tagged('rare', 100) AS found,
+        FROM goqueue_tagged('q', 'rare', 100) AS found,
         LATERAL (SELECT * FROM pg_stat_xact_user_tables WHERE relid = 'goqueue_jobs'::regclass AND found IS NOT NULL) AS counts";
     assert!(database.number(rows_read).await < 10);
 
@@ -124,5 +125,31 @@ async fn a_frequent_tag_or_a_missing_index_is_left_to_a_scan() {
     assert!(!uses_index("rare").await);
     let selected = Queue::new(driver).jobs().state(State::Ready).tag("rare");
     assert_eq!(selected.count().await.unwrap(), 1);
+    database.drop().await;
+}
+
+#[tokio::test]
+async fn a_search_reads_neither_other_queues_nor_the_other_tags_of_jsonb() {
+    let database = Database::new().await;
+    database.driver().await;
+    let fill = "INSERT INTO goqueue_jobs (queue, body)
+        SELECT queue, convert_to(jsonb_build_object('with_tags', ARRAY['shop', 'order:' || n])::text, 'UTF8')
+        FROM generate_series(1, 200) n, unnest(ARRAY['q', 'other']) queue";
+    database.run(fill).await;
+
+    let candidates = "SELECT cardinality(goqueue_tagged('q', 'order:7', 100))::bigint";
+    assert_eq!(database.number(candidates).await, 1);
+    database.drop().await;
+}
+
+/// The index never removes a key.
+#[tokio::test]
+async fn the_keys_are_bounded_numbers() {
+    let database = Database::new().await;
+    database.driver().await;
+    let outside = r#"SELECT count(*) FROM generate_series(1, 1000) n,
+        unnest(goqueue_tag_keys('q', format('"with_tags":["order:%s"]', n)::bytea)) key
+        WHERE key NOT BETWEEN 0 AND 262143"#;
+    assert_eq!(database.number(outside).await, 0);
     database.drop().await;
 }

@@ -1,3 +1,3 @@
-goqueue_jobs USING gin ((CASE WHEN token IS NULL THEN goqueue_tags(body) ELSE '{""}' END) COLLATE "C")
+goqueue_jobs USING gin (goqueue_tag_keys(queue, CASE WHEN token IS NULL THEN body END))
 WITH (fastupdate = off)
 WHERE octet_length(body) > 16384 OR position('"with_tags"' IN body) > 0

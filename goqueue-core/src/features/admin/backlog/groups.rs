@@ -122,8 +122,8 @@ async fn describe(
 
 impl Queue {
     /// Returns the `most` largest groups of a queue, at most [`MAX_GROUPS`], all held ones, and
-    /// up to `most` with their [own budget](Queue::set_budget). It compares 500 groups, and up to 500 more that have blocked jobs. Except on Redis, it stops
-    /// counting at 200,000 jobs over all groups.
+    /// up to `most` with their [own budget](Queue::set_budget). It compares 500 groups, and up to
+    /// 500 more that have blocked jobs. Except on Redis, it stops counting at 200,000 jobs over all groups.
     ///
     /// # Errors
     /// An invalid queue name, [`Error::Unsupported`](crate::Error::Unsupported) on SQS, or the

@@ -76,7 +76,7 @@ impl Queue {
     /// results, errors and steps of all jobs with it that have ended. Children and added members
     /// have the tags of their parents. What has not ended stays, and is reported. Safe to repeat.
     ///
-    /// It reads all waiting jobs, dead letters and records, so it takes long with a large backlog.
+    /// It reads all dead letters and records, and searches the queues as a selection by tag does.
     /// It also deletes the payloads and outputs of tagged jobs in batches and workflows that lack
     /// the tag.
     ///

@@ -67,7 +67,8 @@ pub(crate) async fn peek_with_tag(
     tag: &str,
     page: PageRequest,
 ) -> Result<FilteredPage> {
-    // An index has only the tags of waiting jobs, and running ones are few.
+    // Running jobs are few, so all are listed. The empty text bounds the scheduled jobs that a call
+    // passes on its way.
     if state == JobState::Running {
         return inspect.peek_containing(name, state, "", page).await;
     }

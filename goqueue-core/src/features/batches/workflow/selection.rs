@@ -231,7 +231,7 @@ impl Scan<'_> {
         let id = start.id();
 
         let (mut head, graph) = start.into_workflow()?;
-        // The producer's clock may be ahead of the store's, but the job is not from the future.
+        // The scan leaves out what was created after `now`, and the producer's clock may be ahead.
         head.created_at = job.enqueued_at.min(now);
         let names = graph.0.into_iter().map(|node| node.name);
         self.matches(&head).then(|| (id, names.collect()))

@@ -229,7 +229,7 @@ impl Controls {
         let job = context.running();
         if self.may_be_cancelled(job) {
             // The worker's list may be a second old, and the job a dead letter that was requeued
-            // since. Dropping it cannot be undone, so only a read decides that began after the claim.
+            // since. Dropping it cannot be undone, so only a read that began after the claim decides.
             // One such read serves all jobs of that claim.
             // Test: `a_requeued_dead_letter_is_no_longer_cancelled`.
             let is_current = self.state.lock().asked > Some(job.started);

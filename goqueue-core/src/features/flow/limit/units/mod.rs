@@ -5,7 +5,8 @@
 //! snoozed instead, and its limit or its group is held, so that the backlog does not follow it.
 //!
 //! `waiter.rs` makes the calls for each caller. `record.rs` decides whose turn it is, and
-//! `account.rs` calls the store. `tally.rs` counts what a snooze would repeat. The units of single groups are in `../budget/`.
+//! `account.rs` calls the store. `tally.rs` counts what a snooze would repeat.
+//! The units of single groups are in `../budget/`.
 
 pub(super) mod account;
 pub(super) mod record;
