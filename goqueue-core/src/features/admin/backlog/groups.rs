@@ -137,8 +137,14 @@ impl Queue {
     #[doc(hidden)]
     pub async fn groups_of(&self, queues: &[QueueName], most: usize) -> Result<Vec<Groups>> {
         self.with_groups(LISTING)?;
-        let each = iter::zip(queues, self.holds_of(queues).await?);
-        let each = each.map(|(queue, holds)| self.largest_groups(queue, holds, most));
+        let most = most.min(MAX_GROUPS);
+        let holds = self.holds_of(queues).await?;
+        let with_budget = self.groups_with_own_budget(queues, most).await?;
+
+        let each = iter::zip(queues, iter::zip(holds, with_budget));
+        let each = each.map(|(queue, (holds, with_budget))| {
+            self.largest_groups(queue, holds, with_budget, most)
+        });
         few_at_a_time(Vec::from_iter(each)).await
     }
 
@@ -146,13 +152,12 @@ impl Queue {
         &self,
         queue: &QueueName,
         mut holds: BTreeMap<String, GroupHold>,
+        with_budget: Vec<String>,
         most: usize,
     ) -> Result<Groups> {
         let driver = self.with_groups(LISTING)?;
-        let most = most.min(MAX_GROUPS);
 
         // These are listed even without jobs, since an operator has changed them.
-        let with_budget = self.groups_with_own_budget(queue, most).await?;
         let named = holds.keys().cloned().chain(with_budget);
         let mut named = BTreeMap::from_iter(named.map(|key| (GroupId::of(&key), key)));
 

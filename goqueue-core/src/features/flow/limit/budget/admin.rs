@@ -138,19 +138,19 @@ impl Queue {
         })
     }
 
-    /// Returns groups that have their own budget in a queue, up to `most` for each limit.
+    /// Returns for each queue the groups that have their own budget, up to `most` for each limit.
     pub(crate) async fn groups_with_own_budget(
         &self,
-        queue: &QueueName,
+        queues: &[QueueName],
         most: usize,
-    ) -> Result<Vec<String>> {
-        let mut groups = Vec::new();
+    ) -> Result<Vec<Vec<String>>> {
+        let mut all = vec![Vec::new(); queues.len()];
         let Some(store) = self.optional_store() else {
-            return Ok(groups);
+            return Ok(all);
         };
 
         for (name, limit) in self.listed_limits().await? {
-            if limit.budget.is_none() || !limit.covers(queue) || most == 0 {
+            if limit.budget.is_none() || most == 0 {
                 continue;
             }
 
@@ -160,14 +160,21 @@ impl Queue {
                 limit: most,
                 after: Some(prefix.clone()),
             };
+            let mut groups = Vec::new();
             for (key, record) in store.list(BUDGET, page).await?.items {
                 if key.id.starts_with(&prefix) {
                     let spending: Option<Spending> = decode(&key, Some(&record))?;
                     groups.extend(spending.and_then(|spending| spending.group));
                 }
             }
+
+            for (own, queue) in all.iter_mut().zip(queues) {
+                if limit.covers(queue) {
+                    own.extend_from_slice(&groups);
+                }
+            }
         }
-        Ok(groups)
+        Ok(all)
     }
 
     /// Returns for each of these groups what it has spent of the budgets of a queue.
