@@ -26,11 +26,6 @@ use tracing_subscriber::{EnvFilter, fmt};
 
 use args::Cli;
 
-/// `goqueue serve` frees on one thread most of what it allocates on another, which the system's
-/// allocator is slow at.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 /// The exit code of a process that SIGTERM has ended, as shells report it.
 const TERMINATED: i32 = 128 + 15;
 
