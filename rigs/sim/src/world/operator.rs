@@ -295,8 +295,13 @@ impl Process {
             .dead_letters(&name, PageRequest::first(10))
             .await
             .ok()?;
+        // All are noted now, since the retry of a parent also requeues its dead child. A later note
+        // would look like another death of that child.
+        for letter in &letters.items {
+            self.world.see_letter(letter);
+        }
+
         for letter in letters.items {
-            self.world.see_letter(&letter);
             let Some(key) = self.world.known.lock().keys.get(&letter.id).copied() else {
                 continue;
             };
