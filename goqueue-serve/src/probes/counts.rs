@@ -150,7 +150,7 @@ pub(super) async fn sample(queue: &Queue, names: &[QueueName]) -> Result<()> {
             counts.retries = retries;
         }
 
-        let groups = match queue.groups_of(names, GROUPS).await {
+        let groups = match queue.busy_groups_of(names, GROUPS).await {
             Err(Error::Unsupported { .. }) => Vec::new(),
             groups => groups?,
         };

@@ -137,9 +137,28 @@ impl Queue {
     #[doc(hidden)]
     pub async fn groups_of(&self, queues: &[QueueName], most: usize) -> Result<Vec<Groups>> {
         self.with_groups(LISTING)?;
+        let with_budget = self.groups_with_own_budget(queues, most.min(MAX_GROUPS));
+        self.groups_and(queues, most, with_budget.await?).await
+    }
+
+    /// Like [`groups_of`](Queue::groups_of), without the idle groups that have their own budget. For
+    /// the metrics, which are read often and have no use for those.
+    #[doc(hidden)]
+    pub async fn busy_groups_of(&self, queues: &[QueueName], most: usize) -> Result<Vec<Groups>> {
+        self.with_groups(LISTING)?;
+        let none = vec![Vec::new(); queues.len()];
+        self.groups_and(queues, most, none).await
+    }
+
+    /// Returns the largest and the held groups of each queue, and those in `with_budget`.
+    async fn groups_and(
+        &self,
+        queues: &[QueueName],
+        most: usize,
+        with_budget: Vec<Vec<String>>,
+    ) -> Result<Vec<Groups>> {
         let most = most.min(MAX_GROUPS);
         let holds = self.holds_of(queues).await?;
-        let with_budget = self.groups_with_own_budget(queues, most).await?;
 
         let each = iter::zip(queues, iter::zip(holds, with_budget));
         let each = each.map(|(queue, (holds, with_budget))| {
