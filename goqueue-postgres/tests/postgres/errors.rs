@@ -58,18 +58,18 @@ async fn errors_say_what_to_do() {
         &["schema 0", "run `goqueue migrate`"],
     );
     let change = driver::migrate(&config).await.unwrap();
-    assert_eq!((change.from, change.to), (0, 9));
-    assert_eq!(driver::migrate(&config).await.unwrap().from, 9);
+    assert_eq!((change.from, change.to), (0, 10));
+    assert_eq!(driver::migrate(&config).await.unwrap().from, 10);
     PostgresDriver::connect(&config).await.unwrap();
 
-    database.run("UPDATE goqueue_schema SET version = 10").await;
+    database.run("UPDATE goqueue_schema SET version = 11").await;
     PostgresDriver::connect(&config).await.unwrap();
     database
-        .run("UPDATE goqueue_schema SET compatible_with = 10")
+        .run("UPDATE goqueue_schema SET compatible_with = 11")
         .await;
     is_said(
         &refused(&config).await,
-        &["schema 10 of a newer goqueue", "upgrade this program"],
+        &["schema 11 of a newer goqueue", "upgrade this program"],
     );
 
     assert!(findings(&config).await.contains(&("tables", Problem)));
