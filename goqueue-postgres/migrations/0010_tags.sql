@@ -10,7 +10,7 @@ SET LOCAL lock_timeout = '1500ms';
 -- Returns the keys under which a job is indexed. Each is a hash of the queue and a tag, with 18 bits. A GIN index never
 -- removes a key, so the tags themselves would make it grow for ever, and would stay in it after `erase`.
 --
--- This is no parser of JSON, since a body may be any bytes, and an error here would refuse the job.
+-- The body is not parsed as JSON. It may be any bytes, and an error here would refuse the job.
 CREATE OR REPLACE FUNCTION goqueue_tag_keys(queue text, body bytea) RETURNS integer[]
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
