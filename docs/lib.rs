@@ -179,12 +179,6 @@ mod guides {
     #[doc = include_str!("src/providers.md")]
     mod providers {}
 
-    #[doc = include_str!("src/dead-letter-storage.md")]
-    mod dead_letter_storage {}
-
-    #[doc = include_str!("src/cancellations.md")]
-    mod cancellations {}
-
     #[doc = include_str!("src/transactions.md")]
     mod transactions {}
 
