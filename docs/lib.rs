@@ -182,17 +182,8 @@ mod guides {
     #[doc = include_str!("src/transactions.md")]
     mod transactions {}
 
-    #[doc = include_str!("src/key-rules.md")]
-    mod key_rules {}
-
-    #[doc = include_str!("src/schedule-rules.md")]
-    mod schedule_rules {}
-
     #[doc = include_str!("src/limit-rules.md")]
     mod limit_rules {}
-
-    #[doc = include_str!("src/selection-rules.md")]
-    mod selection_rules {}
 
     #[doc = include_str!("src/outcomes.md")]
     mod outcomes {}
