@@ -185,9 +185,6 @@ mod guides {
     #[doc = include_str!("src/limit-rules.md")]
     mod limit_rules {}
 
-    #[doc = include_str!("src/outcomes.md")]
-    mod outcomes {}
-
     #[doc = include_str!("src/workflow-rules.md")]
     mod workflow_rules {}
 
