@@ -185,15 +185,6 @@ mod guides {
     #[doc = include_str!("src/limit-rules.md")]
     mod limit_rules {}
 
-    #[doc = include_str!("src/workflow-rules.md")]
-    mod workflow_rules {}
-
-    #[doc = include_str!("src/packed-jobs.md")]
-    mod packed_jobs {}
-
-    #[doc = include_str!("src/step-rules.md")]
-    mod step_rules {}
-
     #[doc = include_str!("src/workers.md")]
     mod workers {}
 
