@@ -197,12 +197,6 @@ mod guides {
     #[doc = include_str!("src/problems-and-warnings.md")]
     mod problems_and_warnings {}
 
-    #[doc = include_str!("src/state-store.md")]
-    mod state_store {}
-
-    #[doc = include_str!("src/restores.md")]
-    mod restores {}
-
     #[doc = include_str!("src/encryption-rules.md")]
     mod encryption_rules {}
 
@@ -217,7 +211,4 @@ mod guides {
 
     #[doc = include_str!("src/log-monitoring.md")]
     mod log_monitoring {}
-
-    #[doc = include_str!("src/other-servers.md")]
-    mod other_servers {}
 }

@@ -45,7 +45,7 @@ pub(super) struct RawConfig {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct RawState {
-    /// Another backend for [the state store](state-store.md). SQS needs it.
+    /// Another backend for [the state store](backends.md#the-state-store). SQS needs it.
     /// Default: none.
     url: Option<String>,
     /// A [file with the password](hosted-services.md#credentials-that-change) for `state.url`.
