@@ -191,14 +191,8 @@ mod guides {
     #[doc = include_str!("src/options.md")]
     mod options {}
 
-    #[doc = include_str!("src/counts-and-history.md")]
-    mod counts_and_history {}
-
     #[doc = include_str!("src/problems-and-warnings.md")]
     mod problems_and_warnings {}
-
-    #[doc = include_str!("src/encryption-rules.md")]
-    mod encryption_rules {}
 
     #[doc = include_str!("src/log-consumers.md")]
     mod log_consumers {}

@@ -78,7 +78,7 @@ pub struct WatchedQueue {
     /// The change of `dead`, per minute.
     pub dead_per_minute: Option<f64>,
     /// Which of `"ready"`, `"scheduled"` and `"running"` are
-    /// [estimates](counts-and-history.md#estimated-counts). Empty with `--exact`.
+    /// [estimates](operating.md#estimated-counts). Empty with `--exact`.
     pub estimated: Vec<String>,
 }
 
