@@ -137,6 +137,9 @@ mod guides {
     #[doc = include_str!("src/log.md")]
     mod log {}
 
+    #[doc = include_str!("src/log-reference.md")]
+    mod log_reference {}
+
     #[doc = include_str!("src/guarantees.md")]
     mod guarantees {}
 
@@ -193,16 +196,4 @@ mod guides {
 
     #[doc = include_str!("src/problems-and-warnings.md")]
     mod problems_and_warnings {}
-
-    #[doc = include_str!("src/log-consumers.md")]
-    mod log_consumers {}
-
-    #[doc = include_str!("src/log-failures.md")]
-    mod log_failures {}
-
-    #[doc = include_str!("src/log-retention.md")]
-    mod log_retention {}
-
-    #[doc = include_str!("src/log-monitoring.md")]
-    mod log_monitoring {}
 }
