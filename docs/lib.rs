@@ -164,9 +164,6 @@ mod guides {
     #[doc = include_str!("src/formats.md")]
     mod formats {}
 
-    #[doc = include_str!("src/exceptions.md")]
-    mod exceptions {}
-
     #[doc = include_str!("src/timeouts.md")]
     mod timeouts {}
 

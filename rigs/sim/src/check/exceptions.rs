@@ -12,7 +12,7 @@ use Basis::{Stated, TimingOnly};
 enum Basis {
     /// The right thing happens, but later.
     TimingOnly,
-    /// `docs/src/exceptions.md` or `docs/src/guarantees.md` has these words.
+    /// `rigs/sim/exceptions.md` or `docs/src/guarantees.md` has these words.
     Stated(&'static str),
 }
 
@@ -233,7 +233,7 @@ mod tests {
     fn the_guarantees_state_each_exception_that_is_not_only_about_timing() {
         let page = concat!(
             include_str!("../../../../docs/src/guarantees.md"),
-            include_str!("../../../../docs/src/exceptions.md"),
+            include_str!("../../exceptions.md"),
         );
         let page = Vec::from_iter(page.split_whitespace()).join(" ");
         for (exception, basis) in ALL {
