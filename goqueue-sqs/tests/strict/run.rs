@@ -1,4 +1,4 @@
-//! Runs a command behind the strict proxy, and prints its calls. CONTRIBUTING.md shows how.
+//! Runs a command behind the strict proxy, and prints its calls. rigs/README.md shows how.
 
 #[path = "../sqs/support/proxy/mod.rs"]
 mod proxy;
