@@ -157,7 +157,7 @@ impl Run<'_> {
     /// Says what is selected, and asks. Returns whether the change is to be made.
     pub(super) async fn ask(&self, change: &Change) -> Result<bool> {
         let matched = change.details.summary.matched;
-        let is_whole = change.workflows_tag().is_some();
+        let reaches_workflows = change.tag_in_workflows().is_some();
         if let Some(queue) = self.queues.queue.as_ref().filter(|_| matched == 0) {
             let guess = match self.action {
                 Action::Retry => Guess::Nearest,
@@ -170,10 +170,12 @@ impl Run<'_> {
             describe(&change.details.summary, self.queues);
         }
 
-        if !self.is_dry && (matched > 0 || is_whole) {
+        if !self.is_dry && (matched > 0 || reaches_workflows) {
             let [_, _, present, _] = self.words(matched);
-            let more = if is_whole {
+            let more = if change.cancels_workflows() {
                 ", and the batches and workflows with this tag"
+            } else if reaches_workflows {
+                ", and the matching jobs that wait in workflows"
             } else {
                 ""
             };

@@ -179,3 +179,93 @@ async fn a_count_of_retries_says_what_it_could_not_read() {
     let blind = without_lookups(Arc::clone(queue.driver()));
     assert_eq!(count(&blind, 9).await, None);
 }
+
+/// Enqueues a workflow whose job `charge` comes first. `ship` waits for its success, and `mail` and
+/// `log` wait for its end. All but `log` have the tag.
+async fn order_flow(queue: &goqueue_core::Queue) -> goqueue_core::workflow::Workflow {
+    let job = |name: &str| Task(name.into(), 1);
+    let mut flow = queue.workflow("order");
+    let charge = flow.add("charge", job("charge")).tag("order:7").id();
+    flow.add("ship", job("ship")).tag("order:7").after(charge);
+    let mail = flow.add("mail", job("mail")).tag("order:7");
+    mail.after_end(charge);
+    flow.add("log", job("log")).after_end(charge);
+    flow.enqueue().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_job_with_the_tag_runs_after_a_cancellation_although_it_waits_in_a_workflow() {
+    for names_queue in [false, true] {
+        let rig = Rig::new();
+        order_flow(&rig.queue).await;
+
+        let mut jobs = rig.queue.jobs().tag("order:7");
+        if names_queue {
+            jobs = jobs.queue("default");
+        }
+        let mut dry = jobs.cancel();
+        dry.details.is_dry = true;
+        while dry.step().await.unwrap() {}
+        assert_eq!(dry.details.summary.matched, 3);
+
+        assert_eq!(jobs.cancel().await.unwrap().done, 3);
+        rig.build(|worker| worker).drain().await.unwrap();
+        assert_eq!(rig.started(), ["log"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_in_one_queue_reaches_the_waiting_jobs_of_a_workflow_with_the_tag() {
+    let rig = Rig::new();
+    let job = |name: &str| Task(name.into(), 1);
+    let mut flow = rig.queue.workflow("order").tag("order:7");
+    let charge = flow.add("charge", job("charge")).id();
+    flow.add("mail", job("mail")).after_end(charge);
+    let other = flow.add("other", job("other")).queue("other");
+    other.after_end(charge);
+    flow.enqueue().await.unwrap();
+
+    let changed = rig.queue.jobs().queue("default").tag("order:7").cancel();
+    let changed = changed.await.unwrap();
+    assert_eq!((changed.done, changed.workflows), (2, 0));
+
+    let worker = rig.build(|worker| worker.queue("default", 1).queue("other", 1));
+    worker.drain().await.unwrap();
+    assert_eq!(rig.started(), ["other"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_by_tag_and_state_or_another_name_leaves_the_waiting_jobs_of_a_workflow() {
+    let rig = Rig::new();
+    order_flow(&rig.queue).await;
+
+    let jobs = rig.queue.jobs().tag("order:7");
+    let scheduled = jobs.clone().state(State::Scheduled).cancel();
+    assert_eq!(scheduled.await.unwrap().done, 0);
+    assert_eq!(jobs.name("other").cancel().await.unwrap().done, 0);
+
+    rig.build(|worker| worker).drain().await.unwrap();
+    assert_eq!(rig.started().len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancellation_by_tag_reaches_the_jobs_that_a_workflow_enqueues_before_the_confirmation() {
+    let rig = Rig::new();
+    let job = |name: &str| Task(name.into(), 1);
+    let mut flow = rig.queue.workflow("order");
+    let charge = flow.add("charge", job("charge")).tag("order:7").id();
+    let ship = flow.add("ship", job("ship")).tag("order:7");
+    ship.queue("other").after(charge);
+    flow.enqueue().await.unwrap();
+
+    let mut change = rig.queue.jobs().tag("order:7").cancel();
+    while change.is_choosing() {
+        change.step().await.unwrap();
+    }
+    rig.build(|worker| worker).drain().await.unwrap();
+    assert_eq!(change.await.unwrap().done, 1);
+
+    let worker = rig.build(|worker| worker.queue("other", 1));
+    worker.drain().await.unwrap();
+    assert_eq!(rig.started(), ["charge"]);
+}

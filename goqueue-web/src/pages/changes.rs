@@ -62,7 +62,8 @@ pub(crate) fn question(
     let content = html! {
         p.lead { (effect) }
         (selected(&summary))
-        @if change.workflows_tag().is_some() { p { "Batches and workflows with this tag are cancelled too." } }
+        @if change.cancels_workflows() { p { "Batches and workflows with this tag are cancelled too." } }
+        @if change.tag_in_workflows().is_some() { p { "This includes the matching jobs that still wait for others in a workflow." } }
         @if run.is_by_text && *action == Action::Cancel { p {
             "A text cancels single jobs, so a workflow of theirs goes on or fails. To cancel workflows too, select by their tag."
         } }

@@ -169,15 +169,19 @@ impl Action {
 }
 
 impl JobSelection {
-    /// Returns the tag if the selection has all live jobs with it, whatever their queue and state.
-    pub(super) fn whole_tag(&self) -> Option<&str> {
+    /// Returns the tag of a selection that has live jobs in any state, and so also those that wait in
+    /// workflows.
+    pub(super) fn live_tag(&self) -> Option<&str> {
         let live = States::of(State::LIVE);
-        match &self.conditions[..] {
-            [Condition::Tag(tag)] if self.queues.is_empty() && self.states.and(live) == live => {
-                Some(tag)
-            }
-            _ => None,
+        if self.has_index() || self.states.and(live) != live {
+            return None;
         }
+        self.required_tag()
+    }
+
+    /// Returns whether a tag is the only condition, in all queues.
+    pub(super) fn is_whole_tag(&self) -> bool {
+        self.queues.is_empty() && matches!(self.conditions[..], [Condition::Tag(_)])
     }
 }
 

@@ -442,23 +442,40 @@ impl Change {
         Ok(())
     }
 
-    /// Cancels the batches and workflows of a tag, before any job is changed. A workflow that loses
-    /// one of its jobs first would fail instead, and start its `after_end` jobs.
+    /// Cancels what has the tag and is in no queue, before any job is changed.
     async fn cancel_workflows(&mut self) -> Result<()> {
         if self.workflows.is_some() {
             return Ok(());
         }
-
-        let backend = &self.selection.backend;
-        let found = match self.workflows_tag() {
-            Some(tag) => {
-                workflows::cancel(backend, tag, self.at.began, self.details.is_dry).await?
-            }
-            None => Vec::new(),
+        let Some(tag) = self.tag_in_workflows() else {
+            self.workflows = Some(Vec::new());
+            return Ok(());
         };
 
-        self.details.changed.workflows = found.len() as u64;
-        self.workflows = Some(found);
+        let by_tag = workflows::ByTag {
+            selection: &self.selection,
+            tag,
+            began: self.at.began,
+            chosen: &self.at.chosen,
+            is_dry: self.details.is_dry,
+        };
+        let reached = Box::pin(by_tag.cancel()).await?;
+
+        let details = &mut self.details;
+        for (job, result) in &reached.jobs {
+            details.summary.add(job);
+            match result {
+                _ if details.is_dry => {}
+                Cancelled::Stopping => {
+                    self.stopping.insert(job.id());
+                    details.changed.stopping += 1;
+                }
+                _ => details.changed.done += 1,
+            }
+        }
+
+        details.changed.workflows = reached.whole.len() as u64;
+        self.workflows = Some(reached.whole);
         Ok(())
     }
 
@@ -554,11 +571,19 @@ impl Change {
         self.at.chosen.first().map(|((_, queue), _)| queue)
     }
 
-    /// Returns the tag whose batches and workflows are cancelled too.
+    /// Returns the tag whose jobs are also cancelled while they wait in workflows.
     #[must_use]
-    pub fn workflows_tag(&self) -> Option<&str> {
-        let cancels_all = self.action == Action::Cancel && !self.details.is_narrowed;
-        self.selection.whole_tag().filter(|_| cancels_all)
+    pub fn tag_in_workflows(&self) -> Option<&str> {
+        if self.action != Action::Cancel || self.details.is_narrowed {
+            return None;
+        }
+        self.selection.live_tag()
+    }
+
+    /// Returns whether the batches and workflows with that tag are cancelled as a whole.
+    #[must_use]
+    pub fn cancels_workflows(&self) -> bool {
+        self.tag_in_workflows().is_some() && self.selection.is_whole_tag()
     }
 }
 

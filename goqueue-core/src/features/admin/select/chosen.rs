@@ -47,6 +47,11 @@ impl Chosen {
         removed > 0
     }
 
+    pub(super) fn has(&self, queue: &QueueName, id: JobId) -> bool {
+        let mut parts = self.0.iter();
+        parts.any(|((_, name), jobs)| name == queue && jobs.contains(&(NO_KEY, id)))
+    }
+
     pub(super) fn len(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
     }

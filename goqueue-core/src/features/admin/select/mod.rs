@@ -268,8 +268,9 @@ impl JobSelection {
     /// Cancels the live jobs, each as [`JobRef::cancel`](crate::JobRef::cancel) does.
     ///
     /// The order ensures that no selected job starts or fails because another one is cancelled
-    /// first. If the only condition is one tag, the batches and workflows with that tag are
-    /// cancelled too.
+    /// first. A selection by tag without a state also has the jobs that still wait for others in a
+    /// workflow. If the tag is the only condition and no queue is named, the batches and workflows
+    /// with that tag are cancelled as a whole.
     pub fn cancel(&self) -> Change {
         self.change(Action::Cancel)
     }

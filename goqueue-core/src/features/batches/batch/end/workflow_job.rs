@@ -1,7 +1,10 @@
 //! Finds and cancels a single job of a workflow that is in no queue. `records/mod.rs` explains the
 //! terms.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::{
+    iter,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use crate::{
     batch::{
@@ -10,7 +13,7 @@ use crate::{
         records::{
             graph::{MAX_JOBS, NodeState},
             head::{CALLBACKS, Head, Kind},
-            ledger::Ledger,
+            ledger::{CHUNK, Ledger},
             marks::Mark,
         },
         running::advance::NO_REPAIR,
@@ -18,7 +21,7 @@ use crate::{
     driver::PageRequest,
     ending::{self, Ends, Intention, Ties},
     error::Result,
-    job::{JobId, QueueName, membership::Role},
+    job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
     store::Versioned,
     transaction::Connection,
@@ -176,6 +179,52 @@ impl WorkflowJob {
         }
 
         Ok(None)
+    }
+
+    /// Returns the jobs of these workflows that have a tag and have not ended, as they were declared.
+    /// Each comes before the jobs that it waits for.
+    pub(crate) async fn with_tag(
+        workflows: &[(Ledger, Head)],
+        tag: &str,
+    ) -> Result<Vec<(Self, Envelope)>> {
+        let mut pending = Vec::new();
+        for (ledger, head) in workflows {
+            let marks = head.dependents.0.iter().enumerate().skip(CALLBACKS);
+            for (dependent, mark) in marks.rev() {
+                if matches!(mark, Mark::Unset | Mark::Released | Mark::Queued) {
+                    pending.push((ledger, dependent, *mark));
+                }
+            }
+        }
+
+        // One call serves many workflows, since most have only a few jobs.
+        let mut found = Vec::new();
+        for chunk in pending.chunks(CHUNK) {
+            let keys = Vec::from_iter(chunk.iter().map(|(ledger, at, _)| ledger.job_key(*at)));
+            let (any_ledger, ..) = chunk[0];
+            let stored = any_ledger.read_documents::<StoredJob>(&keys).await?;
+
+            for (&(ledger, dependent, mark), stored) in iter::zip(chunk, stored) {
+                if let Some(StoredJob { envelope, .. }) = stored
+                    && envelope.tags.iter().any(|own| own == tag)
+                {
+                    let job = Self {
+                        ledger: ledger.other(ledger.id),
+                        queue: envelope.queue.clone(),
+                        dependent,
+                        is_waiting: mark != Mark::Queued,
+                        is_enqueued: mark != Mark::Unset,
+                    };
+                    found.push((job, envelope));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the id of its workflow.
+    pub(crate) fn workflow(&self) -> BatchId {
+        self.ledger.id
     }
 
     /// Cancels the job unless it has been pushed or has ended. Returns whether it is cancelled.
