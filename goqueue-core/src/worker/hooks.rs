@@ -214,7 +214,7 @@ pub(crate) trait Recorder: Send + Sync {
     fn wants(&self, job: &RunningJob, decision: &Decision) -> bool;
 
     /// Stores the results from `runs` and passes them on, until the channel is closed. After an
-    /// error it tries again, until [`Shared::must_give_up`].
+    /// error, [`Tries`](super::Tries) decides how it goes on.
     fn record<'a>(
         &'a self,
         shared: &'a Shared,

@@ -114,7 +114,7 @@ pub(crate) use self::{
         suspects::is_suspect,
     },
     settings::{Settings, TestMode},
-    settle::{Counted, Onward, Run, add_simultaneous},
+    settle::{Counted, Onward, Run, Tries, add_simultaneous},
     shared::Shared,
 };
 pub(crate) use run::{shared_clock::UNRUN, suspects::SUSPECT};

@@ -20,10 +20,9 @@ use crate::{
     outcome::recorder::Outcomes,
     queue::{Prepared, Queue},
     registry::Registry,
-    retry::TransientBackoff,
     telemetry::JobOutcome,
     worker::{
-        Decision, Onward, Run, Shared, add_simultaneous,
+        Decision, Onward, Run, Shared, Tries, add_simultaneous,
         hooks::{AtEnd, BeforeRun, Check, Recorder},
     },
 };
@@ -125,8 +124,7 @@ impl FollowUps {
             }
         }
 
-        let mut backoff = TransientBackoff::new();
-        let mut _failing = None;
+        let mut tries = Tries::new(shared, "enqueue the follow-ups of dead jobs");
         // After an error, the jobs are pushed one by one. That shows which of them is invalid, and each
         // further error then repeats only one job that may be stored already.
         let mut per_call = MAX_GROUP;
@@ -147,18 +145,11 @@ impl FollowUps {
                 continue;
             }
 
-            if shared.may_warn_of_store() {
-                tracing::warn!(%error, jobs = open.len(), "failed to enqueue the follow-ups of dead jobs; retrying");
-            }
-            if shared.must_give_up() {
-                for (run, _) in open {
-                    run.decision.release_instead();
-                }
+            let runs = open.iter_mut().map(|(run, _)| &mut **run);
+            let Some(pause) = tries.after(&error, runs) else {
                 return;
-            }
-
-            _failing = Some(shared.health.failing(&error));
-            shared.pause_briefly(&mut backoff).await;
+            };
+            pause.await;
         }
     }
 }

@@ -7,12 +7,14 @@
 // Files:
 // - `result.rs` has `Run`, the result that passes through this stage.
 // - `route.rs` takes it through `dead_letter.rs` and the recorders to the settler in this file.
+// - `tries.rs` decides what a recorder does after an error.
 // - `release.rs` returns jobs that have not started, in their order.
 
 mod dead_letter;
 mod release;
 mod result;
 mod route;
+mod tries;
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -37,6 +39,7 @@ pub(super) use self::{
 pub(crate) use self::{
     result::{Counted, Run},
     route::{Onward, add_simultaneous},
+    tries::Tries,
 };
 use super::{
     Settings, Shared,

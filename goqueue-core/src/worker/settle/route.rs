@@ -1,14 +1,13 @@
 //! The way of a result to the settler: through the sink of dead letters, and through the recorders
 //! that want it.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{slice, sync::Arc};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
     task::yield_now,
-    time::sleep,
 };
 
 use super::{
@@ -18,15 +17,9 @@ use super::{
 };
 use crate::{
     driver::Verdict,
-    retry::TransientBackoff,
     telemetry::JobOutcome,
     worker::{Decision, Shared, fetch::plan::MOST_BYTES},
 };
-
-/// How long the recorders of a stopping worker try, and the maximum pause between two tries. Their
-/// sum is shorter than the worker's wait for its last settlements.
-const LAST_TRIES: Duration = Duration::from_secs(3);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Passes the result of a run to the first recorder that wants it, or else to the settler. A dead
 /// letter goes to its sink first.
@@ -107,21 +100,6 @@ impl<'a> Onward<'a> {
         }
 
         &settle.settler
-    }
-}
-
-impl Shared {
-    /// Returns whether a recorder whose call has failed must give up, since the worker is stopping.
-    /// It then releases its jobs.
-    pub(crate) fn must_give_up(&self) -> bool {
-        self.running
-            .stopped_for()
-            .is_some_and(|time| time >= LAST_TRIES)
-    }
-
-    /// Waits until a recorder tries again.
-    pub(crate) async fn pause_briefly(&self, backoff: &mut TransientBackoff) {
-        sleep(backoff.next_pause().min(LONGEST_PAUSE)).await;
     }
 }
 

@@ -10,18 +10,15 @@ use super::{
 use crate::{meddling::records, warnings::Warnings};
 
 #[tokio::test(start_paused = true)]
-async fn a_member_whose_end_the_store_refuses_runs_again_after_a_minute() {
+async fn a_member_runs_once_although_the_store_refuses_its_end_for_a_while() {
     let app = App::succeeding();
     let batch = app.queue.batch("b").on_end(tag("end"));
     let batch = batch.enqueue_all([tag("a")]).await.unwrap();
 
-    let queue = failing(&app.queue, Call::Write("batchpage"), 1, refusal);
+    let queue = failing(&app.queue, Call::Write("batchpage"), 600, refusal);
     app.drain_on(&queue).await;
-    app.drain_after(50 * SECOND).await;
-    assert_eq!(counts(batch.status().await), (Running, [0, 0, 0, 1]));
-
-    app.drain_after(10 * SECOND).await;
-    assert_eq!(app.notes(), "a a end");
+    assert_eq!(counts(batch.status().await), (Succeeded, [1, 0, 0, 0]));
+    assert_eq!(app.notes(), "a end");
 }
 
 #[tokio::test(start_paused = true)]
@@ -129,7 +126,7 @@ async fn a_worker_drops_a_cancelled_packed_job_only_when_its_batch_is_cancelled(
         let times = if is_transient { 2 } else { 1 };
         let queue = failing(&blind, Call::Write("batchhead"), times, error);
         app.drain_on(&queue).await;
-        assert_eq!(is_waiting(&app), !is_transient);
+        assert!(!is_waiting(&app));
         let warning = "failed to cancel the batch of a cancelled job";
         assert_eq!(
             warnings

@@ -4,7 +4,7 @@
 //! its queue. If the worker is lost in between, the child is delivered again, finds the ending and
 //! does not run.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -21,20 +21,17 @@ use crate::{
     error::{Result, capability},
     job::parent::Parent,
     queue::Queue,
-    retry::TransientBackoff,
     step::{self, KEEP},
     store::{Clock, Store, Write},
     telemetry::JobOutcome,
     worker::{
-        Decision, Onward, Run, Shared, add_simultaneous, ask_store,
+        Decision, Onward, Run, Shared, Tries, add_simultaneous, ask_store,
         hooks::{BeforeRun, Check, Recorder, Refusal},
     },
 };
 
 /// The maximum number of endings to store with one call.
 const MAX_GROUP: usize = 200;
-/// The delay with which a child is released if the store refuses its ending.
-const REFUSED: Duration = Duration::from_secs(60);
 
 /// A running job that has a parent.
 #[derive(Debug)]
@@ -116,34 +113,20 @@ impl Recorder for Children {
             let mut group = Vec::new();
             while runs.recv_many(&mut group, MAX_GROUP).await > 0 {
                 add_simultaneous(&mut runs, &mut group, MAX_GROUP).await;
-                record_or_release(shared, &self.0, &mut group).await;
+
+                let mut tries = Tries::new(shared, "pass the end of jobs on to their parents");
+                while let Err(error) = record(&shared.patient, &self.0, &group).await
+                    && let Some(pause) = tries.after(&error, &mut group)
+                {
+                    pause.await;
+                }
+                drop(tries);
 
                 for run in group.drain(..) {
                     onward.send(run).await;
                 }
             }
         })
-    }
-}
-
-/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run
-/// again later.
-async fn record_or_release(shared: &Shared, clock: &Clock, runs: &mut [Run]) {
-    let mut backoff = TransientBackoff::new();
-    while let Err(error) = record(&shared.patient, clock, runs).await {
-        if !error.is_transient() || shared.may_warn_of_store() {
-            tracing::warn!(%error, jobs = runs.len(), "failed to pass the end of jobs on to their parents");
-        }
-
-        let is_stopping = shared.must_give_up();
-        if is_stopping || !error.is_transient() {
-            let delay = if is_stopping { Duration::ZERO } else { REFUSED };
-            runs.iter_mut()
-                .for_each(|run| run.decision = Decision::released_for(delay));
-            return;
-        }
-
-        shared.pause_briefly(&mut backoff).await;
     }
 }
 

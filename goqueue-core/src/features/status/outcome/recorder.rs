@@ -21,11 +21,10 @@ use crate::{
     driver::{RecordWrite, Verdict},
     error::{Error, Result, capability},
     job::Envelope,
-    retry::TransientBackoff,
     store::Versioned,
     telemetry::JobOutcome,
     worker::{
-        Decision, Onward, Run, Shared, add_simultaneous, ask_store,
+        Decision, Onward, Run, Shared, Tries, add_simultaneous, ask_store,
         hooks::{Admission, BeforeRun, Check, Recorder, Refusal},
     },
 };
@@ -235,8 +234,7 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
 /// Stores outcomes for as long as it takes. If the worker stops before, the jobs are released.
 async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
     let mut recorded = Vec::with_capacity(group.len());
-    let mut backoff = TransientBackoff::new();
-    let mut _failing = None;
+    let mut tries = Tries::new(shared, "store outcomes");
 
     // The writes are repeated unchanged after an error, since the first try may have taken effect.
     let mut writes: Vec<_> = group.iter().filter_map(write_of).collect();
@@ -255,18 +253,10 @@ async fn record_all(shared: &Shared, mut group: Vec<Run>) -> Vec<Run> {
         };
 
         let Some(error) = error else { continue };
-        if shared.may_warn_of_store() {
-            tracing::warn!(%error, jobs = group.len(), "failed to store outcomes; retrying");
-        }
-
-        if shared.must_give_up() {
-            let release = |one: &mut Run| one.decision.release_instead();
-            group.iter_mut().for_each(release);
+        let Some(pause) = tries.after(&error, &mut group) else {
             break;
-        }
-
-        _failing = Some(shared.health.failing(&error));
-        shared.pause_briefly(&mut backoff).await;
+        };
+        pause.await;
     }
 
     recorded.append(&mut group);

@@ -15,10 +15,7 @@ use std::{
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream};
 use tokio::sync::mpsc;
 
-use super::{
-    member::{AT_ONCE, Batches},
-    recorder::REFUSED,
-};
+use super::member::{AT_ONCE, Batches};
 use crate::{
     batch::{
         BatchId, BatchStart, BatchState,
@@ -35,10 +32,9 @@ use crate::{
     ending::Cause,
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role, status::JobStatus},
-    retry::TransientBackoff,
     telemetry::JobOutcome,
     worker::{
-        Counted, Decision, Onward, Run, Shared, ask_store,
+        Counted, Decision, Onward, Run, Shared, Tries, ask_store,
         hooks::{Admission, AtEnd, BeforeRun, Check, Recorder, Refusal},
     },
 };
@@ -321,8 +317,6 @@ impl Recorder for PackedJobs {
 }
 
 impl PackedJobs {
-    /// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the job is
-    /// delivered again later.
     async fn cancel_or_release(&self, shared: &Shared, run: &mut Run) {
         let Ok(job) = run.running.envelope() else {
             return;
@@ -331,20 +325,14 @@ impl PackedJobs {
             return;
         };
 
-        let queue = &run.running.lease().queue;
-        let mut backoff = TransientBackoff::new();
+        let queue = run.running.lease().queue.clone();
+        let mut tries = Tries::new(shared, "cancel the batch of a cancelled job");
         while let Err(error) = ledger
-            .cancel_packed(Some(&job), queue, Cause::Cancelled)
+            .cancel_packed(Some(&job), &queue, Cause::Cancelled)
             .await
+            && let Some(pause) = tries.after(&error, [&mut *run])
         {
-            if !error.is_transient() || shared.may_warn_of_store() {
-                tracing::warn!(%error, batch = %ledger.id, "failed to cancel the batch of a cancelled job");
-            }
-            if !error.is_transient() || shared.must_give_up() {
-                run.decision = Decision::released_for(REFUSED);
-                return;
-            }
-            shared.pause_briefly(&mut backoff).await;
+            pause.await;
         }
     }
 }

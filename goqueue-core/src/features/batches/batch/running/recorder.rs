@@ -26,18 +26,15 @@ use crate::{
     context::RunningJob,
     error::Result,
     job::{Route, membership::Role},
-    retry::TransientBackoff,
     store::{Write, sharing},
     telemetry::JobOutcome,
-    worker::{Decision, Onward, Run, Shared, add_simultaneous, hooks::Recorder},
+    worker::{Decision, Onward, Run, Shared, Tries, add_simultaneous, hooks::Recorder},
 };
 
 /// The maximum number of jobs that wait for their record, apart from those in the channel.
 const MAX_HELD: usize = 1_024;
 /// The maximum number of jobs to take from the channel at once.
 const CHUNK: usize = 256;
-/// The delay with which a job is released if the store refuses to record its end.
-pub(super) const REFUSED: Duration = Duration::from_secs(60);
 /// The pause between two writes of a workflow for each job in a queue: a second with 10,000. With
 /// few jobs there is none.
 const PAUSE_PER_JOB: Duration = Duration::from_micros(100);
@@ -107,17 +104,28 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
             .extract_if(.., |run| planned_wait(run).is_some())
             .collect();
 
-        let mut backoff = TransientBackoff::new();
+        let mut tries = Tries::new(shared, "note the waits of jobs in their batch");
         while let Err(error) = record_waits(&ledger, &waiting).await {
-            tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
             // With lookups, the timer of the batch finds the wait.
-            if shared.queue.can_look_up() || !error.is_transient() || shared.must_give_up() {
+            if shared.queue.can_look_up() || !error.is_transient() {
+                tracing::debug!(%error, batch = %ledger.id, "failed to note the waits of jobs in their batch");
                 break;
             }
-            shared.pause_briefly(&mut backoff).await;
+            // These jobs keep their delays if the worker stops, so none is released.
+            let Some(pause) = tries.after(&error, []) else {
+                break;
+            };
+            pause.await;
         }
 
-        record_or_release(&ledger, &mut runs, shared).await;
+        tries = Tries::new(shared, "record the end of jobs in their batch");
+        while let Err(error) = record(&ledger, &runs, tries.has_failed()).await
+            && let Some(pause) = tries.after(&error, &mut runs)
+        {
+            pause.await;
+        }
+        drop(tries);
+
         if let Err(error) = delete_payloads(&ledger, &runs).await {
             tracing::debug!(%error, batch = %ledger.id, "failed to delete the payloads of jobs that have ended");
         }
@@ -183,33 +191,6 @@ async fn run(shared: &Shared, mut ended: mpsc::Receiver<Run>, onward: Onward<'_>
                 writes.push(record(ledger, runs, hurry));
             }
         }
-    }
-}
-
-/// Tries for as long as the store is unreachable. If it refuses, or the worker stops, the jobs run
-/// again later.
-async fn record_or_release(ledger: &Ledger, runs: &mut [Run], shared: &Shared) {
-    let mut backoff = TransientBackoff::new();
-    let mut has_failed = false;
-    let mut _failing = None;
-
-    while let Err(error) = record(ledger, runs, has_failed).await {
-        if !error.is_transient() || shared.may_warn_of_store() {
-            tracing::warn!(%error, batch = %ledger.id, jobs = runs.len(), "failed to record the end of jobs in their batch");
-        }
-
-        let is_stopping = shared.must_give_up();
-        if is_stopping || !error.is_transient() {
-            for run in runs {
-                run.decision =
-                    Decision::released_for(if is_stopping { Duration::ZERO } else { REFUSED });
-            }
-            return;
-        }
-
-        has_failed = true;
-        _failing = Some(shared.health.failing(&error));
-        shared.pause_briefly(&mut backoff).await;
     }
 }
 
