@@ -1,5 +1,5 @@
-//! Connects the features to the worker, and to the ends of jobs outside it. This is the only file
-//! that names all of them.
+//! Connects the features to the worker, to pushes, and to the ends of jobs outside a worker. This is
+//! the only file that names all of them.
 //!
 //! To add a feature, implement the [hooks](crate::worker::hooks) that it needs in its folder, and
 //! list it here with its kinds of records.
@@ -19,7 +19,7 @@ use crate::{
         },
     },
     bulk::Gatherer,
-    control::{replaced::Replaced, watch::Controls},
+    control::{keys::CancelledHolders, replaced::Replaced, watch::Controls},
     ending::OnEnd,
     error::Result,
     finished::{cancelled::CancelledJobs, recorder::FinishedJobs},
@@ -36,7 +36,7 @@ use crate::{
         cancelled::CancelledOutcomes,
         recorder::{Outcomes, StoredOutcomes},
     },
-    queue::Queue,
+    queue::{PushHooks, Queue},
     registry::Registry,
     remote::Endpoints,
     schedule::scheduler::Scheduler,
@@ -122,6 +122,14 @@ impl RecordKind {
         crate::worker::UNRUN,
         crate::workflow::REPAIR,
     ];
+}
+
+impl PushHooks {
+    pub(crate) const ALL: Self = Self {
+        note: Queue::note_packed_keys,
+        holders: &CancelledHolders,
+        replace: |queue, job| Box::pin(queue.push_replacing(job)),
+    };
 }
 
 impl Queue {

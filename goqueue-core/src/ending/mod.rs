@@ -52,7 +52,7 @@ pub(crate) use self::{
     purge::purge,
 };
 use crate::{
-    driver::{Inspect, JobInfo, JobState, Page, PageRequest, Removal},
+    driver::{JobInfo, JobState, Page, PageRequest, Removal},
     error::Result,
     job::{
         Envelope, JobId, QueueName,
@@ -242,12 +242,6 @@ pub(crate) trait OnEnd: Sync {
 }
 
 impl Queue {
-    /// Returns the administrative calls of the driver itself, which tell no feature.
-    pub(crate) fn driver_inspect(&self) -> Result<&dyn Inspect> {
-        let inspect = self.driver().inspect();
-        inspect.ok_or_else(|| self.unsupported("inspection"))
-    }
-
     /// Returns a page of the jobs in one state that may be packed batches or workflows.
     pub(crate) async fn packed_jobs(
         &self,
@@ -258,12 +252,6 @@ impl Queue {
         let inspect = self.driver_inspect()?;
         let found = inspect.peek_containing(name, state, BATCH_START, page);
         Ok(found.await?.page)
-    }
-
-    pub(crate) async fn look_up(&self, name: &QueueName, id: JobId) -> Result<Option<JobInfo>> {
-        let job = self.driver_inspect()?.job(name, id);
-        let job = self.within_deadline("look up a job", job).await?;
-        Ok(self.codecs().reveal(job))
     }
 
     /// Ends a job if it is waiting.
@@ -321,14 +309,5 @@ impl Queue {
     /// moved from there.
     pub(crate) async fn has_job(&self, name: &QueueName, job: JobId) -> Result<bool> {
         Ok(self.has_job_in(name, job).await? || self.moved_to(name, job).await?.is_some())
-    }
-
-    /// Returns whether a job is in a queue or among its dead letters.
-    pub(crate) async fn has_job_in(&self, name: &QueueName, job: JobId) -> Result<bool> {
-        let inspect = self.driver_inspect()?;
-        // The job is looked up twice, since it may die or be requeued in between.
-        Ok(inspect.job(name, job).await?.is_some()
-            || inspect.dead_letter(name, job).await?.is_some()
-            || inspect.job(name, job).await?.is_some())
     }
 }

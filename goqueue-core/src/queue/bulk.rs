@@ -10,8 +10,8 @@ use std::{
 use futures_util::future::{BoxFuture, join};
 
 use super::{
-    Enqueue, Enqueued, EnqueuedJob, IntoEnqueue, Queue, RawPayload,
-    enqueue::{answer, setters},
+    Enqueue, Enqueued, EnqueuedJob, IntoEnqueue, Queue, RawPayload, answer,
+    enqueue::setters,
     request::{Draft, Due, Overrides, Prepared, prepare},
 };
 use crate::{
@@ -110,11 +110,11 @@ impl EnqueueAll {
                 continue;
             }
 
-            if let Some(note) = queue.note_packed_keys(&jobs) {
+            if let Some(note) = queue.note_before_push(&jobs) {
                 note.await;
             }
 
-            let push = queue.push_past_cancelled(jobs);
+            let push = queue.push_chunk(jobs);
             let push = queue.within_deadline("enqueue", push);
             // The next chunk is prepared while the backend stores this one.
             let (pushed, following) = join(push, async { line.chunk() }).await;

@@ -5,14 +5,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::future::BoxFuture;
 
 use super::{
     Queue, RawPayload,
+    push::{PushHooks, push},
     request::{Draft, Due, Overrides, Prepared, prepare},
 };
 use crate::{
-    driver::{NewJob, PushOutcome},
+    driver::NewJob,
     error::Result,
     job::{DEFAULT_QUEUE, Enqueued, Job, JobId, JobOptions, key_of_type},
     retry::RetryPolicy,
@@ -261,7 +262,7 @@ impl IntoFuture for Enqueue {
         let prepared = prepare(&queue, draft, &over);
 
         if over.replaces {
-            return Box::pin(queue.push_replacing(prepared));
+            return (PushHooks::ALL.replace)(queue, prepared);
         }
 
         let caller = prepared.as_ref().ok().and_then(|job| job.takes_key_from);
@@ -269,43 +270,5 @@ impl IntoFuture for Enqueue {
             (Some(caller), Ok(job)) => Box::pin(queue.push_after_caller(job, caller)),
             (_, prepared) => push(queue, prepared),
         }
-    }
-}
-
-/// Stores a job that was prepared for this queue handle.
-pub(crate) fn push(
-    queue: Queue,
-    prepared: Result<Prepared>,
-) -> BoxFuture<'static, Result<Enqueued>> {
-    Box::pin(async move {
-        let (job, noted) = prepared?.into_parts();
-        let answer = store(&queue, job).await;
-        queue.hooks().after(noted.as_ref(), &answer);
-        answer
-    })
-}
-
-/// Pushes a job within the enqueue timeout. This is not an `async fn`, because that future would be
-/// larger by the size of the job.
-fn store(queue: &Queue, job: NewJob) -> impl Future<Output = Result<Enqueued>> {
-    let id = job.id;
-    let note = queue.note_packed_keys(std::slice::from_ref(&job));
-    let push = match job.unique {
-        Some(_) => Box::pin(queue.push_one_past_cancelled(job)),
-        None => queue.push_job(job),
-    };
-    let push = match note {
-        Some(note) => Box::pin(note.then(|()| push)),
-        None => push,
-    };
-
-    async move { answer(id, queue.within_deadline("enqueue", push).await?) }
-}
-
-pub(crate) fn answer(id: JobId, outcome: PushOutcome) -> Result<Enqueued> {
-    match outcome {
-        PushOutcome::Stored => Ok(Enqueued::Stored(id)),
-        PushOutcome::Duplicate(existing) => Ok(Enqueued::Duplicate(existing)),
-        PushOutcome::Refused(error) => Err(error),
     }
 }

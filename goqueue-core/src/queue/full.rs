@@ -9,8 +9,6 @@
 
 use std::{collections::BTreeSet, iter, sync::Arc};
 
-use futures_util::future::BoxFuture;
-
 use super::{JobScope, Queue};
 use crate::{
     dispatch::Overdraft,
@@ -25,36 +23,12 @@ impl Queue {
         self.changed(|inner| inner.is_for_jobs = true)
     }
 
-    fn is_in_job(&self) -> bool {
+    pub(super) fn is_in_job(&self) -> bool {
         self.0.is_for_jobs || JobScope::is_entered()
     }
 
     pub(crate) fn overdraft(&self) -> &Overdraft {
         &self.driver().dispatcher().overdraft
-    }
-
-    /// Stores one new job.
-    pub(crate) fn push_job(&self, job: NewJob) -> BoxFuture<'_, Result<PushOutcome>> {
-        if !self.is_in_job() {
-            return self.driver().push_one(job);
-        }
-
-        Box::pin(async move {
-            let pushed = self.driver().push_one(job.clone()).await;
-            let pushed = pushed.map(|outcome| vec![outcome]);
-            let mut outcomes = self.with_overdraft(vec![job], pushed).await?;
-            outcomes.pop().ok_or_else(|| self.driver().unanswered())
-        })
-    }
-
-    /// Stores new jobs with one call.
-    pub(crate) async fn push_jobs(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
-        if !self.is_in_job() {
-            return self.driver().push(jobs).await;
-        }
-
-        let pushed = self.driver().push(jobs.clone()).await;
-        self.with_overdraft(jobs, pushed).await
     }
 
     /// Fails if the backend is too full for a new batch or workflow, whose records have `size`
@@ -78,7 +52,7 @@ impl Queue {
 
     /// Stores the successors that the backend has refused because it is full, and corrects the
     /// result of their push.
-    async fn with_overdraft(
+    pub(super) async fn with_overdraft(
         &self,
         jobs: Vec<NewJob>,
         pushed: Result<Vec<PushOutcome>>,

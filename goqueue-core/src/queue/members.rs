@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use super::{
-    Enqueue, Enqueued, Prepared, Queue,
-    enqueue::answer,
-    push,
+    Enqueue, Enqueued, Prepared, Queue, answer, push,
     request::{Due, wrap},
 };
 use crate::{
@@ -119,7 +117,7 @@ impl Queue {
                 .map(|one| ((one.job.id, one.noted), one.job))
                 .unzip();
 
-            let pushed = self.within_deadline("enqueue", self.push_past_cancelled(chunk));
+            let pushed = self.within_deadline("enqueue", self.push_chunk(chunk));
             let mut outcomes = match pushed.await {
                 Ok(outcomes) => outcomes.into_iter(),
                 Err(error) => {

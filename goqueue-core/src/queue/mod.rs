@@ -33,9 +33,11 @@ mod full;
 mod health;
 mod hook;
 pub(crate) mod hurry;
+mod lookup;
 mod members;
 mod moves;
 mod payload;
+mod push;
 mod request;
 mod routing;
 mod scope;
@@ -49,7 +51,7 @@ use std::{sync::Arc, time::SystemTime};
 use crate::{
     codec::Codecs,
     config::Config,
-    driver::{Capabilities, Driver, InspectCapability, StateStore},
+    driver::{Capabilities, Driver, StateStore},
     error::{Error, Result},
     job::Job,
     store::{Combiners, within},
@@ -75,8 +77,8 @@ pub use scope::on_behalf_of_job;
 pub(crate) use scope::{JobScope, WaitForJob};
 pub use watch::Updates;
 
-pub(crate) use enqueue::{answer, push};
 use hook::Hooks;
+pub(crate) use push::{Duplicate, KeyHolders, PushHooks, answer, push};
 pub(crate) use request::{Due, Overrides, Prepared};
 pub(crate) use watch::Watched;
 
@@ -369,11 +371,6 @@ impl Queue {
 
     fn hooks(&self) -> &Hooks {
         &self.0.hooks
-    }
-
-    /// Returns whether the backend can find and list jobs without reserving them.
-    pub(crate) fn can_look_up(&self) -> bool {
-        self.capabilities().inspect == InspectCapability::Full
     }
 
     pub(crate) fn unsupported(&self, capability: &'static str) -> Error {

@@ -289,7 +289,7 @@ async fn store(
 }
 
 fn note_keys_soon(queue: &Queue, jobs: &[NewJob]) {
-    if let Some(note) = queue.note_packed_keys(jobs) {
+    if let Some(note) = queue.note_before_push(jobs) {
         queue.spawn_call(note);
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that each folder of this crate imports only from those below it.
+//! Checks that each folder of this crate uses only those below it, by imports and by calls.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 
 use std::{
@@ -112,6 +112,59 @@ const EXCEPTIONS: &[(&str, &str, &[&str], &str)] = &[
     ),
 ];
 
+/// The calls of methods that a higher folder adds to `Queue` or `JobContext`: from, to, the methods,
+/// and the reason. Any folder may call those of `wiring`, which is there to plug features in.
+const UPWARD_CALLS: &[(&str, &str, &[&str], &str)] = &[
+    (
+        "worker",
+        "outcome",
+        &["require_output"],
+        "`WorkerBuilder::handle` takes a closure that returns an output",
+    ),
+    (
+        "registry",
+        "worker",
+        &["answer_to_unreadable"],
+        "only the type finds that it cannot read a payload",
+    ),
+    (
+        "journal",
+        "batch",
+        &["begin_parts", "conclude_parts"],
+        "the parts of a fan-out count for the step that has added them",
+    ),
+    (
+        "journal",
+        "once",
+        &["allow_effects_again"],
+        "each attempt of a step may ask for its receipts",
+    ),
+    (
+        "wait",
+        "outcome",
+        &["forget_ends"],
+        "a child that is called again has its former id",
+    ),
+    (
+        "batch",
+        "outcome",
+        &["forget_ends"],
+        "so has a member that is added again",
+    ),
+    (
+        "workflow",
+        "outcome",
+        &["forget_ends"],
+        "so has a job that is rerun",
+    ),
+    (
+        "batch",
+        "control",
+        &["letters_among"],
+        "the retry of a batch requeues its dead letters",
+    ),
+];
+
 /// Returns the code of a file or folder, without comments and unit tests.
 fn code(path: &Path) -> String {
     if path.is_dir() {
@@ -185,15 +238,79 @@ fn paths_after<'a>(start: &str, code: &'a str) -> Vec<Vec<&'a str>> {
     paths
 }
 
+fn folders() -> BTreeMap<String, String> {
+    folders_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"))
+}
+
+/// Returns the names of all folders, from the bottom.
+fn order() -> Vec<&'static str> {
+    let floors = FLOORS.iter();
+    floors.flat_map(|(_, names)| *names).copied().collect()
+}
+
+fn name_after<'a>(start: &str, line: &'a str) -> Option<&'a str> {
+    let (_, rest) = line.split_once(start)?;
+    rest.split(['(', '<']).next()
+}
+
+/// Returns the methods that this code adds to `Queue` and `JobContext`, each with the text of a call.
+/// The names of public methods, such as `send`, are also those of other crates, so their calls are only
+/// recognized on a variable with the usual name.
+fn added_methods(code: &str) -> Vec<(&str, String)> {
+    let mut methods = Vec::new();
+    let mut receiver = None;
+
+    for line in code.lines() {
+        match line {
+            "impl Queue {" => receiver = Some("queue"),
+            "impl JobContext {" => receiver = Some("cx"),
+            "}" => receiver = None,
+            _ => {}
+        }
+
+        if let (Some(receiver), Some(name)) = (receiver, name_after(" fn ", line)) {
+            if line.starts_with("    pub(") {
+                methods.push((name, format!(".{name}(")));
+            } else if line.starts_with("    pub ") {
+                methods.push((name, format!("{receiver}.{name}(")));
+            }
+        }
+    }
+    methods
+}
+
+#[test]
+fn calls_of_methods_point_downwards_unless_they_are_listed() {
+    let folders = folders();
+    let order = order();
+    let mut defined = BTreeSet::new();
+    let mut upward = BTreeSet::new();
+
+    for (height, from) in order.iter().enumerate() {
+        // A call of a name that a lower folder has too is taken to mean that one.
+        let lines = folders[*from].lines();
+        defined.extend(lines.filter_map(|line| name_after("fn ", line)));
+        let code = String::from_iter(folders[*from].split_whitespace());
+
+        for to in order[height + 1..].iter().filter(|to| **to != "wiring") {
+            for (name, call) in added_methods(&folders[*to]) {
+                if !defined.contains(name) && code.contains(&call) {
+                    upward.insert((*from, *to, name));
+                }
+            }
+        }
+    }
+
+    let listed = UPWARD_CALLS
+        .iter()
+        .flat_map(|(from, to, names, _)| names.iter().map(move |name| (*from, *to, *name)));
+    assert_eq!(upward, BTreeSet::from_iter(listed));
+}
+
 #[test]
 fn imports_point_downwards_unless_a_released_type_forces_them() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let folders = folders_in(&source);
-    let order = Vec::from_iter(
-        FLOORS
-            .iter()
-            .flat_map(|(_, folders)| folders.iter().copied()),
-    );
+    let folders = folders();
+    let order = order();
     assert_eq!(
         BTreeSet::from_iter(order.iter().copied()),
         folders.keys().map(String::as_str).collect(),

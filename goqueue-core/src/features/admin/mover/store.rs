@@ -15,7 +15,7 @@ impl Mover {
         jobs: &[NewJob],
         attempts: &AttemptsById,
     ) -> Result<(Vec<PushOutcome>, bool)> {
-        if let Some(note) = self.target.note_packed_keys(jobs) {
+        if let Some(note) = self.target.note_before_push(jobs) {
             note.await;
         }
 

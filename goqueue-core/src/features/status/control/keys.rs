@@ -9,22 +9,10 @@
 //! queue.enqueue(Report).unique_key("daily").await?;
 //! ```
 //!
-//! Test: `a_new_job_takes_the_key_of_one_that_is_cancelled_by_name_at_once`.
-//!
-//! A single enqueue checks for that only when it meets a duplicate, and then pushes again. A push
-//! of many jobs checks beforehand. If its first job were pushed again afterwards, that job would
-//! come behind the later ones with the same ordering key.
-//! Test: `a_job_that_takes_a_cancelled_key_keeps_its_place_among_many`.
-//!
-//! Taking only the key away would not do: a worker that has not read the cancellation yet could
-//! start the job beside the new one.
+//! `queue/push.rs` says when the holders are checked. Taking only the key away would not do: a worker
+//! that has not read the cancellation yet could start the job beside the new one.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter, slice,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use tokio::time::{Instant, sleep, timeout};
@@ -36,17 +24,16 @@ use crate::{
         end::removal::member_in,
         records::{head::Head, ledger::Ledger},
     },
-    driver::{Feature, JobInfo, JobState, NewJob, PushOutcome, Removal},
+    driver::{Feature, JobInfo, JobState, NewJob, Removal},
     ending::{Cause, Ties},
-    error::{Error, Result, capability},
+    error::{Result, capability},
     job::{Envelope, JobId, QueueName},
-    queue::{EXPIRES_AT, Queue, hurry::Change},
+    queue::{Duplicate, EXPIRES_AT, KeyHolders, Queue},
     store::decode,
 };
 
 /// How long an enqueue waits for the cancellations. An enqueue has to succeed even if the state
 /// store is unreachable.
-/// Test: `a_duplicate_waits_only_a_second_for_the_cancellations`.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// For how long after a cancellation by name the check is made, in milliseconds. Workers have
 /// removed the jobs by then.
@@ -57,14 +44,6 @@ const AT_ONCE: usize = 16;
 /// checks.
 const STOPPING: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// A new job that the backend has dropped, since `holder` has its unique key.
-struct Duplicate {
-    /// Its index among the jobs of the push.
-    position: usize,
-    holder: JobId,
-    job: NewJob,
-}
 
 /// What the state store says about the cancelled jobs of a queue.
 #[derive(Default)]
@@ -95,127 +74,77 @@ impl Known {
     }
 }
 
-/// Returns the change that a pushed job stands for, and the job that waits for it.
-fn change(job: &NewJob, outcome: &PushOutcome) -> Option<(Change, JobId)> {
-    match outcome {
-        PushOutcome::Stored => Some((Change::of(job)?, job.id)),
-        PushOutcome::Duplicate(holder) => Some((Change::of(job)?, *holder)),
-        PushOutcome::Refused(_) => None,
+/// Ends the holders of unique keys that are cancelled or have expired.
+pub(crate) struct CancelledHolders;
+
+impl KeyHolders for CancelledHolders {
+    /// Ends the holders that are cancelled by id or by name.
+    fn end_before<'a>(&self, queue: &'a Queue, jobs: &'a [NewJob]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
+            for name in BTreeSet::from_iter(with_keys().map(|job| &job.queue)) {
+                let known = queue.cancellations(name, &[]).await;
+                if known.has_recent_names || known.list.has_jobs() {
+                    let own = with_keys().filter(|job| job.queue == *name);
+                    let keys = Vec::from_iter(BTreeSet::from_iter(own.filter_map(key_of)));
+                    queue.end_holders(&known, name, keys).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Ends the holders of cancelled batches, which can only be checked now: the push has returned
+    /// their ids, which name the batches.
+    fn end_after<'a>(
+        &self,
+        queue: &'a Queue,
+        name: &'a QueueName,
+        duplicates: &'a mut Vec<Duplicate>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            duplicates.retain(|one| {
+                may_yield_for_batch(one.holder, &one.job) || queue.minds_deadline_of(&one.job)
+            });
+            if duplicates.is_empty() {
+                return Ok(());
+            }
+
+            let holders = Vec::from_iter(duplicates.iter().map(|one| one.holder));
+            let mut known = queue.cancellations(name, &holders).await;
+            duplicates.retain(|one| {
+                let has_deadline = queue.minds_deadline_of(&one.job);
+                known.minds_deadlines |= has_deadline;
+                has_deadline || known.cause_of(one.holder) == Some(Cause::BatchCancelled)
+            });
+
+            let keys = BTreeSet::from_iter(duplicates.iter().filter_map(|one| key_of(&one.job)));
+            queue.end_holders(&known, name, Vec::from_iter(keys)).await
+        })
+    }
+
+    fn end_one<'a>(
+        &self,
+        queue: &'a Queue,
+        job: &'a NewJob,
+        holder: JobId,
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let member = may_yield_for_batch(holder, job).then_some(holder);
+            let mut known = queue.cancellations(&job.queue, member.as_slice()).await;
+            known.minds_deadlines = queue.minds_deadline_of(job);
+            if !known.may_end(holder) {
+                return Ok(false);
+            }
+
+            let keys = Vec::from_iter(key_of(job));
+            queue.end_holders(&known, &job.queue, keys).await?;
+            Ok(true)
+        })
     }
 }
 
 impl Queue {
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does, after it has ended those
-    /// holders of their keys that are cancelled by id or by name.
-    async fn push_past_listed(&self, jobs: Vec<NewJob>) -> Result<Vec<PushOutcome>> {
-        let with_keys = || jobs.iter().filter(|job| job.unique.is_some());
-        for queue in BTreeSet::from_iter(with_keys().map(|job| &job.queue)) {
-            let known = self.cancellations(queue, &[]).await;
-            if known.has_recent_names || known.list.has_jobs() {
-                let own = with_keys().filter(|job| job.queue == *queue);
-                let keys = Vec::from_iter(BTreeSet::from_iter(own.filter_map(key_of)));
-                self.end_holders(&known, queue, keys).await?;
-            }
-        }
-
-        self.push_jobs(jobs).await
-    }
-
-    /// Stores jobs as [`Driver::push`](crate::driver::Driver::push) does. No new job is dropped as
-    /// the duplicate of a cancelled job, provided that the cancelled job stops in time.
-    pub(crate) async fn push_past_cancelled(
-        &self,
-        mut jobs: Vec<NewJob>,
-    ) -> Result<Vec<PushOutcome>> {
-        self.adopt_former_keys(&mut jobs).await;
-
-        let with_keys = jobs.iter().enumerate();
-        let with_keys = with_keys.filter(|(_, job)| job.unique.is_some());
-        let with_keys = Vec::from_iter(with_keys.map(|(at, job)| (at, job.clone())));
-        let mut outcomes = self.push_past_listed(jobs).await?;
-
-        let changes = with_keys
-            .iter()
-            .filter_map(|(at, job)| change(job, outcomes.get(*at)?));
-        self.hurry_retries(changes.collect(), false);
-
-        // Whether a holder belongs to a cancelled batch can only be checked now: the push has
-        // returned its id, which names the batch.
-        // Test: `a_running_job_can_be_started_again_right_after_any_cancellation`.
-        let mut duplicates = BTreeMap::<_, Vec<_>>::new();
-        for (at, job) in with_keys {
-            if let Some(&PushOutcome::Duplicate(holder)) = outcomes.get(at)
-                && (may_yield_for_batch(holder, &job) || self.minds_deadline_of(&job))
-            {
-                let of_queue = duplicates.entry(job.queue.clone()).or_default();
-                of_queue.push(Duplicate {
-                    position: at,
-                    holder,
-                    job,
-                });
-            }
-        }
-
-        for (queue, mut again) in duplicates {
-            let holders = Vec::from_iter(again.iter().map(|one| one.holder));
-            let mut known = self.cancellations(&queue, &holders).await;
-            again.retain(|one| {
-                let has_deadline = self.minds_deadline_of(&one.job);
-                known.minds_deadlines |= has_deadline;
-                has_deadline || known.cause_of(one.holder) == Some(Cause::BatchCancelled)
-            });
-            if again.is_empty() {
-                continue;
-            }
-
-            let jobs = Vec::from_iter(again.iter().map(|one| one.job.clone()));
-            let keys = Vec::from_iter(BTreeSet::from_iter(
-                again.iter().filter_map(|one| key_of(&one.job)),
-            ));
-            let pushed = match self.end_holders(&known, &queue, keys).await {
-                Ok(()) => self.push_jobs(jobs).await,
-                Err(error) => Err(error),
-            };
-
-            // The other jobs are stored already. If the whole call failed, the caller would enqueue
-            // them again. So only these jobs get the error.
-            // Test: `a_failed_second_push_does_not_hide_the_jobs_that_the_first_has_stored`.
-            let pushed = pushed.unwrap_or_else(|error| {
-                let refusal = |error| PushOutcome::Refused(Error::Batch(error));
-                Vec::from_iter(iter::repeat_n(Arc::new(error), again.len()).map(refusal))
-            });
-            for (duplicate, outcome) in again.iter().zip(pushed) {
-                outcomes[duplicate.position] = outcome;
-            }
-        }
-
-        Ok(outcomes)
-    }
-
-    /// Like `push_past_cancelled`, for one job with a unique key.
-    pub(crate) async fn push_one_past_cancelled(&self, mut job: NewJob) -> Result<PushOutcome> {
-        self.adopt_former_keys(slice::from_mut(&mut job)).await;
-
-        let outcome = self.push_job(job.clone()).await?;
-        self.hurry_retries(Vec::from_iter(change(&job, &outcome)), false);
-
-        // If a push is repeated after a lost reply, the holder is the job itself.
-        if let PushOutcome::Duplicate(holder) = outcome
-            && holder != job.id
-        {
-            let member = may_yield_for_batch(holder, &job).then_some(holder);
-            let mut known = self.cancellations(&job.queue, member.as_slice()).await;
-            known.minds_deadlines = self.minds_deadline_of(&job);
-            if known.may_end(holder) {
-                let keys = Vec::from_iter(key_of(&job));
-                self.end_holders(&known, &job.queue, keys).await?;
-                return self.push_job(job).await;
-            }
-        }
-
-        Ok(outcome)
-    }
-
     fn can_find_holders(&self) -> bool {
         self.can_look_up() && self.driver().routing_for(Feature::Replace).is_some()
     }
@@ -311,7 +240,6 @@ impl Queue {
 
                 // A running holder stops once its worker has read the cancellation, in about a
                 // second. If that worker is lost, the wait ends, and the new job is a duplicate.
-                // Test: `a_running_job_can_be_started_again_right_after_any_cancellation`.
                 if removed == taken.len() || Instant::now() >= until {
                     return Ok(());
                 }
@@ -346,7 +274,6 @@ impl Queue {
 
         // A worker would discard an expired job, and the new one would be lost with it. The deadline of
         // a packed job is for the jobs inside it.
-        // Test: `a_new_job_is_no_duplicate_of_an_expired_one`.
         if holder.state != JobState::Running
             && let Ok(job) = Envelope::decode(&holder.body)
             && !job.is_packed()
@@ -356,7 +283,6 @@ impl Queue {
         }
 
         // A dead letter that was requeued after the cancellation of its name keeps its key.
-        // Test: `a_dead_letter_that_is_retried_after_the_cancellation_keeps_its_key`.
         let is_cancelled = match known.list.by_name_in(&holder.body) {
             Some(at) if known.list.has_requeued => {
                 !is_requeued(self.store(capability::CANCEL)?, id, at).await?

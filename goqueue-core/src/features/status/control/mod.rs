@@ -20,7 +20,7 @@
 //   replaced while it ran.
 
 mod cancel;
-mod keys;
+pub(crate) mod keys;
 mod pause;
 pub(crate) mod replaced;
 mod requeue;
