@@ -254,8 +254,8 @@ fn name_after<'a>(start: &str, line: &'a str) -> Option<&'a str> {
 }
 
 /// Returns the methods that this code adds to `Queue` and `JobContext`, each with the text of a call.
-/// The names of public methods, such as `send`, are also those of other crates, so their calls are only
-/// recognized on a variable with the usual name.
+/// Other crates have methods with names such as `send` and `store` too. So the calls of public methods,
+/// and of `store`, are only recognized on a variable with the usual name.
 fn added_methods(code: &str) -> Vec<(&str, String)> {
     let mut methods = Vec::new();
     let mut receiver = None;
@@ -269,10 +269,10 @@ fn added_methods(code: &str) -> Vec<(&str, String)> {
         }
 
         if let (Some(receiver), Some(name)) = (receiver, name_after(" fn ", line)) {
-            if line.starts_with("    pub(") {
-                methods.push((name, format!(".{name}(")));
-            } else if line.starts_with("    pub ") {
+            if line.starts_with("    pub ") || name == "store" {
                 methods.push((name, format!("{receiver}.{name}(")));
+            } else if line.starts_with("    pub(") {
+                methods.push((name, format!(".{name}(")));
             }
         }
     }
@@ -290,7 +290,10 @@ fn calls_of_methods_point_downwards_unless_they_are_listed() {
         // A call of a name that a lower folder has too is taken to mean that one.
         let lines = folders[*from].lines();
         defined.extend(lines.filter_map(|line| name_after("fn ", line)));
-        let code = String::from_iter(folders[*from].split_whitespace());
+
+        // Messages quote calls, as in "call `queue.enqueue(job)`".
+        let unquoted = folders[*from].lines().filter(|line| !line.contains('`'));
+        let code = String::from_iter(unquoted.flat_map(str::split_whitespace));
 
         for to in order[height + 1..].iter().filter(|to| **to != "wiring") {
             for (name, call) in added_methods(&folders[*to]) {
