@@ -1,6 +1,6 @@
 //! Runs the processes of a program on a real server.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, thread, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -11,7 +11,7 @@ use goqueue::{
     queue::Enqueue,
 };
 use goqueue_sim::{Client, Host, MOST_REAL_WORKERS, ServerFault};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use tokio::{
     runtime::Builder,
     sync::{mpsc, oneshot},
@@ -23,6 +23,8 @@ use crate::stage::Change;
 
 /// How long a transaction may take. The program's own connections have no timeouts.
 const TRANSACTION: Duration = Duration::from_secs(20);
+/// How often a process checks whether it is frozen.
+const TICK: Duration = Duration::from_millis(20);
 
 /// The configuration of each worker, of the producers, and of the observer.
 pub(crate) type Configs = Arc<Mutex<Vec<String>>>;
@@ -30,7 +32,7 @@ pub(crate) type Configs = Arc<Mutex<Vec<String>>>;
 pub(crate) struct Server {
     configs: Configs,
     changes: mpsc::UnboundedSender<Change>,
-    frozen: Arc<(Mutex<[bool; MOST_REAL_WORKERS]>, Condvar)>,
+    frozen: Arc<Mutex<[bool; MOST_REAL_WORKERS]>>,
 }
 
 impl Server {
@@ -97,13 +99,19 @@ impl Host for Server {
     /// once.
     async fn run(&self, client: Client, process: BoxFuture<'static, ()>) {
         let frozen = Arc::clone(&self.frozen);
+        let stage = self.changes.clone();
+
+        // This ends with the stage. After a panic or an error, the run's own runtime would otherwise
+        // wait for this thread for ever, and the test would never print the cause.
         let freezes = async move {
-            loop {
-                sleep(Duration::from_millis(20)).await;
-                if let Client::Worker(number) = client {
-                    frozen
-                        .1
-                        .wait_while(&mut frozen.0.lock(), |workers| workers[number]);
+            while !stage.is_closed() {
+                sleep(TICK).await;
+                while let Client::Worker(number) = client
+                    && frozen.lock()[number]
+                    && !stage.is_closed()
+                {
+                    #[allow(clippy::disallowed_methods, reason = "this freezes the whole runtime")]
+                    thread::sleep(TICK);
                 }
             }
         };
@@ -149,8 +157,7 @@ impl Host for Server {
 
     async fn set_fault(&self, fault: ServerFault, is_on: bool) {
         if let ServerFault::FreezeWorker(number) = fault {
-            self.frozen.0.lock()[number] = is_on;
-            self.frozen.1.notify_all();
+            self.frozen.lock()[number] = is_on;
             return;
         }
         let (done, is_done) = oneshot::channel();

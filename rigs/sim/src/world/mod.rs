@@ -48,7 +48,7 @@ use goqueue::{
     queue::{EnqueuedJob, IncomingJob},
 };
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use clock::{PATIENCE, RECOVERY, REMOVAL};
@@ -67,6 +67,9 @@ use crate::{
 
 /// The process that watches the run. No fault affects it.
 pub(crate) const OBSERVER: Pid = 0;
+
+/// A run on a real server that takes longer is ended, so that its history shows where it hangs.
+const LONGEST_REAL_RUN: Duration = Duration::from_secs(900);
 
 /// The name of the limit.
 const LIMIT: &str = "api";
@@ -227,6 +230,17 @@ impl World {
     }
 
     pub(crate) async fn play(self: Arc<Self>) -> History {
+        let program = Box::pin(self.run_program());
+        if !self.host.is_real() {
+            program.await;
+        } else if timeout(LONGEST_REAL_RUN, program).await.is_err() {
+            let text = format!("the run has not ended within {LONGEST_REAL_RUN:?}");
+            self.observer().report("hangs", text);
+        }
+        self.history()
+    }
+
+    async fn run_program(self: &Arc<Self>) {
         let observer = self.observer();
         let at_run_time = self.program.setup.limit().filter(|limit| limit.at_run_time);
         if let Some(limit) = at_run_time.and_then(|limit| self.limit(limit.concurrency)) {
@@ -250,7 +264,6 @@ impl World {
         if !self.host.is_real() {
             observer.check_producer_without_keys().await;
         }
-        self.history()
     }
 
     fn history(self: &Arc<Self>) -> History {
