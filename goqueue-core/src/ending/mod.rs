@@ -304,10 +304,4 @@ impl Queue {
             self.within_deadline(REMOVE, remove).await?,
         ))
     }
-
-    /// Returns whether a job is live or a dead letter, in this queue or in one to which it has
-    /// moved from there.
-    pub(crate) async fn has_job(&self, name: &QueueName, job: JobId) -> Result<bool> {
-        Ok(self.has_job_in(name, job).await? || self.moved_to(name, job).await?.is_some())
-    }
 }

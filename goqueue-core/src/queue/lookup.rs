@@ -1,4 +1,6 @@
-//! Finds a job by its id, on the backends that can.
+//! Finds a job by its id. A backend without lookups, such as SQS, can neither find a job nor wake it.
+
+use std::time::Duration;
 
 use super::Queue;
 use crate::{
@@ -6,6 +8,20 @@ use crate::{
     error::Result,
     job::{JobId, QueueName},
 };
+
+/// Whether a job is live or a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Whereabouts {
+    Here,
+    Gone,
+    /// The backend cannot tell. The job may well be there, so its records have to stay.
+    Unknown,
+}
+
+/// Returns after how long a job that nothing wakes checks again for what it has `waited` for.
+pub(crate) fn poll_after(waited: Duration) -> Duration {
+    (waited / 10).max(Duration::from_secs(1))
+}
 
 impl Queue {
     /// Returns whether the backend can find and list jobs without reserving them.
@@ -33,5 +49,35 @@ impl Queue {
         Ok(inspect.job(name, job).await?.is_some()
             || inspect.dead_letter(name, job).await?.is_some()
             || inspect.job(name, job).await?.is_some())
+    }
+
+    /// Returns whether a job is live or a dead letter, in this queue or in one to which it has
+    /// moved from there.
+    pub(crate) async fn has_job(&self, name: &QueueName, job: JobId) -> Result<bool> {
+        Ok(self.has_job_in(name, job).await? || self.moved_to(name, job).await?.is_some())
+    }
+
+    /// Like [`has_job`](Self::has_job), on any backend and within a deadline.
+    pub(crate) async fn whereabouts(&self, name: &QueueName, job: JobId) -> Result<Whereabouts> {
+        if !self.can_look_up() {
+            return Ok(Whereabouts::Unknown);
+        }
+
+        let search = self.has_job(name, job);
+        Ok(if self.within_deadline("look up a job", search).await? {
+            Whereabouts::Here
+        } else {
+            Whereabouts::Gone
+        })
+    }
+
+    /// Returns for how long a job may be snoozed that has `waited` for an event. The event wakes it if
+    /// the backend can.
+    pub(crate) fn until_woken(&self, waited: Duration) -> Duration {
+        if self.can_look_up() {
+            Duration::MAX
+        } else {
+            poll_after(waited)
+        }
     }
 }

@@ -70,6 +70,7 @@ pub(crate) use form::Form;
 pub(crate) use former_keys::former_keys;
 pub use health::QueueHealth;
 pub use hook::{EnqueueHook, EnqueuedJob, HookFn, IncomingJob, hook_fn};
+pub(crate) use lookup::{Whereabouts, poll_after};
 pub use members::IntoEnqueue;
 pub(crate) use moves::TARGETS;
 pub use payload::RawPayload;

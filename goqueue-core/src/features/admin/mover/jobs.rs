@@ -23,6 +23,7 @@ use crate::{
     ending::{Cause, Ends, Ties},
     error::Result,
     job::{Envelope, QueueName},
+    queue::Whereabouts,
 };
 
 const PINNED: &str = "an open transaction has dropped a duplicate of it";
@@ -349,7 +350,7 @@ impl Pass<'_> {
 
         // An interrupted move may have stored the job, which has since started or died and so freed
         // its key.
-        if target.can_look_up() && target.has_job(self.queue, job.id).await? {
+        if target.whereabouts(self.queue, job.id).await? == Whereabouts::Here {
             return Ok(());
         }
 

@@ -28,8 +28,6 @@ use crate::{
 
 /// A longer wait takes several snoozes.
 const LONGEST_SNOOZE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// The shortest time between two polls of a job that cannot be woken.
-const SHORTEST_POLL: Duration = Duration::from_secs(1);
 
 /// A wait that is being checked.
 pub(super) struct Pending {
@@ -292,14 +290,10 @@ impl Work<'_> {
             .unwrap_or(LONGEST_SNOOZE)
     }
 
-    /// Returns for how long a job may be snoozed. A job that cannot be woken polls instead, after a
-    /// tenth of the time that it has waited.
+    /// Returns for how long the job may be snoozed while it waits for an event.
     pub(super) fn until_woken(&self, waited: Duration) -> Duration {
-        if self.cx.queue_handle().can_look_up() {
-            self.longest_snooze()
-        } else {
-            self.longest_snooze().min((waited / 10).max(SHORTEST_POLL))
-        }
+        let until_woken = self.cx.queue_handle().until_woken(waited);
+        until_woken.min(self.longest_snooze())
     }
 
     /// Stores the result of the wait for a message whose turn it is.

@@ -13,7 +13,7 @@ use crate::{
     driver::{Record, RecordKey},
     error::Result,
     job::{JobId, QueueName},
-    queue::Queue,
+    queue::{Queue, Whereabouts},
     store::{
         Attempt, Labels, OnMove, Owner, Pages, RecordKind, Store, Versioned, Write, decode,
         until_written,
@@ -219,11 +219,11 @@ async fn check(
         value: mut index,
     } = found;
 
-    let exists = if queue.can_look_up() {
-        queue.has_job(&index.queue, job).await?
-    } else {
+    let exists = match queue.whereabouts(&index.queue, job).await? {
+        Whereabouts::Here => true,
+        Whereabouts::Gone => false,
         // SQS keeps a job that is due for 14 days, and a dead letter for as long.
-        now < index.due_at + MONTH
+        Whereabouts::Unknown => now < index.due_at + MONTH,
     };
     if !exists {
         return delete(store, job, index.names).await;

@@ -20,7 +20,7 @@ use crate::{
     driver::{JobState, Selection},
     error::{Error, Result, capability},
     job::{CHILD, Envelope, JobId, hash_key, parent::Parent, status::JobStatus},
-    queue::{Enqueue, JobScope, Queue, push},
+    queue::{Enqueue, JobScope, Queue, Whereabouts, push},
     step,
     store::Write,
 };
@@ -186,10 +186,7 @@ impl NewChild {
         } = self;
 
         if parent.is_repeated
-            && queue.can_look_up()
-            && queue
-                .within_deadline(LOOK_UP, queue.has_job(&child.queue, child.id))
-                .await?
+            && queue.whereabouts(&child.queue, child.id).await? == Whereabouts::Here
         {
             return Ok(());
         }
@@ -268,11 +265,8 @@ pub(crate) async fn take_up(
             requeued => requeued?,
         };
 
-        let is_gone = requeued == 0
-            && queue.can_look_up()
-            && !queue
-                .within_deadline(LOOK_UP, queue.has_job(&child.queue, child.id))
-                .await?;
+        let is_gone =
+            requeued == 0 && queue.whereabouts(&child.queue, child.id).await? == Whereabouts::Gone;
         if is_gone && store.read_one(&second).await?.is_none() {
             return Ok(());
         }

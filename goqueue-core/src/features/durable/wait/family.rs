@@ -21,7 +21,7 @@ use crate::{
     ending::{Cause, Ends, OnEnd, Ties, stage_of},
     error::{Result, capability},
     job::{Envelope, JobId, parent::Parent},
-    queue::Queue,
+    queue::{Queue, Whereabouts},
     step::{self, index},
     store::{Pages, RecordKind, Store, Versioned, Write, decode},
 };
@@ -305,8 +305,9 @@ pub(super) async fn check(queue: &Queue, waiter: &Waiter) -> Result<bool> {
     let records = queue.store(capability::WAITS)?.read(&keys).await?;
 
     // Without lookups, a job is there for as long as its steps are.
-    let job = queue.within_deadline(CHECK, queue.has_job(&waiter.queue, waiter.job));
-    if records[0].is_none() || (queue.can_look_up() && !job.await?) {
+    if records[0].is_none()
+        || queue.whereabouts(&waiter.queue, waiter.job).await? == Whereabouts::Gone
+    {
         return abandon(queue, waiter).await.map(|()| false);
     }
 

@@ -32,6 +32,7 @@ use crate::{
     ending::Cause,
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role, status::JobStatus},
+    queue::poll_after,
     telemetry::JobOutcome,
     worker::{
         Counted, Decision, Onward, Run, Shared, Tries, ask_store,
@@ -43,8 +44,6 @@ use crate::{
 /// worker may be lost between the end of a batch and waking its job.
 pub(super) const CHECKS: (Duration, Duration) =
     (Duration::from_secs(60), Duration::from_secs(24 * 3600));
-/// The shortest pause of a job that cannot be woken.
-const SHORTEST_POLL: Duration = Duration::from_secs(1);
 /// The most jobs that wait for one batch with a key and are woken. Further ones poll.
 const MAX_JOINED: usize = 100;
 /// After this many milliseconds, the caller that has released jobs is taken to be lost.
@@ -209,10 +208,10 @@ async fn pause(ledger: &Ledger, head: &Head, job: &Envelope) -> Result<Duration>
 
     // A job that has moved is woken too, though the head has its former queue.
     let is_known = head.packed_jobs().iter().any(|(_, id)| *id == job.id);
-    let pause = if ledger.queue.can_look_up() && is_known {
-        age.max(CHECKS.0)
+    let pause = if is_known {
+        ledger.queue.until_woken(age).min(age.max(CHECKS.0))
     } else {
-        (age / 10).max(SHORTEST_POLL)
+        poll_after(age)
     };
 
     let longest = ledger.queue.capabilities().delay.max;
