@@ -50,7 +50,6 @@ impl RunningJob {
 
     /// Notes an advance if the progress differs from the last one. A timer that repeats the same
     /// value beside a hanging call must not hide the hang.
-    /// Test: `progress_that_only_repeats_itself_does_not_hide_a_hang`.
     pub(crate) fn note_progress(&self, done: u64, total: u64, text: &str) {
         // A repeated value is still reported as a hang, but does not get the run stopped.
         self.note_sign_of_life();

@@ -54,7 +54,6 @@ pub(super) async fn admit(shared: &Shared, context: &JobContext) -> Admission {
 
     // A plain job uses no feature, and skips the hooks for speed. A job that has lost a worker is
     // not plain, since the history's hook still has to count the lost run.
-    // Test: `the_history_counts_lost_and_interrupted_runs_of_a_plain_job`.
     let is_plain = job.is_plain()
         && !job.headers.contains_key(EXPIRES_AT)
         && running.lost() == 0
@@ -106,7 +105,6 @@ pub(super) async fn ask<'a>(
 ///
 /// A newer version may have changed the type of a field. If the bytes name a requirement that this
 /// version does not know, the job is not damaged, and waits for a newer worker.
-/// Test: `a_newer_job_waits_even_if_it_cannot_be_decoded`.
 pub(super) fn undecodable(shared: &Shared, running: &RunningJob, error: &EnvelopeError) -> Refusal {
     match Remains::of(running.body()).newer_requirement() {
         Some(requires) => leave_to_newer(shared, running, &requires),
@@ -119,7 +117,6 @@ pub(super) fn undecodable(shared: &Shared, running: &RunningJob, error: &Envelop
 ///
 /// While the state store is known to be away, the call is not made. Each job would otherwise hold
 /// a slot until its call has timed out.
-/// Test: `jobs_with_rates_hold_no_slot_while_the_state_store_is_away`.
 pub(crate) fn check_in_turn<'a>(
     shared: &'a Shared,
     context: &'a JobContext,
@@ -154,11 +151,9 @@ pub(crate) async fn ask_store<F: Future<Output = Result<Admission>>>(
     loop {
         // During an outage of the store, jobs that wait here would take all slots from the jobs
         // that need no store. So they are released.
-        // Test: `a_backlog_is_not_cycled_while_the_state_store_is_away`.
         //
         // Where a release spends an attempt, a long outage would make dead letters of them. There
         // they keep their slots, for as long as a silent run would.
-        // Test: `a_job_outwaits_the_state_store_in_its_slot_if_releases_spend_attempts`.
         let is_away = failures >= MAX_FAILURES || shared.is_store_away();
         if is_away && (!spends_attempt(shared) || Instant::now() >= give_up) {
             return Err(Refusal::Later(shared.without_store()));

@@ -47,7 +47,6 @@ pub(super) async fn run(shared: Arc<Shared>, job: Ready) {
     // A job may have taken a start from the rate of its group, and then not have reached its
     // handler. It gives that start back before it is settled, or its next delivery would find the
     // rate used up. While the store is away, that call would only hold the slot.
-    // Test: `a_run_that_ends_in_a_layer_does_not_use_up_the_rate_of_its_group`.
     if let Some(refunds) = running.attachments.refunds()
         && !shared.is_store_away()
     {
@@ -112,7 +111,6 @@ async fn execute(
     decoded: &mut Option<JobContext>,
 ) -> Result<Decision, Refusal> {
     // A shutdown may have begun while the job waited for a runner.
-    // Test: `a_stopping_worker_releases_the_jobs_it_has_not_started`.
     if shared.stop.is_cancelled() {
         return Err(Refusal::Later(Duration::ZERO));
     }
@@ -150,7 +148,6 @@ async fn execute(
 /// Runs a suspect in its turn. Its type is asked for its options only now, because that
 /// deserializes the payload, which may be the cause of the crashes. A crash before the turn would
 /// leave no mark, so the job would never become a dead letter.
-/// Test: `a_suspect_becomes_a_dead_letter_without_being_deserialized`.
 async fn run_suspect(shared: &Shared, running: &Arc<RunningJob>, context: &JobContext) -> Decision {
     let envelope = Arc::clone(context.envelope());
     let asks_type = true;
@@ -199,7 +196,6 @@ fn plan(
 /// A panic in the `Drop` of a handler's value unwinds through `run`, so the job is never settled.
 /// This guard then removes it from the running jobs. Otherwise the worker would renew its lease for
 /// ever. The job runs again when the lease has expired.
-/// Test: `a_handler_that_panics_when_it_is_dropped_costs_no_more_than_its_lease`.
 struct Cleanup<'a> {
     shared: &'a Shared,
     running: Arc<RunningJob>,

@@ -69,13 +69,11 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         // No worker has read the payload in time. The first call has answered with a snooze, so
         // that no layer counts a failure while the job only waits. The second call answers with
         // the error, so the layers see it and the job becomes a dead letter.
-        // Test: `an_unreadable_payload_times_out_although_another_worker_has_not_tried_it`.
         answer = Box::pin(call(shared, context)).await;
     }
 
     // A hanging handler that an operator has stopped gives no answer. Without an error in its
     // place, the job would be released: it would spend no attempt, and keep no trace of the stop.
-    // Test: `a_stopped_run_is_a_failed_attempt_and_its_retry_goes_on`.
     if running.is_run_stopped() && answer.as_ref().is_none_or(is_failure) {
         answer = Some(Err(JobError::from(STOPPED)));
     }
@@ -88,7 +86,6 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
         // A timeout drops a handler that awaits `cx.blocking(convert)`, but `convert` goes on. If
         // the job were settled now, its next run could begin beside that thread. So the job waits,
         // even when the worker stops.
-        // Test: `a_job_is_not_settled_while_its_thread_works`.
         let threads = shared.threads.track_future(threads);
         Box::pin(wait_for_threads(shared, running, threads)).await;
     }
@@ -123,7 +120,6 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
 
     // The second pass may change a decision to run the job again. For example, a job that was
     // replaced during its run ends instead.
-    // Test: `a_replaced_job_that_fails_is_cancelled_at_once`.
     if let JobOutcome::Retried(_) | JobOutcome::Snoozed(_) = decision.outcome {
         for hook in &shared.hooks.at_end {
             hook.revise(shared, context, &mut decision).await;
@@ -153,7 +149,6 @@ pub(super) async fn run(shared: &Shared, context: &JobContext) -> Decision {
 ///
 /// After a timeout, or a stop by an operator, they are overdue already. A handler that has only
 /// returned early may have left a healthy thread behind, which gets the job's whole timeout.
-/// Test: `a_thread_only_counts_as_hanging_after_the_timeout_of_its_job`.
 fn time_for_threads(context: &JobContext) -> Duration {
     let running = context.running();
     if has_timed_out(running) || running.is_run_stopped() {
@@ -168,7 +163,6 @@ fn time_for_threads(context: &JobContext) -> Duration {
 /// If a shutdown begins meanwhile, the supervisor will probably kill the process, and the backend
 /// counts a lost worker for the job. A few deploys would so make a suspect of a healthy job.
 /// Therefore the worker first records that this loss does not count.
-/// Test: `a_shutdown_beside_a_thread_excuses_the_kill_that_follows`.
 async fn wait_for_threads(shared: &Shared, job: &RunningJob, threads: impl Future<Output = ()>) {
     let excuse = async {
         shared.stop.cancelled().await;
@@ -189,14 +183,11 @@ fn is_void(shared: &Shared, running: &RunningJob, answer: &JobResult) -> bool {
     match running.interruption() {
         // The grace period of a shutdown does not interrupt the job, but its handler may give up:
         // `cx.stopping().await; return Err("stopped".into())`. A deploy must spend no attempt.
-        // Test: `a_step_that_is_dropped_for_a_shutdown_is_not_given_up`.
         None => is_failure(answer) && has_yielded_to_shutdown(running),
         // No error counts here: a cancelled job must neither snooze nor become a dead letter, and
         // the error of a job whose handler was not called only carries a delay.
-        // Test: `no_call_is_repeated_during_a_hold`.
         Some(Interruption::Cancelled | Interruption::Uncalled) => answer.is_err(),
         // A permanent error, a discard or a snooze is the handler's own decision, and stands.
-        // Test: `unfinished_jobs_are_released_after_the_grace_period`.
         Some(Interruption::Shutdown | Interruption::Revoked) => is_failure(answer),
         Some(Interruption::LeaseLost) => {
             // The job can no longer be settled. If this worker gets it again, it acknowledges the
@@ -265,7 +256,6 @@ async fn call(shared: &Shared, context: &JobContext) -> Option<JobResult> {
     };
 
     // A handler that is told to stop gets a moment to clean up before it is dropped.
-    // Test: `only_a_cancellation_cleans_up`.
     let overdue = async {
         running.handler_token().cancelled().await;
         // A timeout also cancels that token, but the code that applies the timeout drops the handler. The
@@ -335,14 +325,12 @@ fn stopped(running: &RunningJob, error: Option<JobError>) -> Decision {
         Some(Interruption::Cancelled) => Decision::cancelled(),
         // Forwarding puts a job back for a while if its endpoint is away (`JobContext::put_back`).
         // Without that delay, the worker would claim the job again at once.
-        // Test: `a_job_that_is_put_back_waits_and_spends_no_attempt`.
         Some(Interruption::Uncalled) => match error.as_ref().map(JobError::kind) {
             Some(JobErrorKind::Snooze(delay)) => Decision::released_for(delay),
             _ => Decision::released(),
         },
         _ => {
             // The history counts such runs, to show a job that each deploy interrupts.
-            // Test: `the_history_counts_lost_and_interrupted_runs_of_a_plain_job`.
             running.note_interruption();
             Decision::released()
         }

@@ -115,7 +115,6 @@ impl JobContext {
     pub async fn time_out(&self, handler: impl Future) {
         // Read before `stop_notice`, which attaches the notice. A handler that has never asked
         // would not react, and would only keep its slot for longer.
-        // Test: `only_a_handler_that_watches_for_a_stop_gets_time_after_its_timeout`.
         let has_asked = self.running().attachments.get::<StopNotice>().is_some();
         self.stop_notice()
             .has_timed_out
@@ -135,7 +134,6 @@ impl JobContext {
 
 /// Returns whether the handler was told of a shutdown, so that its error most likely only reports
 /// that it has stopped. A timeout that comes afterwards is still a failure.
-/// Test: `a_timeout_during_a_shutdown_is_a_failure`.
 pub(super) fn has_yielded_to_shutdown(job: &RunningJob) -> bool {
     job.attachments.get::<StopNotice>().is_some_and(|notice| {
         notice.knows_of_shutdown.load(Ordering::Acquire) && !has_timed_out(job)

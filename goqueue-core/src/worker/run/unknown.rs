@@ -122,7 +122,6 @@ impl Unknown {
 
         // Each job is due `PACE` after the one before it. With one fixed delay, a backlog of 500
         // jobs for a busy worker would be claimed and released 500 times in each such delay.
-        // Test: `the_backlog_of_a_busy_sibling_is_not_claimed_all_the_time_and_lets_a_drain_end`.
         let delay = (known.last_return - now + PACE).min(longest);
         known.handled = now;
         known.was_handled = true;
@@ -245,10 +244,8 @@ impl Unknown {
         };
 
         // After a long gap, the earlier jobs have probably been run, and a new wait begins.
-        // Test: `the_waiting_time_continues_through_pauses_of_hours`.
         //
         // If the same job comes back, it has not been run, but has only gone to other workers.
-        // Test: `the_waiting_time_continues_while_jobs_pass_a_hundred_other_workers`.
         let is_back = known.jobs.contains(&job);
         let remembered = if is_back { FORGET_JOB } else { FORGET };
         if now - known.seen >= remembered.saturating_add(away) {
@@ -270,7 +267,6 @@ impl Unknown {
         }
 
         // A new job has not waited as long as the earlier jobs of its name.
-        // Test: `each_job_gets_the_whole_timeout_from_when_it_is_due`.
         Seen {
             waited: age.min(known.waited().in_all),
             is_news,

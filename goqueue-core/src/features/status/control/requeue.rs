@@ -54,7 +54,6 @@ fn requeued_key(id: JobId) -> RecordKey {
 
 /// Returns whether a job was requeued after the cancellation of its name at this time. If the name
 /// is cancelled again later, the times differ, and the job is cancelled like the others.
-/// Test: `a_requeued_dead_letter_is_no_longer_cancelled`.
 pub(crate) async fn is_requeued(store: Store<'_>, id: JobId, cancelled_at: u64) -> Result<bool> {
     let found = store.get::<Requeued>(&requeued_key(id)).await?;
     Ok(found.is_some_and(|found| found.after == cancelled_at))
@@ -80,7 +79,6 @@ pub(crate) struct Runnable {
 /// duplicates. Prepares the batches of the others.
 ///
 /// A worker would drop such a job without running it, so a requeue would only lose its dead letter.
-/// Test: `the_dead_letter_of_a_cancelled_workflow_stays`.
 pub(crate) async fn only_runnable(
     queue: &Queue,
     dead: &DeadLetters<'_>,
@@ -186,7 +184,6 @@ pub(crate) async fn lift_cancellations(
         Ok(list) if !list.value.is_empty() => list.value,
         // Newer workers apply a list in a newer format, and would drop the job. This program cannot
         // change that list, so the job has to stay a dead letter.
-        // Test: `a_newer_list_of_cancellations_prevents_a_retry_and_a_damaged_one_does_not`.
         Err(error) if newer_format(&stored).is_some() => return Err(error),
         // No worker applies a damaged list.
         _ => return Ok(()),

@@ -274,7 +274,6 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             } else if is_changed {
                 // While the list names a job, all workers call the hooks for every job. So it is
                 // tidied soon. With jitter, one worker comes first and does that for all.
-                // Test: `cancelled_jobs_that_have_ended_are_not_read_for_long`.
                 let pause = Duration::from_millis(FRESH) + jitter(TIDY_SPREAD, due - LATEST);
                 tidy_at.insert(queue.clone(), Instant::now() + pause);
             }
@@ -304,7 +303,6 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
 
             // Only a scan finds the jobs of a cancelled name, which keep their keys until then.
             // Jobs that are cancelled by their ids need none: tidying the list looks them up.
-            // Test: `a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error`.
             let named = |lists: &Lists| lists.get(&queue).and_then(|list| list.last_name_at());
             let has_new_name = named(&lists) > named(&before);
             if !(shared.queue.can_look_up() && (is_due || has_new_name || is_retry)) {
@@ -315,7 +313,6 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             if let Err(error) = pass(shared, controls, &queue, &mut current.turn).await {
                 tracing::debug!(%error, %queue, "failed to review waiting jobs");
                 // The next regular pass is up to ten minutes away, so this one is repeated.
-                // Test: `a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error`.
                 current.pause = (current.pause * 2).clamp(SOONEST, LATEST_RETRY);
                 current.retry_at = error.is_transient().then(|| Instant::now() + current.pause);
                 failed.insert(queue, current);
@@ -335,8 +332,6 @@ async fn pass(
 
     // A worker ends a cancelled job when it claims it, so ready jobs usually need no scan. They do
     // if no claim comes soon: because the queue is paused, or because all slots are busy.
-    // Test: `the_errors_of_a_job_are_kept_while_its_queue_is_paused`.
-    // Test: `a_busy_worker_removes_the_ready_jobs_of_a_cancelled_name`.
     if !shared.serves(queue) || has_stale_ready(shared, controls, queue).await? {
         pass_in(shared, controls, queue, JobState::Ready, turn).await?;
     }
@@ -381,7 +376,6 @@ async fn pass_in(
 
         // The errors of earlier attempts expire some time after a job is due. A job in a paused or
         // stalled queue waits for longer, so this scan also renews them.
-        // Test: `the_errors_of_a_job_are_kept_while_its_queue_is_paused`.
         if state == JobState::Ready {
             let failed = page.iter().filter(|job| job.attempts > 0);
             let failed = Vec::from_iter(failed.map(|job| job.id));
@@ -415,7 +409,6 @@ async fn pass_in(
 
         // Only one worker a day gets to scan beyond the second page. The name of that scan includes
         // the time of the last cancellation by name, so that a new one need not wait a day.
-        // Test: `a_search_for_jobs_that_are_cancelled_by_name_is_repeated_after_an_error`.
         let named = list.and_then(|list| list.last_name_at()).unwrap_or(0);
         let work = format!("{queue} {state} {named}");
         if pages.is_done() {

@@ -93,7 +93,6 @@ impl AtEnd for Controls {
         Box::pin(async move {
             // A run that is suspended, for example in `cx.sleep`, has not failed. It saves this
             // read, since `review.rs` checks the job when it is back in its queue.
-            // Test: `a_call_adds_at_most_eight_round_trips_in_series`.
             if !job.is_suspended() {
                 shared.read_again(job).await;
             }
@@ -161,7 +160,6 @@ impl Watch for Controls {
             state.paused = paused;
             // A claim that is waiting for jobs still has the old set of queues. It would take the
             // jobs of a paused queue, and none of a resumed one.
-            // Test: `paused_and_cancelled_ones_do_not_start`.
             shared.interrupt_claim();
         }
     }
@@ -213,7 +211,6 @@ impl Controls {
     /// Adds the aliases of cancelled names to the stored lists. The command `goqueue` knows no job
     /// types, so it stores only the name that it was given. Other programs that do not know the
     /// alias would then go on treating its jobs as live.
-    /// Test: `a_worker_adds_the_aliases_that_the_stored_list_lacks`.
     async fn store_aliases(&self, shared: &Shared) -> Result<()> {
         let incomplete = self.state.lock().incomplete.clone();
         for queue in incomplete {
@@ -237,7 +234,6 @@ impl Controls {
                 self.is_cancelled(shared, job).await.ok()
             } else if job.interruption() == Some(Interruption::Cancelled) {
                 // That read has itself stopped the job in `follow_up`, which ends the wait for it.
-                // Test: `members_that_never_run_count`.
                 Some(true)
             } else {
                 None

@@ -80,7 +80,6 @@ impl Ledger {
     }
 
     /// Notes that the dead letter of the packed job is about to be requeued.
-    /// Test: `only_a_retry_makes_it_requeue_the_dead_jobs`.
     pub(crate) async fn ask_for_retry(&self) -> Result<()> {
         let joined = self.joined().await?;
         let batch = joined.as_ref().unwrap_or(self);
