@@ -51,12 +51,21 @@ impl Shape {
 
     pub(crate) fn states(&self, head: &Head) -> Vec<NodeState> {
         let mut states = Vec::new();
+        // Whether each job, or one before it, is still to run. A job can be cancelled while it waits.
+        // In `build`, `mail`, `cleanup`, cancelling `mail` must not start `cleanup` beside `build`.
+        let mut is_open = Vec::<bool>::new();
+
         for (jobs, after, after_end) in &self.0 {
             let state_of = |(from, to): &(usize, usize)| (*from..*to).map(|at| states.get(at));
             let waits = (after.iter().chain(after_end).flat_map(state_of))
                 .any(|state| matches!(state, Some(NodeState::Waiting | NodeState::Enqueued)));
             let is_skipped =
                 (after.iter().flat_map(state_of)).any(|state| state != Some(&NodeState::Succeeded));
+            let mut earlier = after
+                .iter()
+                .chain(after_end)
+                .flat_map(|(from, to)| *from..*to);
+            let follows_open = waits || earlier.any(|at| is_open.get(at) == Some(&true));
 
             let state = |at| match head.dependents.get(CALLBACKS + at) {
                 Mark::Succeeded => NodeState::Succeeded,
@@ -66,12 +75,18 @@ impl Shape {
                 Mark::Unset if head.cancelled_at.is_some() => NodeState::Cancelled,
                 Mark::Unset if !head.is_sealed || waits => NodeState::Waiting,
                 Mark::Unset if is_skipped => NodeState::Skipped,
+                Mark::Unset if follows_open => NodeState::Waiting,
                 Mark::Unset | Mark::Released | Mark::Queued | Mark::FannedOut => {
                     NodeState::Enqueued
                 }
             };
             let first = states.len();
             states.extend((first..first + jobs).map(state));
+            is_open.extend(states[first..].iter().map(|state| match state {
+                NodeState::Waiting | NodeState::Enqueued => true,
+                NodeState::Cancelled | NodeState::Skipped => follows_open,
+                NodeState::Succeeded | NodeState::Dead => false,
+            }));
         }
 
         states
