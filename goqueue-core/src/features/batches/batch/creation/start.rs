@@ -30,7 +30,7 @@ use crate::{
     codec::{Codecs, EncodeError, StoredValue},
     error::{BoxError, Error, Result},
     job::{
-        Envelope, Job, JobOptions, Priority, QueueName,
+        Envelope, Job, JobOptions, MAX_TAGS, Priority, QueueName,
         membership::{Membership, Role},
         to_json,
     },
@@ -54,7 +54,7 @@ use crate::{
 /// | --- | --- |
 /// | unique key, ordering key, `tracked`, delay | Applies to the whole, from its start to its end. |
 /// | priority, group, timeout, attempts, retry policy, headers | Applies to each job that has none of its own, also to those that are added later. A job with an ordering key gets no group. |
-/// | tags | Are added to the batch and all its jobs. |
+/// | tags | Are added to the batch and all its jobs. It also has the tags that all its jobs share. |
 /// | queue | Replaces the queue of the first job, for all jobs in that queue. So does a move before the unpacking. |
 /// | `unique_until_started` | Is refused. |
 ///
@@ -84,7 +84,19 @@ pub(crate) fn visit_jobs(job: &Envelope, visit: &mut dyn FnMut(&Envelope)) {
 }
 
 impl BatchStart {
-    pub(crate) fn new(id: BatchId, definition: Definition, members: Vec<StoredJob>) -> Self {
+    pub(crate) fn new(id: BatchId, mut definition: Definition, members: Vec<StoredJob>) -> Self {
+        // No selection sees the jobs inside. So a tag that all of them have, as from their types, is
+        // given to the whole. Otherwise `cancel` by that tag would miss them until they are unpacked.
+        let dependents = definition.dependents.iter().skip(CALLBACKS).flatten();
+        let jobs = Vec::from_iter(members.iter().chain(dependents));
+        let tags = &mut definition.head.tags;
+        for tag in jobs.iter().take(1).flat_map(|first| &first.envelope.tags) {
+            let is_common = jobs.iter().all(|job| job.envelope.tags.contains(tag));
+            if is_common && !tags.contains(tag) && tags.len() < MAX_TAGS {
+                tags.push(tag.clone());
+            }
+        }
+
         Self {
             id,
             definition,
