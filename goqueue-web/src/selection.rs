@@ -306,7 +306,8 @@ impl<'a> Run<'a> {
     /// question would then add nothing. A page reads only a part of a long list, so there may be more.
     fn is_as_shown(&self) -> bool {
         let shown = self.form.get("shown").and_then(|shown| shown.parse().ok());
-        shown.is_some_and(|shown| self.change.left() <= shown && !self.change.is_searching())
+        let has_more = self.change.is_searching() || self.change.tag_in_workflows().is_some();
+        shown.is_some_and(|shown| self.change.left() <= shown && !has_more)
     }
 
     async fn step(&mut self, by: Option<&str>) -> Result<()> {

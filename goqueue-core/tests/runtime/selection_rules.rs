@@ -269,3 +269,65 @@ async fn a_cancellation_by_tag_reaches_the_jobs_that_a_workflow_enqueues_before_
     worker.drain().await.unwrap();
     assert_eq!(rig.started(), ["charge"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn cancelling_a_waiting_job_starts_no_later_one_before_the_earlier_ones_have_ended() {
+    let rig = Rig::new();
+    let job = |name: &str| Task(name.into(), 1);
+    let mut flow = rig.queue.workflow("release");
+    let build = flow.add("build", job("build")).delay(HOUR).id();
+    let mail = flow.add("mail", job("mail")).tag("user:7");
+    let mail = mail.after(build).id();
+    let thank = flow.add("thank", job("thank")).after(mail).id();
+    flow.add("cleanup", job("cleanup")).after_end(thank);
+    flow.enqueue().await.unwrap();
+
+    let changed = rig.queue.jobs().tag("user:7").cancel().await.unwrap();
+    assert_eq!(changed.done, 1);
+    rig.start(|worker| worker);
+    pass(7_200).await;
+    assert_eq!(rig.started(), ["build", "cleanup"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_packed_workflow_is_cancelled_by_the_tag_that_all_its_jobs_have() {
+    for is_unpacked in [false, true] {
+        let rig = Rig::new();
+        let job = |name: &str| Task(name.into(), 1);
+        let mut flow = rig.queue.workflow("order");
+        let charge = flow.add("charge", job("charge")).tag("order:7");
+        let charge = charge.delay(HOUR).id();
+        let ship = flow.add("ship", job("ship")).tag("order:7");
+        let ship = ship.after(charge).id();
+        let mail = flow.add("mail", job("mail")).tag("order:7");
+        mail.queue("other").after_end(ship);
+        rig.queue.enqueue(flow.into_job().unwrap()).await.unwrap();
+        if is_unpacked {
+            rig.build(|worker| worker).drain().await.unwrap();
+        }
+
+        let jobs = rig.queue.jobs().queue("default").tag("order:7");
+        jobs.cancel().await.unwrap();
+        rig.start(|worker| worker.queue("default", 1).queue("other", 1));
+        pass(7_200).await;
+        assert_eq!(rig.started(), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_waiting_jobs_of_a_workflow_are_cancelled_with_shared_writes() {
+    let rig = Rig::new();
+    let mut flow = rig.queue.workflow("letters");
+    let first = flow.add("first", task()).id();
+    for number in 0..1_000 {
+        let job = flow.add(number.to_string(), task());
+        job.tag("user:7").after(first);
+    }
+    flow.enqueue().await.unwrap();
+
+    let before = rig.faults.calls(Op::StateWrite);
+    let changed = rig.queue.jobs().tag("user:7").cancel().await.unwrap();
+    assert_eq!(changed.done, 1_000);
+    // Each chunk of 250 jobs takes a few writes.
+    assert!(rig.faults.calls(Op::StateWrite) - before < 100);
+}

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{
@@ -452,18 +453,20 @@ impl Change {
             return Ok(());
         };
 
+        let reached = Mutex::default();
         let by_tag = workflows::ByTag {
             selection: &self.selection,
             tag,
             began: self.at.began,
             chosen: &self.at.chosen,
             is_dry: self.details.is_dry,
+            reached: &reached,
         };
-        let reached = Box::pin(by_tag.cancel()).await?;
+        let whole = Box::pin(by_tag.cancel()).await;
 
         let details = &mut self.details;
-        for (job, result) in &reached.jobs {
-            details.summary.add(job);
+        for (job, result) in reached.into_inner() {
+            details.summary.add(&job);
             match result {
                 _ if details.is_dry => {}
                 Cancelled::Stopping => {
@@ -474,8 +477,9 @@ impl Change {
             }
         }
 
-        details.changed.workflows = reached.whole.len() as u64;
-        self.workflows = Some(reached.whole);
+        let whole = whole?;
+        details.changed.workflows = whole.len() as u64;
+        self.workflows = Some(whole);
         Ok(())
     }
 

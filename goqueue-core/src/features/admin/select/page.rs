@@ -98,7 +98,8 @@ impl JobSelection {
             Access::Ids(ids) => look_up(ids, &request, |id| inspect.job(name, *id)).await?,
             Access::UniqueKeys(keys) => by_key::page(backend, name, keys, &request).await?,
             Access::Scan => {
-                // Without a text, the caller wants every job, or has found that most jobs match.
+                // `text` is empty while the reader has paused its filter, since most jobs have the tag.
+                // Plain pages are then faster than the index.
                 let found = match self.required_tag() {
                     Some(tag) if !text.is_empty() => {
                         peek_with_tag(inspect, name, state, tag, request).await?

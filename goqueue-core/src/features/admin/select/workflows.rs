@@ -5,11 +5,13 @@
 
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::{JobSelection, SelectedJob, chosen::Chosen};
 use crate::{
     backlog::few_at_a_time,
     batch::{
-        BatchFilter, BatchId, BatchState,
+        BatchId, BatchState,
         end::workflow_job::WorkflowJob,
         list::CHUNK,
         records::{
@@ -34,60 +36,68 @@ pub(super) struct ByTag<'a> {
     /// The jobs that the change has found in queues.
     pub(super) chosen: &'a Chosen,
     pub(super) is_dry: bool,
-}
-
-/// What a cancellation by tag has cancelled, or would in a dry run.
-#[derive(Default)]
-pub(super) struct Reached {
-    /// The batches and workflows. Their jobs stay in the queues, for the caller to remove and count.
-    pub(super) whole: Vec<BatchId>,
-    /// The jobs of other workflows. A running one is told to stop.
-    pub(super) jobs: Vec<(SelectedJob, Cancelled)>,
+    /// Gets the single jobs as they are cancelled, so that they also count after an error.
+    pub(super) reached: &'a Mutex<Vec<(SelectedJob, Cancelled)>>,
 }
 
 impl ByTag<'_> {
-    pub(super) async fn cancel(&self) -> Result<Reached> {
+    /// Returns the batches and workflows that are cancelled as a whole. Their jobs stay in the queues,
+    /// for the caller to remove and count.
+    pub(super) async fn cancel(&self) -> Result<Vec<BatchId>> {
         let queue = &self.selection.backend;
-        let mut reached = Reached::default();
+        let mut cancelled = Vec::new();
         if queue.state_store().is_none() {
-            return Ok(reached);
+            return Ok(cancelled);
         }
 
-        let running = BatchFilter {
-            state: Some(BatchState::Running),
-            created_before: Some(self.began),
-            ..BatchFilter::default()
+        let kinds: &[Kind] = if self.selection.is_whole_tag() {
+            &[Kind::Workflow, Kind::Batch]
+        } else {
+            &[Kind::Workflow]
         };
-        let is_whole = |(_, head): &(Ledger, Head)| {
-            self.selection.is_whole_tag() && head.tags.iter().any(|own| own == self.tag)
-        };
-
-        for kind in [Kind::Workflow, Kind::Batch] {
-            if kind == Kind::Batch && !self.selection.is_whole_tag() {
-                break;
-            }
-
+        for &kind in kinds {
             let mut pages = Pages::of(CHUNK);
             while !pages.is_done() {
                 let mut heads = queue.next_heads(kind, &mut pages).await?;
-                heads.retain(|(_, head)| running.matches(head));
-                let (whole, others): (Vec<_>, Vec<_>) = heads.into_iter().partition(is_whole);
+                // A fan-out is cancelled with its workflow.
+                heads.retain(|(_, head)| head.parent.is_none() && head.created_at <= self.began);
 
+                let whole = Vec::from_iter(heads.extract_if(.., |(_, head)| self.is_whole(head)));
                 let cancels = whole.iter().map(|(ledger, _)| self.cancel_whole(ledger));
-                let cancelled = few_at_a_time(Vec::from_iter(cancels)).await?;
-                reached.whole.extend(cancelled.into_iter().flatten());
+                cancelled.extend(
+                    few_at_a_time(Vec::from_iter(cancels))
+                        .await?
+                        .into_iter()
+                        .flatten(),
+                );
 
-                if kind == Kind::Workflow {
-                    let jobs = WorkflowJob::with_tag(&others, self.tag).await?;
-                    let by_workflow = jobs.chunk_by(|a, b| a.0.workflow() == b.0.workflow());
-                    let cancels = by_workflow.map(|jobs| self.cancel_jobs(jobs));
-                    let cancelled = few_at_a_time(Vec::from_iter(cancels)).await?;
-                    reached.jobs.extend(cancelled.into_iter().flatten());
-                }
+                heads.retain(|(_, head)| self.goes_on(head));
+                let jobs = WorkflowJob::with_tag(&heads, self.tag).await?;
+                let by_workflow = jobs.chunk_by(|a, b| a.0.workflow() == b.0.workflow());
+                few_at_a_time(Vec::from_iter(
+                    by_workflow.map(|jobs| self.cancel_jobs(jobs)),
+                ))
+                .await?;
             }
         }
 
-        Ok(reached)
+        Ok(cancelled)
+    }
+
+    fn is_whole(&self, head: &Head) -> bool {
+        self.selection.is_whole_tag()
+            && head.state == BatchState::Running
+            && head.tags.iter().any(|own| own == self.tag)
+    }
+
+    /// Returns whether this is a workflow that may still release jobs after the change. One whose packed
+    /// job is chosen ends with that job, and must release none before.
+    fn goes_on(&self, head: &Head) -> bool {
+        let packed = head.unpacked_by.as_ref();
+        head.kind == Kind::Workflow
+            && matches!(head.state, BatchState::Running | BatchState::Expired)
+            && head.cancelled_at.is_none()
+            && !packed.is_some_and(|(queue, id)| self.chosen.has(queue, *id))
     }
 
     async fn cancel_whole(&self, ledger: &Ledger) -> Result<Option<BatchId>> {
@@ -96,28 +106,33 @@ impl ByTag<'_> {
     }
 
     /// Cancels the selected jobs of one workflow in their order, so that none releases another.
-    async fn cancel_jobs(
-        &self,
-        jobs: &[(WorkflowJob, Envelope)],
-    ) -> Result<Vec<(SelectedJob, Cancelled)>> {
-        let mut cancelled = Vec::new();
+    async fn cancel_jobs(&self, jobs: &[(WorkflowJob, Envelope)]) -> Result<()> {
+        let mut selected = Vec::new();
         for (job, declared) in jobs {
-            let Some(selected) = self.select(job, declared).await? else {
-                continue;
-            };
-
-            let result = if self.is_dry || job.cancel().await? {
-                Cancelled::Cancelled
-            } else {
-                let queue = &self.selection.backend;
-                let in_queue = queue.job(declared.queue.as_str(), declared.id);
-                in_queue.cancel().await?
-            };
-            if matches!(result, Cancelled::Cancelled | Cancelled::Stopping) {
-                cancelled.push((selected, result));
+            if let Some(found) = self.select(job, declared).await? {
+                selected.push((job, found));
             }
         }
-        Ok(cancelled)
+
+        let by_queue = selected.chunk_by(|a, b| a.1.queue() == b.1.queue());
+        for chunk in by_queue.flat_map(|jobs| jobs.chunks(CHUNK)) {
+            let jobs = Vec::from_iter(chunk.iter().map(|(job, _)| *job));
+            let are_cancelled = self.is_dry || WorkflowJob::cancel_together(&jobs).await?;
+
+            for (_, job) in chunk {
+                let result = if are_cancelled {
+                    Cancelled::Cancelled
+                } else {
+                    // The workflow has pushed one of them.
+                    let queue = &self.selection.backend;
+                    queue.job(job.queue().as_str(), job.id()).cancel().await?
+                };
+                if matches!(result, Cancelled::Cancelled | Cancelled::Stopping) {
+                    self.reached.lock().push((job.clone(), result));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the job if it meets the conditions, and the change does not find it in a queue.
@@ -147,8 +162,8 @@ impl ByTag<'_> {
         };
         let selected = SelectedJob::of_live(queue, name, info, None);
 
-        // The workflow goes on while a person confirms the change. The search of the queues leaves out
-        // what was enqueued since the change began, and finds all else.
+        // The search of the queues misses a job that waits. It also misses one that the workflow has
+        // enqueued since the change began, as while a person was confirming it.
         let is_missed = job.is_waiting || selected.since() >= Some(self.began);
         let is_match = self.selection.matches(&selected, self.began) == Some(true);
         Ok((is_missed && is_match).then_some(selected))

@@ -23,7 +23,7 @@ use crate::{
     error::Result,
     job::{Envelope, JobId, QueueName, membership::Role},
     queue::Queue,
-    store::Versioned,
+    store::{Versioned, has_tag},
     transaction::Connection,
 };
 
@@ -202,21 +202,30 @@ impl WorkflowJob {
         for chunk in pending.chunks(CHUNK) {
             let keys = Vec::from_iter(chunk.iter().map(|(ledger, at, _)| ledger.job_key(*at)));
             let (any_ledger, ..) = chunk[0];
-            let stored = any_ledger.read_documents::<StoredJob>(&keys).await?;
+            let firsts = any_ledger.store()?.read(&keys).await?;
 
-            for (&(ledger, dependent, mark), stored) in iter::zip(chunk, stored) {
-                if let Some(StoredJob { envelope, .. }) = stored
-                    && envelope.tags.iter().any(|own| own == tag)
-                {
-                    let job = Self {
-                        ledger: ledger.other(ledger.id),
-                        queue: envelope.queue.clone(),
-                        dependent,
-                        is_waiting: mark != Mark::Queued,
-                        is_enqueued: mark != Mark::Unset,
-                    };
-                    found.push((job, envelope));
-                }
+            // The first part of a stored job has its tags. Only the jobs with this one are decoded.
+            let (tagged, keys): (Vec<_>, Vec<_>) = iter::zip(iter::zip(chunk, keys), firsts)
+                .filter(|(_, first)| first.as_ref().is_some_and(|first| has_tag(first, tag)))
+                .map(|(job_and_key, _)| job_and_key)
+                .unzip();
+            if keys.is_empty() {
+                continue;
+            }
+
+            let stored = any_ledger.read_documents::<StoredJob>(&keys).await?;
+            for (&(ledger, dependent, mark), stored) in iter::zip(tagged, stored) {
+                let Some(StoredJob { envelope, .. }) = stored else {
+                    continue;
+                };
+                let job = Self {
+                    ledger: ledger.other(ledger.id),
+                    queue: envelope.queue.clone(),
+                    dependent,
+                    is_waiting: mark != Mark::Queued,
+                    is_enqueued: mark != Mark::Unset,
+                };
+                found.push((job, envelope));
             }
         }
         Ok(found)
@@ -229,14 +238,20 @@ impl WorkflowJob {
 
     /// Cancels the job unless it has been pushed or has ended. Returns whether it is cancelled.
     pub(crate) async fn cancel(&self) -> Result<bool> {
-        let Self {
-            ledger, dependent, ..
-        } = self;
+        Self::cancel_together(&[self]).await
+    }
+
+    /// Cancels jobs of one workflow and one queue with one write of the head, unless any of them has
+    /// been pushed or has ended. Returns whether they are cancelled.
+    pub(crate) async fn cancel_together(jobs: &[&Self]) -> Result<bool> {
+        let Some(Self { ledger, queue, .. }) = jobs.first() else {
+            return Ok(true);
+        };
+        let marks =
+            |head: &Head| Vec::from_iter(jobs.iter().map(|job| head.dependents.get(job.dependent)));
         let is_unpushed = |head: &Head| {
-            matches!(
-                head.dependents.get(*dependent),
-                Mark::Unset | Mark::Released
-            )
+            let mut marks = marks(head).into_iter();
+            marks.all(|mark| matches!(mark, Mark::Unset | Mark::Released))
         };
         let Some(head) = ledger.head().await?.filter(|head| is_unpushed(head)) else {
             return Ok(false);
@@ -245,18 +260,18 @@ impl WorkflowJob {
         // A cancelled job would make the workflow count as started, so this check comes first.
         ledger.abandon_if_late(&head, ledger.now().await?).await?;
 
-        let key = [ledger.job_key(*dependent)];
-        let mut job = ledger
-            .read_documents::<StoredJob>(&key)
+        let keys = Vec::from_iter(jobs.iter().map(|job| ledger.job_key(job.dependent)));
+        let mut ties = Vec::new();
+        for mut job in ledger
+            .read_documents::<StoredJob>(&keys)
             .await?
-            .pop()
-            .flatten();
-        job.iter_mut().for_each(|job| head.stamp(&mut job.envelope));
-        let ends = Ends::new(
-            &self.queue,
-            ending::Cause::Cancelled,
-            Vec::from_iter(job.map(|job| Ties::of(job.envelope))),
-        );
+            .into_iter()
+            .flatten()
+        {
+            head.stamp(&mut job.envelope);
+            ties.push(Ties::of(job.envelope));
+        }
+        let ends = Ends::new(queue, ending::Cause::Cancelled, ties);
 
         // A crash before this write leaves the job as it is. After it, a worker finishes the
         // intention: unless it finds the job in its queue, it tells the listeners, and the one in
@@ -274,10 +289,13 @@ impl WorkflowJob {
         let cancel = |head: &mut Head| {
             if is_unpushed(head) {
                 // Its push may be under way, and only the head then keeps it from running.
-                head.has_copies |= head.dependents.get(*dependent) == Mark::Released;
-                head.dependents.set(*dependent, Mark::Cancelled);
+                head.has_copies |= marks(head).contains(&Mark::Released);
+                for job in jobs {
+                    head.dependents.set(job.dependent, Mark::Cancelled);
+                }
             }
-            is_cancelled.store(head.dependents.get(*dependent) == Mark::Cancelled, Relaxed);
+            let are_cancelled = marks(head).iter().all(|mark| *mark == Mark::Cancelled);
+            is_cancelled.store(are_cancelled, Relaxed);
         };
         ledger.advance(NO_REPAIR, cancel).await?;
         // The released dependents are now pushed, or have another timer. A crash after this call
