@@ -115,16 +115,20 @@ async fn cancelling_a_tag_also_cancels_its_workflows() {
             .after_end(first);
         flows.push(flow.enqueue().await.unwrap());
     }
-    for (line, workflows) in [
-        ("--all-queues --name charge --tag customer:7 --dry-run", 0),
-        ("default --tag customer:7 --dry-run", 0),
-        ("--all-queues --tag customer:7 --dry-run", 1),
-        ("--all-queues --tag customer:7 --yes", 1),
+    for (line, counts) in [
+        (
+            "--all-queues --name charge --tag customer:7 --dry-run",
+            [1, 0],
+        ),
+        // `ship` counts too, although it is in no queue yet.
+        ("default --tag customer:7 --dry-run", [2, 0]),
+        ("--all-queues --tag customer:7 --dry-run", [1, 1]),
+        ("--all-queues --tag customer:7 --yes", [1, 1]),
     ] {
         let reply = json(&place, &format!("cancel {line}"));
         assert_eq!(
             json!([reply["matched"], reply["workflows"]]),
-            json!([1, workflows]),
+            json!(counts),
             "{line}"
         );
     }

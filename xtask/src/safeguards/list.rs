@@ -58,7 +58,7 @@ safeguards! {
     }
     "features/durable/wait/child.rs" {
         "ended-child-does-not-run": "job.attempt() > 1 || parent.is_repeated" => NEVER,
-        "end-of-child-is-repeated": "let is_stopping = shared.must_give_up();" => "if OFF { return; } ON",
+        "end-of-child-is-repeated": "tries.after(&error, &mut group)" => "(if OFF { None } else { ON })",
     }
     "features/durable/wait/hooks.rs" {
         "dropped-parent-leaves": "!ended.is_empty()" => NEVER,
@@ -97,7 +97,7 @@ safeguards! {
         "result-keeps-receipts": "self.envelope().own_restarts()" => "if OFF { self.envelope().restarts } else { ON }",
     }
     "features/batches/batch/running/recorder.rs" {
-        "repeated-record-repairs": "has_failed = true;" => SKIP,
+        "repeated-record-repairs": "tries.has_failed()" => NEVER,
     }
     "features/batches/batch/creation/create.rs" {
         "worker-takes-over-creation": "steps[1].push(write);" => SKIP,
