@@ -1,9 +1,16 @@
 //! Retrying a parent whose child is dead.
 
 use futures_util::future::{join_all, try_join_all};
-use goqueue_core::{QueueName, driver::Selection};
+use goqueue_core::{
+    QueueName,
+    driver::{InspectCapability, Selection},
+};
 
 use super::*;
+use crate::{
+    meddling::{Moment, meddled},
+    rig::pass,
+};
 
 /// Jobs with a number are payouts, of which those in `broken` die until the note `fixed` exists.
 async fn payouts(run: Run, broken: &[&str]) -> JobResult {
@@ -79,6 +86,22 @@ async fn a_retry_repeats_only_the_dead_children_in_any_order() {
             );
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_lookups_a_parent_learns_of_a_child_that_dies_again_during_its_requeue() {
+    let mut stage = Stage::new(|run| payouts(run, &["2"]));
+    stage.limit(|can| can.inspect = InspectCapability::CountsAndDeadLetters);
+    let id = stage.start("one").await;
+    stage.after(HOUR).await;
+    assert_eq!((stage.live(), stage.errors().len()), (0, 2));
+
+    // The parent writes this record after it has requeued the child.
+    stage.queue = meddled(&stage.queue, Moment::BeforeWrite("caller", ""), pass(10));
+    stage.serve(|worker| worker);
+    stage.queue.jobs().ids([id]).retry().await.unwrap();
+    pass(600).await;
+    assert_eq!((stage.live(), stage.errors().len()), (0, 2));
 }
 
 #[tokio::test(start_paused = true)]

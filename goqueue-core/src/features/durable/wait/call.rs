@@ -249,7 +249,7 @@ pub(crate) async fn take_up(
         step::key(caller.job, &second_chance_name(&caller.step)),
     );
 
-    if is_dead {
+    if is_dead && let Some(death) = store.read_one(&key).await? {
         let moved = queue
             .within_deadline(LOOK_UP, queue.moved_to(&child.queue, child.id))
             .await?;
@@ -271,8 +271,11 @@ pub(crate) async fn take_up(
             return Ok(());
         }
 
+        // The child may have failed again by now, since a requeue takes a second on SQS. Its worker has
+        // then renewed the ending, which has to stay: nothing else would end this call there.
+        let deletion = Write::delete_if(key, death.version);
         store
-            .write_in_order([vec![caller.write()], vec![Write::delete(key)]])
+            .write_in_order([vec![caller.write()], vec![deletion]])
             .await?;
     }
 
@@ -283,8 +286,7 @@ pub(crate) async fn take_up(
             .write_one(success.write(caller.job, &caller.step))
             .await
             .map(drop),
-        // The child may have died again, or may still be dead because another job has its unique
-        // key.
+        // The child may still be dead, because another job has its unique key.
         _ if is_dead => family::check(queue, caller).await.map(drop),
         _ => Ok(()),
     }

@@ -22,7 +22,7 @@ use crate::{
     job::parent::Parent,
     queue::Queue,
     step::{self, KEEP},
-    store::{Clock, Store, Write},
+    store::{Clock, Store, Write, decode},
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Shared, Tries, add_simultaneous, ask_store,
@@ -211,35 +211,40 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
         .await?;
 
     for ((parent, ending), is_done) in current.into_values().zip(done) {
-        if !is_done && ending.failure.is_none() {
-            note_second_chance(store, parent, ending).await?;
+        if !is_done {
+            note_second_end(store, parent, ending).await?;
         }
     }
 
     wake(queue, &parents).await
 }
 
-/// Keeps the success of a child that was dead before, for a
-/// [retry of its parent](super::call::take_up). The ending stays, since the parent may have gone on
-/// with it.
-async fn note_second_chance(store: Store<'_>, parent: &Parent, success: &Ending) -> Result<()> {
-    let first = store
-        .get::<Ending>(&step::key(parent.id, &parent.step))
-        .await?;
-    if first.is_some_and(|first| first.is_dead() && first.child == success.child) {
-        let key = step::key(parent.id, &second_chance_name(&parent.step));
-        store
-            .write_one(
-                Write::set(key, success)
-                    .tagged(&success.tags)
-                    .expires_in(KEEP),
-            )
-            .await?;
+/// Notes that a child which was dead has ended again, for a
+/// [retry of its parent](super::call::take_up). The first ending stays, since the parent may have gone
+/// on with it. A success is kept beside it, and a failure gives it a new version.
+async fn note_second_end(store: Store<'_>, parent: &Parent, second: &Ending) -> Result<()> {
+    let key = step::key(parent.id, &parent.step);
+    let stored = store.read_one(&key).await?;
+
+    if let Some(first) = decode::<Ending>(&key, stored.as_ref())?
+        && let Some(stored) = &stored
+    {
+        if !first.is_dead() || first.child != second.child {
+            return Ok(());
+        }
+
+        let note = if second.failure.is_some() {
+            Write::renew(key, stored)
+        } else {
+            let key = step::key(parent.id, &second_chance_name(&parent.step));
+            Write::set(key, second).tagged(&second.tags)
+        };
+        store.write_one(note.expires_in(KEEP)).await?;
     }
 
     // The parent may have deleted the first ending just now.
     store
-        .write_one(success.write(parent.id, &parent.step))
+        .write_one(second.write(parent.id, &parent.step))
         .await
         .map(drop)
 }
