@@ -182,7 +182,7 @@ async fn a_count_of_retries_says_what_it_could_not_read() {
 
 /// Enqueues a workflow whose job `charge` comes first. `ship` waits for its success, and `mail` and
 /// `log` wait for its end. All but `log` have the tag.
-async fn order_flow(queue: &goqueue_core::Queue) -> goqueue_core::workflow::Workflow {
+async fn order_flow(queue: &goqueue_core::Queue) -> goqueue_core::Result<()> {
     let job = |name: &str| Task(name.into(), 1);
     let mut flow = queue.workflow("order");
     let charge = flow.add("charge", job("charge")).tag("order:7").id();
@@ -190,14 +190,14 @@ async fn order_flow(queue: &goqueue_core::Queue) -> goqueue_core::workflow::Work
     let mail = flow.add("mail", job("mail")).tag("order:7");
     mail.after_end(charge);
     flow.add("log", job("log")).after_end(charge);
-    flow.enqueue().await.unwrap()
+    flow.enqueue().await.map(drop)
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_job_with_the_tag_runs_after_a_cancellation_although_it_waits_in_a_workflow() {
     for names_queue in [false, true] {
         let rig = Rig::new();
-        order_flow(&rig.queue).await;
+        order_flow(&rig.queue).await.unwrap();
 
         let mut jobs = rig.queue.jobs().tag("order:7");
         if names_queue {
@@ -237,7 +237,7 @@ async fn a_cancellation_in_one_queue_reaches_the_waiting_jobs_of_a_workflow_with
 #[tokio::test(start_paused = true)]
 async fn a_cancellation_by_tag_and_state_or_another_name_leaves_the_waiting_jobs_of_a_workflow() {
     let rig = Rig::new();
-    order_flow(&rig.queue).await;
+    order_flow(&rig.queue).await.unwrap();
 
     let jobs = rig.queue.jobs().tag("order:7");
     let scheduled = jobs.clone().state(State::Scheduled).cancel();
