@@ -42,7 +42,8 @@ impl Waiter {
         let queue = cx.queue_handle().clone();
         // This only saves a call. The store's answer corrects it.
         let configured = queue.config().limits.get(limit);
-        let is_budget = configured.is_some_and(|limit| limit.budget.is_some());
+        let is_budget = cx.budgets().iter().any(|name| name == limit)
+            || configured.is_some_and(|limit| limit.budget.is_some());
         let group = if is_budget { group_of(cx) } else { None };
 
         Self {
