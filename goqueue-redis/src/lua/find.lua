@@ -201,9 +201,11 @@ end
 
 if ARGV[2] == '3' then
   local done, changed = 0, 0
-  while ARGV[done + 6] do
+  -- A change below keeps the index complete or drops it, so the full check is made once for all jobs.
+  local is_complete = use_index()
+  while is_complete and is_indexed() and ARGV[done + 6] do
     local key, member
-    is_known, key, member = locate(ARGV[done + 6], true)
+    is_known, key, member = locate_in_index(ARGV[done + 6], true)
     local reply, has_changed
     if member then
       reply, has_changed = act(key, member)

@@ -87,9 +87,8 @@ local function member_with(key, score, prefix)
   end
 end
 
--- Returns whether the index has the answer, and if there is such a job, its key, its member, and its position in
--- `ready`. With `skips_ready`, a job in that list counts as missing.
-local function locate(id, skips_ready)
+-- Returns whether the index is complete, and then keeps it from expiring. This takes a dozen commands.
+local function use_index()
   if index_state() ~= 'complete' then
     return false
   end
@@ -97,6 +96,12 @@ local function locate(id, skips_ready)
   if left >= 0 and left < LIFETIME - 600 then
     renew_index()
   end
+  return true
+end
+
+-- Returns whether a complete index has the answer, and if there is such a job, its key, its member, and its position in
+-- `ready`. With `skips_ready`, a job in that list counts as missing.
+local function locate_in_index(id, skips_ready)
   local place, is_twice, copies = unpack(redis.call('HMGET', ids, id, id .. '+', 'copies'))
   local has_copies = tonumber(copies or 0) > 0
   if is_twice and has_copies then
@@ -121,4 +126,12 @@ local function locate(id, skips_ready)
     drop_index()
   end
   return false
+end
+
+-- Like `locate_in_index`, for an index in any state.
+local function locate(id, skips_ready)
+  if not use_index() then
+    return false
+  end
+  return locate_in_index(id, skips_ready)
 end
