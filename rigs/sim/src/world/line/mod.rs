@@ -364,6 +364,15 @@ forward! {
         Ok(FilteredPage::new(page, skipped as u64))
     }
 
+    // PostgreSQL may refuse its index for any page. Here it only serves the first, so a selection has to
+    // go on with that cursor in a scan.
+    async fn peek_tagged(&self, queue: &QueueName, state: JobState, tag: &str, page: PageRequest) -> Result<Option<Page<JobInfo>>> {
+        if page.after.is_some() {
+            return Ok(None);
+        }
+        Ok(Some(self.peek_containing(queue, state, tag, page).await?.page))
+    }
+
     async fn requeue_dead(&self, queue: &QueueName, which: Selection) -> Result<u64> {
         let requeue = self.process.call(false, self.inspects()?.requeue_dead(queue, which.clone()));
         self.process.note_requeued_child(&which, requeue).await
