@@ -74,6 +74,8 @@ enum Server {
 enum Load {
     /// Jobs of 10 ms, on 100 slots
     Short,
+    /// Jobs of 1 ms, on 100 slots
+    Tiny,
     /// Jobs that do nothing, on 100 slots
     Empty,
     /// 200 single jobs a second, on four workers
@@ -167,7 +169,11 @@ impl Contender {
                 backlog,
                 jobs,
                 slots: CONCURRENCY,
-                millis: if load == Load::Short { SHORT_MILLIS } else { 0 },
+                millis: match load {
+                    Load::Short => SHORT_MILLIS,
+                    Load::Tiny => 1,
+                    _ => 0,
+                },
             };
             let rate = self.start(&url, measure)?.only_answer().await?;
             if self.size.was_enough(rate) {
@@ -249,7 +255,13 @@ pub(crate) async fn run(options: Options) -> Result<(), Failure> {
             (Place::Redis { pid }, url)
         }
     };
-    for load in [Load::Short, Load::Empty, Load::Singles, Load::Large] {
+    for load in [
+        Load::Short,
+        Load::Tiny,
+        Load::Empty,
+        Load::Singles,
+        Load::Large,
+    ] {
         // Each round of large jobs adds over 2 GB to the binary log of MySQL, so there they only
         // run on request.
         let fills_disk = load == Load::Large && options.server == Server::Mysql;
@@ -356,6 +368,10 @@ async fn results(load: Load, all: &[Contender]) -> Vec<Figure> {
             let rate = figure(&name, "jobs/s", all, 0);
             let share = 100.0 * rate.value / limit().await;
             vec![rate, Figure::plain(name, "% of the limit", share)]
+        }
+        Load::Tiny => {
+            let name = format!("jobs of 1 ms, {CONCURRENCY} slots");
+            vec![figure(&name, "jobs/s", all, 0)]
         }
         Load::Empty => {
             let name = format!("empty jobs, {CONCURRENCY} slots");
