@@ -26,7 +26,7 @@ pub(super) const AT_ONCE: usize = 64;
 
 impl Shared {
     /// Starts a run in place. Returns false if the job is neither packed, nor for an endpoint of this
-    /// worker.
+    /// worker. True only means that the caller need not try again: the job may be left to a claim.
     pub(crate) async fn run_in_place(&self, queue: &QueueName, job: JobInfo) -> bool {
         let is_own =
             |job: Envelope| job.is_packed() || self.run.registry().is_remote(&job.name, queue);

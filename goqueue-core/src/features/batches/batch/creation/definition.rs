@@ -241,7 +241,7 @@ impl Definition {
     }
 }
 
-/// A valid job that a worker pushes later.
+/// A valid job that a worker pushes later. This is a stored format.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StoredJob {
     pub(crate) envelope: Envelope,
@@ -291,7 +291,8 @@ impl StoredJob {
         })
     }
 
-    /// Returns the writes that store it as a dependent.
+    /// Returns the writes that store it as a dependent. Only the first part has the tags: a search finds
+    /// the job by that part, which says how many others there are.
     pub(crate) fn writes(&self, key: &RecordKey) -> impl Iterator<Item = Write> + use<> {
         let mut parts = document(key, self).into_iter();
         let first = parts.next().map(|first| first.tagged(&self.envelope.tags));

@@ -21,7 +21,8 @@ const MAX_STORED: usize = 1_024;
 /// Positions of jobs, as half-open ranges.
 type Ranges = Vec<(usize, usize)>;
 
-/// For each run of jobs with the same dependencies: their number, `after` and `after_end`.
+/// For each run of jobs with the same dependencies: their number, `after` and `after_end`. Each refers
+/// only to earlier jobs. This is a stored format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Shape(Vec<(usize, Ranges, Ranges)>);
 
@@ -49,6 +50,7 @@ impl Shape {
         serde_json::to_vec(self).is_ok_and(|json| json.len() <= MAX_STORED)
     }
 
+    /// Returns the state of each job. One that no longer waits is `Enqueued` even before its release.
     pub(crate) fn states(&self, head: &Head) -> Vec<NodeState> {
         let mut states = Vec::new();
         // Whether each job, or one before it, is still to run. A job can be cancelled while it waits.
