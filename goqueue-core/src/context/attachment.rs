@@ -1,7 +1,7 @@
 //! The values that features hold for a job. They are dropped with it, and a job that uses no
 //! feature has none.
 
-use std::{any::Any, fmt, iter, pin::Pin, sync::OnceLock, time::Duration};
+use std::{any::Any, fmt, iter, pin::Pin, sync::OnceLock};
 
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use tokio::time::Instant;
@@ -21,6 +21,13 @@ pub(crate) trait Conductor: Sync {
         cx: &'a JobContext,
         handler: HandlerFuture<'a>,
     ) -> BoxFuture<'a, JobResult>;
+
+    /// Returns whether it has dropped the handler, because the handler was only waiting.
+    fn is_suspended(&self) -> bool;
+
+    /// Returns whether an earlier run was suspended, so that the job's age is not its time in the
+    /// queue.
+    fn has_waited(&self) -> bool;
 }
 
 /// A value that a feature holds for one delivery of a job. Through these methods it follows the
@@ -63,46 +70,14 @@ pub(crate) trait Attachment: Any + fmt::Debug + Send + Sync {
         None
     }
 
-    /// Returns whether this value has dropped the handler, because the handler was only waiting.
-    fn is_suspended(&self) -> bool {
-        false
-    }
-
     /// Returns from when the timeout counts, if that is later than the start of the handler.
     fn timeout_start(&self) -> Option<Instant> {
         None
     }
 
-    /// Returns whether other jobs may be unable to start until this value is dropped.
-    fn is_scarce(&self) -> bool {
-        false
-    }
-
-    /// Returns whether an earlier run was suspended, so that the job's age is not its time in the
-    /// queue.
-    fn has_waited(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the handler only repeats what an earlier run has done, so that what it
-    /// reports is out of date. `None` if this value does not know.
-    fn is_replaying(&self) -> Option<bool> {
-        None
-    }
-
-    /// Returns whether the next run will begin by repeating this one.
-    fn will_replay(&self) -> bool {
-        false
-    }
-
     /// Returns whether a call of the handler that was put off must no longer begin.
     fn is_held(&self) -> bool {
         false
-    }
-
-    /// Returns the most jobs like this one that can start within this time while none of them ends.
-    fn most_within(&self, _time: Duration) -> usize {
-        usize::MAX
     }
 
     /// Returns whether this value passes the output of the job on to other jobs.
@@ -157,6 +132,10 @@ impl Attachments {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Attachment> {
         iter::successors(self.0.get(), |node| node.rest.0.get()).map(|node| &*node.value)
+    }
+
+    pub(crate) fn conductor(&self) -> Option<&dyn Conductor> {
+        self.iter().find_map(Attachment::as_conductor)
     }
 
     /// Returns the refunds of all values as one call, if there are any.

@@ -227,10 +227,7 @@ impl RunningJob {
     /// Returns the attachment that takes over the pending handler, once there is one.
     pub(crate) fn poll_conductor(&self, waker: &Waker) -> Poll<&dyn Conductor> {
         self.handler.register(waker);
-        let conductor = self
-            .attachments
-            .iter()
-            .find_map(|value| value.as_conductor());
+        let conductor = self.attachments.conductor();
         conductor.map_or(Poll::Pending, Poll::Ready)
     }
 
@@ -241,7 +238,9 @@ impl RunningJob {
     }
 
     pub(crate) fn is_suspended(&self) -> bool {
-        self.attachments.iter().any(|value| value.is_suspended())
+        self.attachments
+            .conductor()
+            .is_some_and(Conductor::is_suspended)
     }
 
     /// Leaves it to the handler to apply the timeout.

@@ -125,8 +125,8 @@ pub(in crate::worker) fn measure(
     started: Instant,
 ) {
     let handler = job.and_then(|job| job.plan().handler);
-    let attachments = &run.running.attachments;
-    let has_waited = attachments.iter().any(|value| value.has_waited());
+    let conductor = run.running.attachments.conductor();
+    let has_waited = conductor.is_some_and(|conductor| conductor.has_waited());
 
     if !shared.settle.on_complete.is_empty() {
         let lease = run.running.lease();

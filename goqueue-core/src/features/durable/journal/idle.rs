@@ -193,8 +193,7 @@ impl State {
 
         // A job is *scarce* if it holds something that other jobs may be waiting for, such as a
         // place in its group. It must not stay in memory without a limit.
-        let mut attachments = cx.running().attachments.iter();
-        let is_scarce = cx.envelope().group.is_some() || attachments.any(|one| one.is_scarce());
+        let is_scarce = cx.envelope().group.is_some() || cx.running().has_permit();
         let may_stay = !is_scarce && Shared::of(cx).is_some_and(|worker| !worker.is_draining());
 
         // An error is only stored once the handler has got it. Until then, the next run would

@@ -197,7 +197,7 @@ pub(crate) use self::{
 };
 use self::{conduct::Wakes, state::State};
 use crate::{
-    context::{Attachment, Conductor, HandlerFuture, JobContext},
+    context::{Attachment, Conductor, HandlerFuture, JobContext, RunningJob},
     job::JobResult,
 };
 
@@ -249,31 +249,39 @@ impl Attachment for Journal {
         Some(self)
     }
 
-    fn is_suspended(&self) -> bool {
-        self.lock().suspension.is_some()
-    }
-
     fn timeout_start(&self) -> Option<Instant> {
         self.lock().activity.timeout_start()
     }
+}
 
-    fn is_replaying(&self) -> Option<bool> {
-        let state = self.lock();
+impl RunningJob {
+    /// Returns whether the handler only repeats what an earlier run has done, so that what it
+    /// reports is out of date. `None` until the job's steps are read.
+    pub(crate) fn is_replaying(&self) -> Option<bool> {
+        let state = self.attachments.get::<Journal>()?.lock();
         state.records.is_loaded.then(|| state.is_replaying())
     }
 
-    fn will_replay(&self) -> bool {
-        let state = self.lock();
+    /// Returns whether the next run will begin by repeating this one.
+    pub(crate) fn will_replay(&self) -> bool {
+        let Some(journal) = self.attachments.get::<Journal>() else {
+            return false;
+        };
+        let state = journal.lock();
         state.restart.is_none() && (state.records.is_loaded || state.suspension.is_some())
+    }
+}
+
+impl Conductor for Journal {
+    fn is_suspended(&self) -> bool {
+        self.lock().suspension.is_some()
     }
 
     fn has_waited(&self) -> bool {
         let state = self.lock();
         state.is_restarted || state.known.values().any(|known| known.is_resumed)
     }
-}
 
-impl Conductor for Journal {
     fn conduct<'a>(
         &'a self,
         cx: &'a JobContext,

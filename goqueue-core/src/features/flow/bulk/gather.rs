@@ -63,8 +63,8 @@ pub(super) fn join(cx: JobContext, mut kind: Kind) -> BoxFuture<'static, JobResu
         if cx.running().has_turn() {
             kind.most = 1;
         }
-        for value in cx.running().attachments.iter() {
-            kind.most = kind.most.min(value.most_within(kind.wait));
+        if let Some(most) = cx.running().most_starts_within(kind.wait) {
+            kind.most = kind.most.min(most);
         }
 
         // The job's timeout applies to each call of the handler, and not to the whole run.

@@ -57,6 +57,21 @@ impl RunningJob {
     pub(super) fn permit(&self) -> Option<&Permit> {
         self.attachments.get()
     }
+
+    /// Returns whether the job runs under a limit, so that others may be waiting for its end.
+    pub(crate) fn has_permit(&self) -> bool {
+        self.permit().is_some()
+    }
+
+    /// Returns the most jobs that its limits let start within this time while none of them ends.
+    pub(crate) fn most_starts_within(&self, time: Duration) -> Option<usize> {
+        let bounds = self.permit()?.pools.iter().flat_map(|pool| {
+            let limit = &pool.lock().limit;
+            let rate = limit.rate.filter(|rate| rate.window() >= time);
+            [limit.concurrency, rate.map(|rate| rate.count())]
+        });
+        bounds.flatten().min().map(|most| most as usize)
+    }
 }
 
 impl Attachment for Permit {
@@ -98,24 +113,8 @@ impl Attachment for Permit {
         may_start
     }
 
-    fn is_scarce(&self) -> bool {
-        true
-    }
-
     fn is_held(&self) -> bool {
         self.pools.iter().any(|pool| pool.lock().may_be_held())
-    }
-
-    fn most_within(&self, time: Duration) -> usize {
-        let most = self.pools.iter().flat_map(|pool| {
-            let limit = &pool.lock().limit;
-            let rate = limit.rate.filter(|rate| rate.window() >= time);
-            [limit.concurrency, rate.map(|rate| rate.count())]
-        });
-
-        most.flatten()
-            .min()
-            .map_or(usize::MAX, |most| most as usize)
     }
 
     /// Counts the start. Called after the first poll of the handler, so that the counted time is

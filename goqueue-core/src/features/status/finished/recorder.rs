@@ -140,8 +140,7 @@ impl FinishedJobs {
                 worker: self.worker.clone(),
                 started_at,
                 error: run.decision.error.as_deref().map(storable),
-                waits: matches!(outcome, JobOutcome::Snoozed(_))
-                    && running.attachments.iter().any(|one| one.is_suspended()),
+                waits: matches!(outcome, JobOutcome::Snoozed(_)) && running.is_suspended(),
                 steps: steps.unwrap_or_default(),
                 log,
                 log_cut,

@@ -78,8 +78,7 @@ impl JobContext {
             return;
         };
 
-        let mut attachments = self.running().attachments.iter();
-        if !tracked.is_outdated(attachments.find_map(|value| value.is_replaying())) {
+        if !tracked.is_outdated(self.running().is_replaying()) {
             tracked.progress(Progress::new(done, total, text));
         }
     }

@@ -206,7 +206,7 @@ pub(super) async fn keep_progress(shared: &Shared, job: &RunningJob, delay: Dura
     }
 
     let id = job.lease().id;
-    let will_replay = job.attachments.iter().any(|value| value.will_replay());
+    let will_replay = job.will_replay();
 
     let keep = async {
         // Once more after a conflict, since the progress of all jobs may have been stored at the
