@@ -77,8 +77,9 @@ struct Waiting {
 struct Pass {
     retry_at: Option<Instant>,
     pause: Duration,
-    /// The name of the scan that this worker has claimed. No other worker gets that scan for a day.
-    turn: Option<String>,
+    /// The names of the scans of scheduled and of ready jobs that this worker has claimed. No other
+    /// worker gets such a scan for a day.
+    turns: [Option<String>; 2],
 }
 
 /// The jobs that this worker has put back into their queues since the last check.
@@ -310,7 +311,7 @@ async fn pass_regularly(shared: &Shared, controls: &Controls) {
             }
 
             let mut current = failed.remove(&queue).unwrap_or_default();
-            if let Err(error) = pass(shared, controls, &queue, &mut current.turn).await {
+            if let Err(error) = pass(shared, controls, &queue, &mut current.turns).await {
                 tracing::debug!(%error, %queue, "failed to review waiting jobs");
                 // The next regular pass is up to ten minutes away, so this one is repeated.
                 current.pause = (current.pause * 2).clamp(SOONEST, LATEST_RETRY);
@@ -326,14 +327,14 @@ async fn pass(
     shared: &Shared,
     controls: &Controls,
     queue: &QueueName,
-    turn: &mut Option<String>,
+    [of_scheduled, of_ready]: &mut [Option<String>; 2],
 ) -> Result<()> {
-    pass_in(shared, controls, queue, JobState::Scheduled, turn).await?;
+    pass_in(shared, controls, queue, JobState::Scheduled, of_scheduled).await?;
 
     // A worker ends a cancelled job when it claims it, so ready jobs usually need no scan. They do
     // if no claim comes soon: because the queue is paused, or because all slots are busy.
     if !shared.serves(queue) || has_stale_ready(shared, controls, queue).await? {
-        pass_in(shared, controls, queue, JobState::Ready, turn).await?;
+        pass_in(shared, controls, queue, JobState::Ready, of_ready).await?;
     }
     Ok(())
 }
