@@ -335,7 +335,7 @@ async fn a_purge_only_creates_a_batch_that_has_an_on_end() {
 async fn it_does_not_copy_the_error_of_a_job_with_a_tag_of_its_own() {
     let app = app();
     let member = app.queue.enqueue(tag("b")).tag("customer:7");
-    let other = app.queue.enqueue(tag("a")).tag("customer:8");
+    let other = app.queue.enqueue(tag("c")).tag("customer:8");
     let start = app.queue.batch("b").into_job([member, other]).unwrap();
     let id = app.queue.enqueue(start).tracked(DAY).await.unwrap().id();
     app.drain().await;
