@@ -47,7 +47,8 @@ async fn metrics(cell: &mut Cell) -> Check {
     if work.kind != Kind::Parent {
         let counts = [runs.len() as u64, report.finished];
         let are_right = counts.iter().all(|count| cell.is_right_count(*count, jobs));
-        ensure!(are_right, "{counts:?} runs of {jobs} jobs");
+        let seen = Vec::from_iter(runs.iter().map(|run| (&run.name, run.outcome)));
+        ensure!(are_right, "{counts:?} runs of {jobs} jobs: {seen:?}");
     }
     Ok(())
 }
