@@ -15,7 +15,7 @@ use goqueue_core::{
 use tokio::time::sleep;
 
 use super::{
-    intercepting::{Call, at, backend_error, failing},
+    intercepting::{Call, at, backend_error, failing, intercepted},
     lost_records::lose_heads,
     *,
 };
@@ -708,4 +708,36 @@ async fn a_workflow_does_not_expire_while_one_inside_it_runs() {
         app.drain_after(10 * MINUTE).await;
     }
     assert_eq!(counts(outer.status().await), (Running, [0, 0, 0, 1]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_callback_is_pushed_once_if_the_batch_ends_while_its_packed_job_is_released() {
+    let app = App::succeeding();
+    let start = app.queue.batch("b").on_end(tag("end"));
+    let start = start.into_job([tag("a")]).unwrap();
+    app.queue.enqueue(start).await.unwrap();
+
+    // The reply to the release comes while the member's worker is pushing the callback.
+    let calls = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&calls);
+    let queue = intercepted(&app.queue, move |call| {
+        let mut seen = seen.lock();
+        let earlier = seen.iter().filter(|other| **other == call).count();
+        seen.push(call);
+        let delay = match (call, earlier) {
+            (Call::Settled, 0) => SECOND,
+            (Call::Push, 1) => 3 * SECOND,
+            _ => Duration::ZERO,
+        };
+        async move {
+            sleep(delay).await;
+            Ok(())
+        }
+    });
+    tokio::spawn(app.worker(&queue).build().unwrap().run());
+    sleep(5 * SECOND).await;
+
+    assert_eq!((&*app.notes(), is_waiting(&app)), ("a end", false));
+    let calls = calls.lock();
+    assert_eq!(calls.iter().filter(|call| **call == Call::Push).count(), 2);
 }

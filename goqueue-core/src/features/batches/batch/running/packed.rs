@@ -21,7 +21,7 @@ use crate::{
         BatchId, BatchStart, BatchState,
         end::wake::Caller,
         records::{
-            head::{CALLBACKS, Head},
+            head::{CALLBACKS, Head, ON_END, ON_SUCCESS},
             ledger::Ledger,
             marks::Mark,
             pages::FIRST_ADDED,
@@ -257,6 +257,13 @@ impl FollowUp {
         let Some(head) = ledger.head().await? else {
             return Ok(());
         };
+        // The caller that has ended the batch is still pushing a callback, and wakes the job afterwards.
+        // A job that came back now would push a second copy of that callback.
+        let is_unpushed = |callback| head.dependents.get(callback) == Mark::Released;
+        if self == Self::WakeIfEnded && (is_unpushed(ON_SUCCESS) || is_unpushed(ON_END)) {
+            return Ok(());
+        }
+
         // Waking it during a retry would only bring it back here, in a loop.
         if !ledger.goes_on(&head).await? {
             ledger.wake_packed_jobs(&head).await?;
