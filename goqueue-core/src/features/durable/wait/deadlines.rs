@@ -28,7 +28,7 @@ use crate::{
 /// A job that has missed its deadline, and must not run.
 #[derive(Clone, Copy)]
 pub(crate) struct Expired {
-    by: Duration,
+    pub(crate) by: Duration,
     pub(crate) has_steps: bool,
 }
 

@@ -277,8 +277,14 @@ impl Queue {
         if holder.state != JobState::Running
             && let Ok(job) = Envelope::decode(&holder.body)
             && !job.is_packed()
-            && self.expired(&job).await?.is_some_and(|job| !job.has_steps)
+            && let Some(expired) = self.expired(&job).await?
+            && !expired.has_steps
         {
+            // No worker gets the job, so this is its only trace unless it is tracked.
+            tracing::warn!(
+                job = %id, name = job.name, %queue, late = ?expired.by,
+                dead_letter = false, "job expired before it could run"
+            );
             return Ok(Some((holder, Cause::Cancelled)));
         }
 
