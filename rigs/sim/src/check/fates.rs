@@ -236,6 +236,7 @@ impl Model<'_> {
             |pass: &Pass| pass.ending.is_none() && pass.outcome() == Some(JobOutcome::Discarded);
         is_unaccepted
             || (life.spec.expires.is_some() && life.passes.iter().any(dropped))
+            || self.may_yield_when_expired(life)
             || self.may_be_orphan(life)
             || self.removals(life).next().is_some()
             || self.replacements(life).next().is_some()

@@ -52,6 +52,17 @@ impl Model<'_> {
         })
     }
 
+    /// Returns whether a job may have expired, and a new one with a deadline then taken its key.
+    pub(super) fn may_yield_when_expired(&self, life: &Life<'_>) -> bool {
+        let Some(time) = life.spec.expires else {
+            return false;
+        };
+        let deadline = life.offered.0 + life.spec.delay.0 + time.0;
+        let takes_key =
+            |other: &Life<'_>| other.spec.expires.is_some() && self.sending(other).1 >= deadline;
+        self.rivals(life).any(takes_key)
+    }
+
     /// Returns the time by which a job was certainly replaced.
     pub(super) fn replacement(&self, life: &Life<'_>) -> Option<Doom> {
         let stored = life
@@ -158,7 +169,13 @@ impl Model<'_> {
         Vec::from_iter(holders.map(|holder| {
             let gone = self.gone(holder).unwrap_or(self.end);
             let kept = holder.spec.unique_for.map_or(Time::ZERO, |time| time.0);
-            let free = gone.max(holder.stored_by().unwrap_or(gone) + kept);
+            // The period of a holder that has itself waited for the key begins when it gets that.
+            let took_key = if self.may_await_key(holder) {
+                holder.runs().next().map(|run| run.start)
+            } else {
+                holder.stored_by()
+            };
+            let free = gone.max(took_key.unwrap_or(gone) + kept);
             (holder.offered.0, free + NEXT_TRY)
         }))
     }

@@ -1,5 +1,7 @@
 //! Makes jobs, batches and workflows.
 
+use std::time::Duration;
+
 use super::{DAY, Generator, HOUR, SECOND};
 use crate::{
     Feature::*,
@@ -88,6 +90,11 @@ impl Generator {
             job.delay = self.wait();
         }
         job.expires = self.uses(Expiry, 40).then(|| self.wait());
+
+        // A batch is refused if its creation takes so long that a member would be due after its deadline.
+        if let Some(time) = job.expires.as_mut().filter(|_| !job.delay.0.is_zero()) {
+            time.0 = time.0.max(Duration::from_secs(1));
+        }
     }
 
     fn choose_keys(&mut self, job: &mut JobSpec, place: Place) {
