@@ -40,7 +40,8 @@ type Reply = oneshot::Sender<Result<Grant, JobError>>;
 impl Waiter {
     pub(super) fn new(cx: &JobContext, worker: &Arc<Shared>, limit: &str, claim: Claim) -> Self {
         let queue = cx.queue_handle().clone();
-        // This only saves a call. The store's answer corrects it.
+        // This only saves a call. The store's answer corrects it. The job's budgets lack those
+        // that do not cover its queue, so the configuration is asked too.
         let configured = queue.config().limits.get(limit);
         let is_budget = cx.budgets().iter().any(|name| name == limit)
             || configured.is_some_and(|limit| limit.budget.is_some());
