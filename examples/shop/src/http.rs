@@ -8,7 +8,7 @@ use axum::{
     routing::{get, post},
 };
 use goqueue::{
-    BatchId, BatchStatus, Error, Queue,
+    BatchId, BatchStatus, Error, JobId, Queue,
     web::{Access, Dashboard},
 };
 
@@ -24,10 +24,7 @@ pub fn routes(queue: &Queue, access: Access) -> Router {
         .route("/tenants/{tenant}/imports", post(start_import))
         .route("/tenants/{tenant}/orders/{number}", post(place_order))
         .route("/tenants/{tenant}/refunds/{order}", post(request_refund))
-        .route(
-            "/tenants/{tenant}/refunds/{order}/approved/{answer}",
-            post(answer_refund),
-        )
+        .route("/refunds/{id}/approved/{answer}", post(answer_refund))
         .route("/imports/{id}", get(import_status))
         .route("/orders/{id}", get(order_status))
         // Only the dashboard is guarded. Beyond this machine, put your login before the routes above.
@@ -65,14 +62,14 @@ async fn request_refund(
 
 async fn answer_refund(
     State(queue): State<Queue>,
-    Path((tenant, order, is_approved)): Path<(String, u64, bool)>,
+    Path((id, is_approved)): Path<(JobId, bool)>,
 ) -> Result<StatusCode, Failure> {
-    if refund::answer(&queue, known(&tenant)?, order, is_approved).await? {
+    if refund::answer(&queue, id, is_approved).await? {
         return Ok(StatusCode::ACCEPTED);
     }
     Err(Failure(
         StatusCode::CONFLICT,
-        format!("refund {order} has an answer already"),
+        format!("refund {id} has an answer already"),
     ))
 }
 

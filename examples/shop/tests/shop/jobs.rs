@@ -151,7 +151,7 @@ async fn rates_are_refreshed_within_a_minute() -> Result<()> {
 #[tokio::test(start_paused = true)]
 async fn a_refund_is_paid_when_it_is_approved_after_the_reminder() -> Result<()> {
     let shop = Shop::new();
-    refund::request(shop.test.queue(), "acme", 7).await?;
+    let id = refund::request(shop.test.queue(), "acme", 7).await?;
     shop.drain().await?;
     assert_eq!(
         (
@@ -165,7 +165,7 @@ async fn a_refund_is_paid_when_it_is_approved_after_the_reminder() -> Result<()>
     shop.drain().await?;
     assert_eq!((shop.count("mailer: reminder"), shop.count("bank")), (1, 0));
 
-    refund::answer(shop.test.queue(), "acme", 7, true).await?;
+    refund::answer(shop.test.queue(), id, true).await?;
     shop.drain().await?;
     assert_eq!(shop.count("mailer: refund 7 was paid with bank-"), 1);
     assert_eq!((shop.count("mailer"), shop.count("bank")), (3, 1));
@@ -188,12 +188,31 @@ async fn a_refund_without_an_answer_ends_after_three_days() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_refund_of_an_order_needs_its_own_answer_and_all_have_one_receipt() -> Result<()> {
+    let shop = Shop::new();
+    let queue = shop.test.queue();
+    for (earlier, is_approved) in [false, true, true].into_iter().enumerate() {
+        let id = refund::request(queue, "acme", 7).await?;
+        shop.drain().await?;
+        assert_eq!(shop.count("mailer: refund 7 was"), earlier);
+
+        assert!(refund::answer(queue, id, is_approved).await?);
+        shop.drain().await?;
+    }
+
+    assert_eq!(shop.count("mailer: refund 7 was rejected"), 1);
+    let paid = "mailer: refund 7 was paid with bank-refund-acme-7";
+    assert_eq!(shop.count(paid), 2);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_answer_counts_even_before_the_refund_runs() -> Result<()> {
     let shop = Shop::new();
     let queue = shop.test.queue();
-    refund::request(queue, "acme", 7).await?;
-    assert!(refund::answer(queue, "acme", 7, false).await?);
-    assert!(!refund::answer(queue, "acme", 7, true).await?);
+    let id = refund::request(queue, "acme", 7).await?;
+    assert!(refund::answer(queue, id, false).await?);
+    assert!(!refund::answer(queue, id, true).await?);
     shop.drain().await?;
     assert_eq!(
         (
