@@ -27,17 +27,7 @@ const REFUSALS: &[Refusal] = &[
     ),
     // What the README of the SQS driver lists as refused.
     (&["priority", "move_to_priority"], is_on_sqs, "priority"),
-    (
-        &[
-            "group",
-            "budget",
-            "budget_and_provider",
-            "budget_used_up",
-            "own_budget_is_reset",
-        ],
-        is_on_sqs,
-        "group_concurrency",
-    ),
+    (&["group"], is_on_sqs, "group_concurrency"),
     (&["group_rate"], is_on_sqs, "group_rate"),
     (
         &[

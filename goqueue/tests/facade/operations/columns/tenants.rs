@@ -234,7 +234,11 @@ async fn runs_out_of_budget(cell: &mut Cell, work: &Work) -> Check {
     let budget = async || cell.queue.budget(&cell.name, "acme").await;
     let is_held = async || Ok(budget().await?.held_until.is_some());
     cell.until("the group is out of budget", is_held).await?;
-    cell.deploy_if_hourly().await?;
+
+    // SQS cannot wake the jobs, and their pauses grow to minutes while a worker stops there.
+    if cell.backend.can_look_up() {
+        cell.deploy_if_hourly().await?;
+    }
     cell.run_probe().await?;
     cell.is_open(work).await
 }
