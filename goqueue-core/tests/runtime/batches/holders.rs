@@ -1,6 +1,8 @@
 //! Jobs of batches whose unique key is held by a job that has ended, or that belongs to another
 //! batch.
 
+use std::time::SystemTime;
+
 use goqueue_core::{BatchState::*, JobError};
 
 use super::{
@@ -52,6 +54,23 @@ async fn members_and_callbacks_count_as_done_if_the_holder_has_succeeded() {
     // The added member and the first one have the same key, and so are one.
     assert_eq!(app.notes(), "holder parent duplicate:true");
     assert_eq!(counts(batch.status().await), (Succeeded, [2, 0, 0, 0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_runs_if_the_holder_of_its_key_has_expired() {
+    let app = App::succeeding();
+    let queue = &app.queue;
+    let deadline = (SystemTime::UNIX_EPOCH.elapsed().unwrap() + DAY / 24).as_millis();
+    let holder = unique(queue, "holder").header("goqueue-expires-at", deadline.to_string());
+    holder.await.unwrap();
+    app.test.advance(DAY / 12);
+    app.drain().await;
+
+    let members = [unique(queue, "member")];
+    let batch = queue.batch("b").enqueue_all(members).await.unwrap();
+    app.drain().await;
+    assert_eq!(app.notes(), "member");
+    assert_eq!(counts(batch.status().await), (Succeeded, [1, 0, 0, 0]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -232,8 +232,10 @@ impl Model<'_> {
             .batch
             .is_some_and(|batch| self.accepted(batch).is_none())
             && !life.is_requeued;
+        let dropped =
+            |pass: &Pass| pass.ending.is_none() && pass.outcome() == Some(JobOutcome::Discarded);
         is_unaccepted
-            || life.passes.iter().any(|pass| life.has_expired_in(pass))
+            || (life.spec.expires.is_some() && life.passes.iter().any(dropped))
             || self.may_yield_when_expired(life)
             || self.may_be_orphan(life)
             || self.removals(life).next().is_some()

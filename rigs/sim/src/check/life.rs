@@ -95,13 +95,6 @@ impl<'a> Life<'a> {
     pub(super) fn runs(&self) -> impl DoubleEndedIterator<Item = &Pass> + Clone {
         self.passes.iter().filter(|pass| pass.ending.is_some())
     }
-
-    /// Returns whether the job has a deadline, and was discarded in this pass without a run.
-    pub(super) fn has_expired_in(&self, pass: &Pass) -> bool {
-        self.spec.expires.is_some()
-            && pass.ending.is_none()
-            && pass.outcome() == Some(JobOutcome::Discarded)
-    }
 }
 
 impl Pass {

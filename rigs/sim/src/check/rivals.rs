@@ -189,14 +189,12 @@ impl Model<'_> {
     /// Returns the earliest time at which another job has done the work of this one.
     pub(super) fn done_by_rival(&self, life: &Life<'_>) -> Option<Time> {
         let ends = self.stands_for(life).flat_map(|other| {
-            // A job of its own that discards itself or expires leaves nothing that tells it from a
-            // success.
-            let is_done = |pass: &&Pass| match pass.ending {
+            // A job of its own that discards itself leaves nothing that tells it from a success.
+            let is_done = |run: &&Pass| match run.ending {
                 Some(Ending::Failed(JobErrorKind::Discard, _)) => other.batch.is_none(),
-                None => other.batch.is_none() && other.has_expired_in(pass),
-                _ => pass.has_succeeded(),
+                _ => run.has_succeeded(),
             };
-            other.passes.iter().filter(is_done).map(|pass| pass.end)
+            other.runs().filter(is_done).map(|run| run.end)
         });
         ends.min()
     }

@@ -9,8 +9,8 @@
 //! cancelled.
 //!
 //! An acknowledgement leaves the hold of `unique_for`, while a removal ends it. So a worker frees
-//! the key of a job that it drops as cancelled, and the result is the same whether or not a worker
-//! had the job.
+//! the key of a job that it drops as cancelled or expired, and the result is the same whether or not
+//! a worker had the job.
 
 mod awaiting;
 mod extras;
@@ -25,7 +25,7 @@ use tokio::{
 
 pub(crate) use self::awaiting::StandIns;
 use crate::{
-    context::{Attachment, Interruption, JobContext, RunningJob},
+    context::{Attachment, Interruption, JobContext, Overdue, RunningJob},
     driver::{Feature, KeyHolder, is_extra},
     error::Result,
     queue::{Queue, hurry::note_failure},
@@ -130,10 +130,15 @@ fn holder(running: &RunningJob) -> Option<KeyHolder> {
     })
 }
 
-/// Returns whether a job ends as cancelled, and its acknowledgement would leave its key taken.
+/// Returns whether a job ends as cancelled or expired, and its acknowledgement would leave its key
+/// taken. A member of a batch that waits for the key would then count as done, although nothing ran.
 fn leaves_hold(job: &RunningJob, decision: &Decision) -> bool {
-    decision.outcome == JobOutcome::Cancelled
-        && job.envelope().is_ok_and(|job| job.unique_for.is_some())
+    let is_dropped = match decision.outcome {
+        JobOutcome::Cancelled => true,
+        JobOutcome::Discarded => job.attachments.get::<Overdue>().is_some(),
+        _ => false,
+    };
+    is_dropped && job.envelope().is_ok_and(|job| job.unique_for.is_some())
 }
 
 async fn end_hold(queue: &Queue, job: &KeyHolder) {
@@ -143,7 +148,7 @@ async fn end_hold(queue: &Queue, job: &KeyHolder) {
 
     let free = routing.free_key(&job.queue, &job.key, job.id);
     if let Err(error) = queue.within_deadline("free a key", free).await {
-        tracing::warn!(%error, job = %job.id, "failed to free the unique key of a cancelled job; it stays taken for its `unique_for`");
+        tracing::warn!(%error, job = %job.id, "failed to free the unique key of a cancelled or expired job; it stays taken for its `unique_for`");
     }
 }
 
