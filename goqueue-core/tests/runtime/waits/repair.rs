@@ -105,6 +105,33 @@ async fn without_lookups_a_parent_learns_of_a_child_that_dies_again_during_its_r
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_retried_parent_learns_that_its_retried_child_has_discarded_itself() {
+    for can_look_up in [true, false] {
+        let mut stage = Stage::new(async |run: Run| {
+            if run.role == "2" && run.notes.lock().contains(&"refunded".into()) {
+                return Err(JobError::discard("nothing to pay"));
+            }
+            payouts(run, &["2"]).await
+        });
+        if !can_look_up {
+            stage.limit(|can| can.inspect = InspectCapability::CountsAndDeadLetters);
+        }
+        let parent = stage.start("one").await;
+        stage.after(HOUR).await;
+        let dead = stage.test.dead_letters();
+        let child = dead.iter().find(|letter| letter.id != parent).unwrap().id;
+
+        stage.notes.lock().push("refunded".into());
+        stage.retry(Selection::Ids(vec![child])).await;
+        stage.retry(Selection::Ids(vec![parent])).await;
+        stage.after(HOUR).await;
+
+        let error = format!("child `2` ({child}) was discarded: nothing to pay");
+        assert_eq!((stage.live(), stage.errors()), (0, vec![error]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_child_whose_death_was_handled_is_left_alone() {
     let stage = Stage::new(|run| payouts(run, &["2"]));
     let id = stage.start("fallback").await;

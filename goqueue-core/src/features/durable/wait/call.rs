@@ -235,8 +235,8 @@ pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending)
 }
 
 /// Takes up the child of a call again, after its parent has died and was requeued. A dead child is
-/// requeued as well, and the call waits for it. If the child has succeeded in the meantime, that
-/// becomes the result. Safe to repeat.
+/// requeued as well, and the call waits for it. If the child has been retried and has ended in
+/// another way, that becomes the result. Safe to repeat.
 pub(crate) async fn take_up(
     queue: &Queue,
     caller: &Waiter,
@@ -271,8 +271,8 @@ pub(crate) async fn take_up(
             return Ok(());
         }
 
-        // The child may have failed again by now, since a requeue takes a second on SQS. Its worker has
-        // then renewed the ending, which has to stay: nothing else would end this call there.
+        // The child may have died again by now, since a requeue takes a second on SQS. Its worker has
+        // then renewed the ending, which has to stay. Without lookups, nothing else would end this call.
         let deletion = Write::delete_if(key, death.version);
         store
             .write_in_order([vec![caller.write()], vec![deletion]])
@@ -282,8 +282,8 @@ pub(crate) async fn take_up(
     // Read this after the deletion, since the worker of the child writes this record first and then
     // tries the ending once more.
     match store.get::<Ending>(&second).await? {
-        Some(success) if success.child == Some(child.id) => store
-            .write_one(success.write(caller.job, &caller.step))
+        Some(ending) if ending.child == Some(child.id) => store
+            .write_one(ending.write(caller.job, &caller.step))
             .await
             .map(drop),
         // The child may still be dead, because another job has its unique key.

@@ -221,7 +221,8 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
 
 /// Notes that a child which was dead has ended again, for a
 /// [retry of its parent](super::call::take_up). The first ending stays, since the parent may have gone
-/// on with it. A success is kept beside it, and a failure gives it a new version.
+/// on with it. Another death gives it a new version. Any other end leaves no dead letter that the
+/// parent could requeue, so it is kept beside the first.
 async fn note_second_end(store: Store<'_>, parent: &Parent, second: &Ending) -> Result<()> {
     let key = step::key(parent.id, &parent.step);
     let stored = store.read_one(&key).await?;
@@ -233,7 +234,7 @@ async fn note_second_end(store: Store<'_>, parent: &Parent, second: &Ending) -> 
             return Ok(());
         }
 
-        let note = if second.failure.is_some() {
+        let note = if second.is_dead() {
             Write::renew(key, stored)
         } else {
             let key = step::key(parent.id, &second_chance_name(&parent.step));

@@ -59,7 +59,8 @@ pub(crate) fn is_pause(name: &str) -> bool {
     parts.is_some_and(|(_, attempt)| attempt.parse::<u32>().is_ok())
 }
 
-/// Returns the name of the record for the success of a child whose call has ended with its death.
+/// Returns the name of the record for the end of a child that was retried after its call had ended
+/// with its death.
 pub(crate) fn second_chance_name(name: &str) -> String {
     format!("{name}{START}{START}")
 }
