@@ -4,8 +4,9 @@
 //! 2. A job with a unique key takes the key that it had under a former name of its type
 //!    (`former_keys.rs`).
 //! 3. The driver stores the job. If the backend is full, a running job may still do so (`full.rs`).
-//! 4. The job with that key is hurried if it waits for a retry (`hurry.rs`). If it will never run, it
-//!    is ended, and the new job is pushed again.
+//! 4. If the job is a duplicate, the holder of its key is hurried if it waits for a retry
+//!    (`hurry.rs`). If the holder will never run, it is ended, and the new job is pushed again. A push
+//!    of many jobs also looks for such holders before stage 3.
 //!
 //! `wiring.rs` plugs the features in, as [`PushHooks`].
 
@@ -20,7 +21,7 @@ use crate::{
     job::{JobId, QueueName},
 };
 
-/// A write that cannot fail.
+/// A write whose failure does not fail the push.
 type Note = BoxFuture<'static, ()>;
 
 /// What features add to a push.

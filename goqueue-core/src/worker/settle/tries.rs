@@ -66,7 +66,8 @@ impl<'a> Tries<'a> {
             self.failing = Some(self.shared.health.failing(error));
             return Some(sleep(self.backoff.next_pause().min(LONGEST_PAUSE)));
         } else {
-            // Such as a record that only a newer worker can read. The other results must not wait.
+            // Such as a record that only a newer worker can read. More tries cannot help, and would
+            // hold up the results behind these. So all of `runs` are released, also the sound ones.
             LEFT_FOR
         };
 

@@ -94,8 +94,8 @@ impl KeyHolders for CancelledHolders {
         })
     }
 
-    /// Ends the holders of cancelled batches, which can only be checked now: the push has returned
-    /// their ids, which name the batches.
+    /// Ends the holders that have expired or whose batch is cancelled. These can only be checked now
+    /// that the push has returned their ids.
     fn end_after<'a>(
         &self,
         queue: &'a Queue,

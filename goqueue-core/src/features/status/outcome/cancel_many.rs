@@ -40,8 +40,8 @@ impl Queue {
                 .try_collect::<Vec<_>>()
                 .await?;
 
-            // The jobs come in the order of their ids, so the first with a key is its oldest. Its round
-            // has `true`, and sorts after that of the others.
+            // The jobs come in the order of their ids, so the first with a key is its oldest. That
+            // one is removed last, since the next would otherwise start.
             let mut keys = BTreeSet::new();
             for info in found.into_iter().flatten() {
                 let ties = Ties::of_listed(&info);
