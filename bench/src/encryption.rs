@@ -29,13 +29,24 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn run(options: Options) -> Result<(), Failure> {
+    // Each server has two databases, since one with encrypted jobs refuses a producer without keys.
     let backends = [
-        ("postgres", servers::postgres().await?),
-        ("redis", servers::redis().await?.0),
+        (
+            "postgres",
+            servers::postgres().await?,
+            servers::postgres_named("encrypted").await?,
+        ),
+        (
+            "redis",
+            servers::redis().await?.0,
+            servers::redis_numbered(1).await?,
+        ),
     ];
-    for (backend, url) in backends {
-        let plain = Queue::connect_url(url).await?;
-        let encrypting = plain.with_codec(Keys::new("2026-12", [7; 32]));
+
+    for (backend, plain_url, encrypted_url) in backends {
+        let plain = Queue::connect_url(plain_url).await?;
+        let keys = Keys::new("2026-12", [7; 32]);
+        let encrypting = Queue::connect_url(encrypted_url).await?.with_codec(keys);
         let kinds = [
             (&encrypting, options.payload),
             (&plain, options.payload),
