@@ -279,10 +279,20 @@ impl<'a> Reasons<'a> {
             .lives
             .iter()
             .filter(move |life| life.batch == Some(batch));
-        let unentered = lives
-            .flat_map(|life| &life.passes)
-            .filter(|pass| pass.ending.is_none());
-        of_jobs.chain(unentered.map(|pass| pass.start.saturating_sub(model.notice())))
+        let unentered = lives.flat_map(move |life| {
+            let passes = life.passes.iter().filter(|pass| pass.ending.is_none());
+            let mut times = Vec::from_iter(passes.map(|pass| pass.start));
+
+            // If a fault hits its worker in between, only a later delivery reports it.
+            if !times.is_empty() {
+                let reservations = model.reservations(life);
+                let hit = reservations
+                    .filter(|(pid, at)| model.is_disturbed(*pid, (*at, *at + model.notice())));
+                times.extend(hit.map(|(_, at)| at));
+            }
+            times
+        });
+        of_jobs.chain(unentered.map(|at| at.saturating_sub(model.notice())))
     }
 }
 
