@@ -9,7 +9,10 @@ use std::{
 };
 
 use nix::{
-    sys::signal::{Signal, kill},
+    sys::{
+        signal::{Signal, kill},
+        wait::{WaitPidFlag, WaitStatus, waitpid},
+    },
     unistd::Pid,
 };
 use tokio::time::{Instant, sleep};
@@ -134,12 +137,20 @@ impl PrivateServer {
         }
     }
 
-    /// Freezes the server with SIGSTOP. It keeps its connections but does not reply.
+    /// Freezes the server with SIGSTOP, and waits until it has stopped. It keeps its connections but
+    /// does not reply. Call [`thaw`](Self::thaw) before you freeze it again, or that wait never ends.
     ///
     /// # Panics
     /// When the server is not running.
     pub fn freeze(&self) {
         self.signal(Signal::SIGSTOP);
+
+        // The other threads of a server go on replying until one thread has received the signal.
+        let status = waitpid(self.pid(), Some(WaitPidFlag::WUNTRACED));
+        assert!(
+            matches!(status, Ok(WaitStatus::Stopped(..))),
+            "the server has not stopped: {status:?}"
+        );
     }
 
     /// Continues a frozen server with SIGCONT.
@@ -151,10 +162,12 @@ impl PrivateServer {
     }
 
     fn signal(&self, signal: Signal) {
+        kill(self.pid(), signal).unwrap_or_else(|error| panic!("failed to send {signal}: {error}"));
+    }
+
+    fn pid(&self) -> Pid {
         let child = self.child.as_ref().expect("the server is running");
-        let id = i32::try_from(child.id()).expect("process ids are small");
-        kill(Pid::from_raw(id), signal)
-            .unwrap_or_else(|error| panic!("failed to send {signal}: {error}"));
+        Pid::from_raw(i32::try_from(child.id()).expect("process ids are small"))
     }
 
     fn log(&self) -> PathBuf {
