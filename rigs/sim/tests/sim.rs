@@ -208,6 +208,13 @@ fn the_checker_accepts_what_the_guides_allow() {
             r#"{"Create": {"repeats": true, "batch": {"label": 1, "deadline": "5s", "has_key": true, "jobs": [{"label": 2}]}}}"#,
         ),
         (
+            "a worker is killed after it has counted a job without a handler as dead",
+            1_799_532_678_799_202_u64,
+            r#"{"traps": [{"blow": "Kill", "call": "run_now"}], "unknown_job_timeout": "20s"}"#,
+            r#"{"Create": {"batch": {"label": 5, "into_job": true, "is_workflow": true,
+                "jobs": [{"label": 7, "form": "NewName"}], "on_first_failure": {"label": 8}}}}"#,
+        ),
+        (
             "a child wakes its parent, which sleeps on until its retry",
             911_596,
             r#"{"round_trip": "50ms", "traps": [{"call": "step", "is_after": true}]}"#,
@@ -234,6 +241,13 @@ fn shrunk_failures_keep_all_promises() {
             r#"{"wait": "1ms", "action": {"Enqueue": {"jobs": [{"label": 14, "queue": 1, "unique": 80}]}}},
             {"action": {"CancelNamed": [1, ""]}},
             {"action": {"Enqueue": {"jobs": [{"label": 15, "queue": 1, "unique": 80}]}}}"#,
+        ),
+        (
+            "a schedule brings the next attempt of a step forward",
+            1_799_532_678_800_917,
+            r#"{"schedule": {"every": "20s", "overlap": "Skip",
+                "job": {"journal": {"step": {"failures": 4, "pause": "1m", "retries": 1}}}}}"#,
+            r#"{"action": {"Create": {"batch": {"label": 2}}}, "dies_after": 0}"#,
         ),
         (
             "the creator of a workflow is killed after its push, and the second job starts hours later",
