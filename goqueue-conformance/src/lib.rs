@@ -14,6 +14,7 @@ pub mod mutants;
 mod process;
 pub mod receipts;
 pub mod server;
+mod signals;
 mod suite;
 mod tools;
 pub mod transactions;

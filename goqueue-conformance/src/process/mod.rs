@@ -13,9 +13,10 @@ use std::{
     time::Duration,
 };
 
+use nix::sys::signal::Signal;
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::check::promise;
+use crate::signals;
 pub use entry::child_entry;
 pub(crate) use programs::Program;
 
@@ -130,45 +131,24 @@ impl Child {
             .wait()
             .expect("a killed child can be waited for")
     }
-}
 
-impl Child {
     /// Sends SIGSTOP and waits until the process has stopped.
     pub(crate) fn freeze(&self) {
-        use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-
-        self.signal(nix::sys::signal::Signal::SIGSTOP);
-        let status = waitpid(self.pid(), Some(WaitPidFlag::WUNTRACED));
-        promise!(
-            matches!(status, Ok(WaitStatus::Stopped(..))),
-            "a child process stops after SIGSTOP";
-            "{status:?}"
-        );
+        signals::freeze(&self.process);
     }
 
     /// Sends SIGCONT.
     pub(crate) fn thaw(&self) {
-        self.signal(nix::sys::signal::Signal::SIGCONT);
+        signals::send(&self.process, Signal::SIGCONT);
     }
 
     /// Sends SIGTERM.
     pub(crate) fn terminate(&self) {
-        self.signal(nix::sys::signal::Signal::SIGTERM);
+        signals::send(&self.process, Signal::SIGTERM);
     }
 
-    fn signal(&self, signal: nix::sys::signal::Signal) {
-        nix::sys::signal::kill(self.pid(), signal)
-            .unwrap_or_else(|error| panic!("failed to send {signal}: {error}"));
-    }
-
-    /// Returns whether the process still exists.
     fn exists(&self) -> bool {
-        nix::sys::signal::kill(self.pid(), None).is_ok()
-    }
-
-    fn pid(&self) -> nix::unistd::Pid {
-        let id = i32::try_from(self.process.id()).expect("process ids are small");
-        nix::unistd::Pid::from_raw(id)
+        signals::exists(&self.process)
     }
 }
 

@@ -8,16 +8,11 @@ use std::{
     time::Duration,
 };
 
-use nix::{
-    sys::{
-        signal::{Signal, kill},
-        wait::{WaitPidFlag, WaitStatus, waitpid},
-    },
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::free_port;
+use crate::signals;
 
 const PROBE_EVERY: Duration = Duration::from_millis(25);
 
@@ -143,14 +138,7 @@ impl PrivateServer {
     /// # Panics
     /// When the server is not running.
     pub fn freeze(&self) {
-        self.signal(Signal::SIGSTOP);
-
-        // The other threads of a server go on replying until one thread has received the signal.
-        let status = waitpid(self.pid(), Some(WaitPidFlag::WUNTRACED));
-        assert!(
-            matches!(status, Ok(WaitStatus::Stopped(..))),
-            "the server has not stopped: {status:?}"
-        );
+        signals::freeze(self.process());
     }
 
     /// Continues a frozen server with SIGCONT.
@@ -158,16 +146,11 @@ impl PrivateServer {
     /// # Panics
     /// When the server is not running.
     pub fn thaw(&self) {
-        self.signal(Signal::SIGCONT);
+        signals::send(self.process(), Signal::SIGCONT);
     }
 
-    fn signal(&self, signal: Signal) {
-        kill(self.pid(), signal).unwrap_or_else(|error| panic!("failed to send {signal}: {error}"));
-    }
-
-    fn pid(&self) -> Pid {
-        let child = self.child.as_ref().expect("the server is running");
-        Pid::from_raw(i32::try_from(child.id()).expect("process ids are small"))
+    fn process(&self) -> &Child {
+        self.child.as_ref().expect("the server is running")
     }
 
     fn log(&self) -> PathBuf {
