@@ -263,7 +263,7 @@ impl<'a> Reasons<'a> {
             .lives
             .iter()
             .filter(move |life| life.batch == Some(batch));
-        let of_jobs = lives.flat_map(move |life| {
+        let of_jobs = lives.clone().flat_map(move |life| {
             let passes = life.passes.iter().flat_map(|pass| [pass.end, pass.over()]);
             // A cancelled batch waits a few seconds for its running jobs.
             let calls = model
@@ -274,26 +274,26 @@ impl<'a> Reasons<'a> {
                 .chain(life.pushes.iter().map(|(at, _)| *at))
                 .chain([life.offered.1])
         });
-        // A job that does not reach its handler is reported after its batch has counted it.
-        let lives = model
-            .lives
-            .iter()
-            .filter(move |life| life.batch == Some(batch));
-        let unentered = lives.flat_map(move |life| {
-            let passes = life.passes.iter().filter(|pass| pass.ending.is_none());
-            let mut times = Vec::from_iter(passes.map(|pass| pass.start));
 
-            // If a fault hits its worker in between, only a later delivery reports it.
-            if !times.is_empty() {
-                let reservations = model.reservations(life);
-                let hit = reservations
-                    .filter(|(pid, at)| model.is_disturbed(*pid, (*at, *at + model.notice())));
-                times.extend(hit.map(|(_, at)| at));
-            }
-            times
-        });
+        // A job that does not reach its handler is reported after its batch has counted it.
+        let unentered = lives.flat_map(move |life| deliveries_without_handler(model, life));
         of_jobs.chain(unentered.map(|at| at.saturating_sub(model.notice())))
     }
+}
+
+/// Returns when a job was delivered without reaching its handler.
+fn deliveries_without_handler(model: &Model<'_>, life: &Life<'_>) -> Vec<Time> {
+    let passes = life.passes.iter().filter(|pass| pass.ending.is_none());
+    let mut times = Vec::from_iter(passes.map(|pass| pass.start));
+
+    // If a fault hits its worker before the report, only a later delivery is among the passes.
+    if !times.is_empty() {
+        let reservations = model.reservations(life);
+        let hit =
+            reservations.filter(|(pid, at)| model.is_disturbed(*pid, (*at, *at + model.notice())));
+        times.extend(hit.map(|(_, at)| at));
+    }
+    times
 }
 
 /// Checks that a worker stops within the time that the guide promises.
