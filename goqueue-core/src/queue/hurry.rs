@@ -122,7 +122,7 @@ impl Queue {
             let job = self.job(name, id);
             let info = job.info().await?;
             if info.is_some_and(|job| job.waits_for_retry()) {
-                job.run_now().await?;
+                job.retry_early().await?;
             }
         }
         Ok(())

@@ -333,6 +333,44 @@ async fn after_an_outage_of_five_hours_a_sync_runs_at_its_next_time() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_step_keeps_its_attempts_for_an_outage_while_later_runs_wait() {
+    for is_scheduled in [true, false] {
+        let (shop, _) = Shop::open();
+        let queue = shop.test.queue();
+        let (is_down, banks) = (Arc::clone(&shop.is_down), Arc::new(Mutex::new(Vec::new())));
+        let own = Arc::clone(&banks);
+        let pay = async move |_: Bill, cx: JobContext| -> JobResult {
+            let charge = async || match is_down.load(SeqCst) {
+                true => Err(std::io::Error::other("the bank is down")),
+                false => Ok(()),
+            };
+            // The pauses between these attempts add up to 34 minutes.
+            let first = cx.step_with("first bank").attempts(11).run(charge).await;
+            own.lock().push(first.map_or("fallback", |()| "first"));
+            Ok(())
+        };
+
+        if is_scheduled {
+            shop.set(Schedule::every(MINUTE)).await;
+        }
+        shop.is_down.store(true, SeqCst);
+        for minute in 0..40 {
+            if !is_scheduled {
+                let change = queue.enqueue(Bill(0)).unique_key("row");
+                change.unique_until_started().await.unwrap();
+            }
+            shop.is_down.store(minute < 25, SeqCst);
+            let worker = shop.test.worker().only_registered().handle(pay.clone());
+            shop.test.run_for_with(MINUTE, worker).await.unwrap();
+        }
+
+        let banks = banks.lock();
+        assert!(banks.len() > 3, "the later runs go on: {banks:?}");
+        assert!(!banks.contains(&"fallback"), "{is_scheduled}: {banks:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_a_change_of_zone_a_backfill_repeats_nothing_and_a_new_rule_applies() {
     let (shop, year) = Shop::open();
     let (queue, opened) = (shop.test.queue(), shop.test.now());

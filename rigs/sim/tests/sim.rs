@@ -243,7 +243,7 @@ fn shrunk_failures_keep_all_promises() {
             {"action": {"Enqueue": {"jobs": [{"label": 15, "queue": 1, "unique": 80}]}}}"#,
         ),
         (
-            "a schedule brings the next attempt of a step forward",
+            "a schedule waits for the next attempt of a step",
             1_799_532_678_800_917,
             r#"{"schedule": {"every": "20s", "overlap": "Skip",
                 "job": {"journal": {"step": {"failures": 4, "pause": "1m", "retries": 1}}}}}"#,

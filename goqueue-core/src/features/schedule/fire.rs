@@ -281,7 +281,10 @@ impl<'a> Firing<'a> {
             && last.since + BETWEEN_RETRIES <= self.now
         {
             let _permit = self.single_calls.acquire().await;
-            self.queue.job(last.queue.as_str(), id).run_now().await?;
+            self.queue
+                .job(last.queue.as_str(), id)
+                .retry_early()
+                .await?;
             last.since = self.now;
         }
         Ok(())

@@ -14,7 +14,6 @@ use super::{
 use crate::{
     history::{Call, Ending, Event, Key, Time, Told},
     program::{Overlap, SCHEDULED},
-    world::journal::Seen,
 };
 
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
@@ -150,23 +149,7 @@ fn is_retried_by_schedule(model: &Model<'_>, life: &Life<'_>, run: &Pass) -> boo
     life.place == Place::Scheduled
         && schedule.overlap != Overlap::Allow
         && run.start + TICK >= next_time
-        && before.is_some_and(|before| waits_for_retry(model, before))
-}
-
-/// Returns whether a run has failed, or has snoozed its job until the next attempt of a step.
-fn waits_for_retry(model: &Model<'_>, run: &Pass) -> bool {
-    match run.outcome() {
-        Some(JobOutcome::Retried(_)) => true,
-        Some(JobOutcome::Snoozed(_)) => {
-            let lines = model.history.lines.iter();
-            let mut own = lines.filter(|line| (run.start..=run.end).contains(&line.at));
-            let last = own.rfind(|line| matches!(line.event, Event::Journal(e) if e.id == run.id));
-            last.is_some_and(
-                |line| matches!(line.event, Event::Journal(e) if e.seen == Seen::Attempt),
-            )
-        }
-        _ => false,
-    }
+        && before.is_some_and(|before| matches!(before.outcome(), Some(JobOutcome::Retried(_))))
 }
 
 fn check_dependencies(model: &Model<'_>, life: &Life<'_>, found: &mut Found) {

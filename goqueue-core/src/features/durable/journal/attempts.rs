@@ -177,9 +177,8 @@ impl StepBuilder<'_> {
     }
 }
 
-/// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their
-/// deadlines to the present.
-pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
+/// Returns the keys of the pauses that these jobs have begun between attempts of their steps.
+async fn pauses_of(store: Store<'_>, jobs: &[JobId]) -> Result<Vec<RecordKey>> {
     let jobs = BTreeSet::from_iter(jobs.iter().copied());
     let indexes = Vec::from_iter(jobs.iter().copied().map(index_key));
 
@@ -190,15 +189,36 @@ pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
         let pauses = waits.filter(|name| is_pause(shown(name)));
         starts.extend(pauses.map(|name| start_key(job, name)));
     }
+    Ok(starts)
+}
 
+fn ends_after(pause: &Start, now: u64) -> bool {
+    matches!(pause.on, On::Time { until } if until > now)
+}
+
+/// Returns whether a job waits for the next attempt of a step.
+pub(crate) async fn is_pausing(store: Store<'_>, job: JobId) -> Result<bool> {
+    let starts = pauses_of(store, &[job]).await?;
+    if starts.is_empty() {
+        return Ok(false);
+    }
+
+    let now = store.now().await?;
+    let pauses = store.get_all::<Start>(&starts).await?;
+    Ok(pauses.iter().flatten().any(|pause| ends_after(pause, now)))
+}
+
+/// Ends the pauses in which these jobs wait for the next attempt of a step, by moving their
+/// deadlines to the present.
+pub(crate) async fn end_pauses(store: Store<'_>, jobs: &[JobId]) -> Result<()> {
+    let mut starts = pauses_of(store, jobs).await?;
     if starts.is_empty() {
         return Ok(());
     }
 
     let now = store.now().await?;
     let end = |key: &RecordKey, stored: Option<&Record>| {
-        let is_ahead = |start: &Start| matches!(start.on, On::Time { until } if until > now);
-        let ahead = decode::<Start>(key, stored)?.filter(is_ahead);
+        let ahead = decode::<Start>(key, stored)?.filter(|pause| ends_after(pause, now));
         Ok(ahead.map(|mut start| {
             start.on = On::Time { until: now };
             Write::replace(key.clone(), stored, &start).expires_in(KEEP)

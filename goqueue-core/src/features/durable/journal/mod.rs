@@ -193,7 +193,10 @@ use tokio::{sync::Notify, time::Instant};
 
 pub use self::attempts::StepBuilder;
 pub(crate) use self::{
-    attempts::end_pauses, hooks::Journals, leaf::current_step, summary::steps_of,
+    attempts::{end_pauses, is_pausing},
+    hooks::Journals,
+    leaf::current_step,
+    summary::steps_of,
 };
 use self::{conduct::Wakes, state::State};
 use crate::{

@@ -3,6 +3,7 @@
 use crate::{
     error::Result,
     job::{JobId, QueueName},
+    journal::is_pausing,
     outcome::JobRef,
     queue::Queue,
 };
@@ -52,5 +53,18 @@ impl JobRef {
         };
 
         queue.within_deadline("run a job now", run).await
+    }
+
+    /// Brings the retry of a failed job forward, because a later job waits for it.
+    ///
+    /// The pause between two attempts of a step stays. Otherwise the step would spend its attempts
+    /// early, and the handler would take its fallback in an outage that they were meant to outlast.
+    pub(crate) async fn retry_early(&self) -> Result<()> {
+        if let Some(store) = self.queue.optional_store()
+            && is_pausing(store, self.id()).await?
+        {
+            return Ok(());
+        }
+        self.run_now().await.map(drop)
     }
 }
