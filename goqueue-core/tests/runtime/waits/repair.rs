@@ -2,7 +2,7 @@
 
 use futures_util::future::{join_all, try_join_all};
 use goqueue_core::{
-    QueueName,
+    JobId, QueueName,
     driver::{InspectCapability, Selection},
 };
 
@@ -88,20 +88,62 @@ async fn a_retry_repeats_only_the_dead_children_in_any_order() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn without_lookups_a_parent_learns_of_a_child_that_dies_again_during_its_requeue() {
-    let mut stage = Stage::new(|run| payouts(run, &["2"]));
-    stage.limit(|can| can.inspect = InspectCapability::CountsAndDeadLetters);
-    let id = stage.start("one").await;
-    stage.after(HOUR).await;
-    assert_eq!((stage.live(), stage.errors().len()), (0, 2));
+/// A parent whose child dies with the last note as its error, until that is `fixed`.
+async fn with_dead_child(can_look_up: bool) -> (Stage, JobId, JobId) {
+    let mut stage = Stage::new(async |run: Run| {
+        let last = run.notes.lock().last().cloned();
+        match last.filter(|note| run.role == "2" && note != "fixed") {
+            Some(error) => Err(JobError::permanent(error)),
+            None => payouts(run, &["2"]).await,
+        }
+    });
+    if !can_look_up {
+        stage.limit(|can| can.inspect = InspectCapability::CountsAndDeadLetters);
+    }
 
-    // The parent writes this record after it has requeued the child.
-    stage.queue = meddled(&stage.queue, Moment::BeforeWrite("caller", ""), pass(10));
-    stage.serve(|worker| worker);
-    stage.queue.jobs().ids([id]).retry().await.unwrap();
-    pass(600).await;
-    assert_eq!((stage.live(), stage.errors().len()), (0, 2));
+    let parent = stage.start("one").await;
+    stage.after(HOUR).await;
+    let dead = stage.test.dead_letters();
+    let child = dead.iter().find(|letter| letter.id != parent).unwrap().id;
+    (stage, parent, child)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_parent_gets_the_new_error_of_a_child_that_dies_again_during_its_requeue() {
+    for can_look_up in [true, false] {
+        let (mut stage, parent, child) = with_dead_child(can_look_up).await;
+        stage.notes.lock().push("no account".into());
+
+        // The parent writes this record after it has requeued the child.
+        stage.queue = meddled(&stage.queue, Moment::BeforeWrite("caller", ""), pass(5));
+        stage.serve(|worker| worker.concurrency(4));
+        stage.queue.jobs().ids([parent]).retry().await.unwrap();
+        pass(600).await;
+
+        let mut errors = stage.errors();
+        errors.sort();
+        let of_parent = format!("child `2` ({child}) is dead: no account");
+        assert_eq!(errors, [of_parent, "no account".into()], "{can_look_up}");
+        assert_eq!(stage.live(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retried_parent_waits_for_a_child_that_has_died_twice() {
+    for can_look_up in [true, false] {
+        let (stage, parent, child) = with_dead_child(can_look_up).await;
+        stage.notes.lock().push("no account".into());
+        stage.retry(Selection::Ids(vec![child])).await;
+
+        stage.notes.lock().push("fixed".into());
+        stage.retry(Selection::Ids(vec![parent])).await;
+        stage.after(HOUR).await;
+        assert_eq!(
+            (stage.live(), stage.errors(), stage.records().await),
+            (0, vec![], vec![]),
+            "{can_look_up}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

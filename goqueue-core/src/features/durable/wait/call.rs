@@ -22,7 +22,7 @@ use crate::{
     job::{CHILD, Envelope, JobId, hash_key, parent::Parent, status::JobStatus},
     queue::{Enqueue, JobScope, Queue, Whereabouts, push},
     step,
-    store::Write,
+    store::{Write, decode},
 };
 
 /// For how long a run waits for a child to leave its queue, before it is postponed.
@@ -250,6 +250,15 @@ pub(crate) async fn take_up(
     );
 
     if is_dead && let Some(death) = store.read_one(&key).await? {
+        // The child is about to run again, so only a death from now on may end the call.
+        let stored = store.read_one(&second).await?;
+        if let Some(ending) = decode::<Ending>(&second, stored.as_ref())?
+            && let Some(stored) = stored.filter(|_| ending.is_dead())
+        {
+            let deletion = Write::delete_if(second.clone(), stored.version);
+            store.write_one(deletion).await?;
+        }
+
         let moved = queue
             .within_deadline(LOOK_UP, queue.moved_to(&child.queue, child.id))
             .await?;
@@ -271,16 +280,14 @@ pub(crate) async fn take_up(
             return Ok(());
         }
 
-        // The child may have died again by now, since a requeue takes a second on SQS. Its worker has
-        // then renewed the ending, which has to stay. Without lookups, nothing else would end this call.
         let deletion = Write::delete_if(key, death.version);
         store
             .write_in_order([vec![caller.write()], vec![deletion]])
             .await?;
     }
 
-    // Read this after the deletion, since the worker of the child writes this record first and then
-    // tries the ending once more.
+    // The child may have ended again by now, since a requeue takes a second on SQS. Read this after the
+    // deletion, since its worker writes this record first and then tries the ending once more.
     match store.get::<Ending>(&second).await? {
         Some(ending) if ending.child == Some(child.id) => store
             .write_one(ending.write(caller.job, &caller.step))

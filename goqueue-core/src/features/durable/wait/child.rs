@@ -22,7 +22,7 @@ use crate::{
     job::parent::Parent,
     queue::Queue,
     step::{self, KEEP},
-    store::{Clock, Store, Write, decode},
+    store::{Clock, Store, Write},
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Shared, Tries, add_simultaneous, ask_store,
@@ -219,27 +219,17 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     wake(queue, &parents).await
 }
 
-/// Notes that a child which was dead has ended again, for a
-/// [retry of its parent](super::call::take_up). The first ending stays, since the parent may have gone
-/// on with it. Another death gives it a new version. Any other end leaves no dead letter that the
-/// parent could requeue, so it is kept beside the first.
+/// Keeps the end of a child that was dead before, for a [retry of its parent](super::call::take_up).
+/// The first ending stays, since the parent may have gone on with it.
 async fn note_second_end(store: Store<'_>, parent: &Parent, second: &Ending) -> Result<()> {
     let key = step::key(parent.id, &parent.step);
-    let stored = store.read_one(&key).await?;
-
-    if let Some(first) = decode::<Ending>(&key, stored.as_ref())?
-        && let Some(stored) = &stored
-    {
+    if let Some(first) = store.get::<Ending>(&key).await? {
         if !first.is_dead() || first.child != second.child {
             return Ok(());
         }
 
-        let note = if second.is_dead() {
-            Write::renew(key, stored)
-        } else {
-            let key = step::key(parent.id, &second_chance_name(&parent.step));
-            Write::set(key, second).tagged(&second.tags)
-        };
+        let key = step::key(parent.id, &second_chance_name(&parent.step));
+        let note = Write::set(key, second).tagged(&second.tags);
         store.write_one(note.expires_in(KEEP)).await?;
     }
 
