@@ -59,6 +59,8 @@ pub(crate) struct Due {
 pub(crate) struct Fired<T> {
     pub(crate) clock: Reading,
     pub(crate) timers: Vec<(RecordKey, Versioned<T>)>,
+    /// The rest of the page: timers that are not due, or that another caller holds.
+    pub(crate) others: Vec<(RecordKey, Record)>,
 }
 
 impl Store<'_> {
@@ -97,7 +99,7 @@ impl Store<'_> {
         hold: Duration,
     ) -> Result<Option<Fired<T>>> {
         while let Some(listed) = pages.next(|page| self.list(kind, page)).await? {
-            let keys: Vec<_> = listed.into_iter().map(|(key, _)| key).collect();
+            let keys: Vec<_> = listed.iter().map(|(key, _)| key.clone()).collect();
             if keys.is_empty() {
                 continue;
             }
@@ -106,14 +108,25 @@ impl Store<'_> {
                 clock,
                 records,
                 next,
-            } = self.due(keys.clone(), hold).await?;
+            } = self.due(keys, hold).await?;
             let due_at = next.and_then(|next| clock.answered.checked_add(next));
             pages.due_at = pages.due_at.into_iter().chain(due_at).min();
 
-            let timers = Vec::from_iter(iter::zip(keys, records).filter_map(|(key, record)| {
-                Versioned::decode_or_warn(&key, &record?).map(|timer| (key, timer))
+            let (mut timers, mut others) = (Vec::new(), Vec::new());
+            for ((key, as_listed), due) in iter::zip(listed, records) {
+                match due {
+                    Some(due) => {
+                        let timer = Versioned::decode_or_warn(&key, &due);
+                        timers.extend(timer.map(|timer| (key, timer)));
+                    }
+                    None => others.push((key, as_listed)),
+                }
+            }
+            return Ok(Some(Fired {
+                clock,
+                timers,
+                others,
             }));
-            return Ok(Some(Fired { clock, timers }));
         }
 
         Ok(None)

@@ -1,12 +1,15 @@
 //! Schedules that are set at run time: their calls, their faults, and what is refused.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use futures_util::future::join_all;
 use goqueue_core::{
     Envelope, Priority, Queue, QueueName, Schedule,
-    driver::{JobState, PageRequest},
+    driver::{Driver, JobState, PageRequest, RecordKey},
     mover::Mover,
     queue::hook_fn,
     schedule::{CatchUp, Overlap},
@@ -145,6 +148,41 @@ async fn a_worker_that_fails_after_the_push_does_not_double_the_job() {
     pass(20).await;
     assert!(rig.queue.schedules().await.unwrap()[0].last_job.is_some());
     assert_eq!(rig.faults.calls(Op::Push), 1);
+}
+
+/// Takes each timer as soon as it is due and never fires it, like a worker that is too old to read
+/// the schedule.
+async fn take_timers_in_vain(backend: Arc<dyn Driver>) {
+    let (store, second) = (backend.state().unwrap(), Duration::from_secs(1));
+    loop {
+        let listed = store.list("scheduletimer", PageRequest::first(99)).await;
+        let listed = listed.unwrap().items.into_iter();
+        let keys = listed.map(|(id, _)| RecordKey::new("scheduletimer", id));
+
+        let due = store.due(keys.collect(), second * 10).await.unwrap();
+        tokio::time::sleep(due.next.map_or(second, |next| next.min(second))).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_faster_worker_that_cannot_read_a_schedule_costs_it_no_run() {
+    let backend: Arc<dyn Driver> = Arc::new(MemoryDriver::new());
+    let rig = Rig::on(Arc::clone(&backend)).at_full_hour().await;
+    rig.faults.slow(Op::State, Duration::from_millis(10));
+    let minutely = Schedule::every(HOUR / 60).catch_up(CatchUp::None);
+    let set = rig.queue.set_schedule("s", minutely, task("tick"));
+    set.await.unwrap();
+
+    tokio::spawn(take_timers_in_vain(backend));
+    for _ in 0..3 {
+        rig.process().start(|worker| worker);
+    }
+    pass(65).await;
+    assert_eq!(rig.runs("tick"), 0, "the other worker has the timer");
+
+    pass(29 * 60 + 40).await;
+    let skipped = rig.queue.schedules().await.unwrap()[0].skipped;
+    assert_eq!((rig.runs("tick"), skipped), (30, 0));
 }
 
 #[tokio::test(start_paused = true)]

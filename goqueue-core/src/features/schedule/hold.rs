@@ -1,6 +1,6 @@
 //! A *hold* is the time in which one worker alone fires a due schedule.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -10,6 +10,9 @@ use crate::{
     error::{Error, Result},
     store::{Combiner, Store, Write},
 };
+
+/// The longest hold after a renewal.
+pub(super) const LONGEST_HOLD: Duration = HOLD.saturating_mul(4);
 
 /// Lets schedules that fire together share their writes.
 #[derive(Clone)]
@@ -96,7 +99,7 @@ impl Hold {
             (self.stored, self.since) = (renewed.clone(), Instant::now());
         }
 
-        let write = write.wakes_in((HOLD + used * 2).min(HOLD * 4));
+        let write = write.wakes_in((HOLD + used * 2).min(LONGEST_HOLD));
         writes.write(write, self.since).await
     }
 }

@@ -145,7 +145,10 @@ impl Background for Scheduler {
                 .await?;
             }
 
-            run_time::fire_due(shared, &single_calls).await.map(drop)
+            let mut stuck = run_time::Stuck::default();
+            run_time::fire_due(shared, &single_calls, &mut stuck)
+                .await
+                .map(drop)
         })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::{Editor, TIMER, Timer, is_after, record_key};
+use super::{Editor, Stuck, TIMER, Timer, is_after, record_key};
 use crate::{
     batch::BatchStart,
     driver::RecordKey,
@@ -36,9 +36,10 @@ const GRACE: u64 = 600_000;
 pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
     let mut backoff = TransientBackoff::new();
     let mut alarm = shared.alarm(LONGEST_PAUSE);
+    let mut stuck = Stuck::default();
 
     while !shared.stop.is_cancelled() {
-        let pause = match fire_due(shared, single_calls).await {
+        let pause = match fire_due(shared, single_calls, &mut stuck).await {
             Ok(next) => {
                 backoff.reset();
                 next
@@ -56,13 +57,18 @@ pub(crate) async fn serve(shared: &Shared, single_calls: &Semaphore) {
 
 /// Fires the schedules that are due, and that no other worker has. Returns how long to wait for the
 /// next one.
-pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Result<Duration> {
+pub(crate) async fn fire_due(
+    shared: &Shared,
+    single_calls: &Semaphore,
+    stuck: &mut Stuck,
+) -> Result<Duration> {
     let queue = &shared.queue;
     let mut pause = LONGEST_PAUSE;
     let Some(store) = queue.optional_store().map(Store::patient) else {
         return Ok(pause);
     };
 
+    stuck.forget_old();
     let mut pages = Pages::of(FIRST_PAGE);
     loop {
         // A stopping worker waits for no backend, unless it has begun to fire.
@@ -73,7 +79,10 @@ pub(crate) async fn fire_due(shared: &Shared, single_calls: &Semaphore) -> Resul
         };
 
         let clock = due.clock;
-        let timers = due.timers;
+        let mut timers = due.timers;
+        let others = due.others.into_iter();
+        timers.extend(others.filter_map(|(key, stored)| stuck.take(key, &stored, clock)));
+
         pause = pause.min(pages.until_due().unwrap_or(pause));
         if !timers.is_empty() {
             // The new timers may be the next ones.

@@ -10,12 +10,13 @@
 //! therefore replaced by no other process. A timer that is early does no harm: the worker finds
 //! nothing to run, and moves it.
 
-// `set.rs` creates schedules, `change.rs` writes a record with its timer, and `firing.rs` serves
-// the due timers.
+// `set.rs` creates schedules, `change.rs` writes a record with its timer, `firing.rs` serves the
+// due timers, and `stuck.rs` finds those that another worker holds in vain.
 
 mod change;
 mod firing;
 mod set;
+mod stuck;
 
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,7 @@ use crate::{
 
 pub(super) use change::Editor;
 pub(super) use firing::{fire_due, serve};
+pub(super) use stuck::Stuck;
 
 /// The record of a schedule, with its job.
 pub(crate) const SCHEDULE: RecordKind = RecordKind {
