@@ -260,7 +260,7 @@ impl<'a> Firing<'a> {
     }
 
     /// Makes the retry of the last job due now, or that of the job that blocks it. After a long outage,
-    /// that retry would be hours away.
+    /// that retry would be hours away. The attempts of a step keep their delays.
     async fn retry_early(
         &self,
         name: &str,

@@ -235,8 +235,8 @@ pub(crate) async fn until_settled(queue: &Queue, child: &Child, ending: &Ending)
 }
 
 /// Takes up the child of a call again, after its parent has died and was requeued. A dead child is
-/// requeued as well, and the call waits for it. If the child has been retried and has ended in
-/// another way, that becomes the result. Safe to repeat.
+/// requeued as well, and the call waits for its next end. If the child has been retried already, and
+/// has ended without dying, that becomes the result. Safe to repeat.
 pub(crate) async fn take_up(
     queue: &Queue,
     caller: &Waiter,

@@ -158,39 +158,40 @@ async fn fire(
 
     let mut after = before.clone();
     let due = before.due(name, &timetable);
-    if due.is_some_and(|due| due <= editor.now) {
-        let is_repeated = std::mem::take(&mut after.is_changed) || timer.is_taken;
-        timer.is_taken = true;
-        hold.stored.value = encode(&timer).value;
+    let is_due = due.is_some_and(|due| due <= editor.now);
+    let is_repeated = is_due && (std::mem::take(&mut after.is_changed) || timer.is_taken);
+    timer.is_taken = true;
+    hold.stored.value = encode(&timer).value;
 
-        let make = |slot: Slot| {
-            let own = before.template_at(unix_millis(slot.time()));
-            job_like(firing.queue, own.unwrap_or(template))
-        };
-        let source = Source {
-            name,
-            make: &make,
-            form: Form::Set(template),
-        };
+    let make = |slot: Slot| {
+        let own = before.template_at(unix_millis(slot.time()));
+        job_like(firing.queue, own.unwrap_or(template))
+    };
+    let source = Source {
+        name,
+        make: &make,
+        form: Form::Set(template),
+    };
 
-        // The write also stops a slow worker that has had the timer before.
-        let is_done = hold.renew(&firing.writes).await?
-            && firing
-                .enqueue_due(Turn {
-                    source,
-                    record: &mut after,
-                    timetable: &timetable,
-                    hold: &mut hold,
-                    is_repeated,
-                })
-                .await?;
-        if !is_done {
-            // Redis lists a deleted timer again after a write that had a conflict.
-            if store.read_one(&hold.key).await?.is_none() {
-                editor.spend(hold.key);
-            }
-            return Ok(());
+    // The write also stops any other worker that has the timer. So an early timer needs it too: that
+    // worker may find the schedule due a moment later.
+    let mut is_held = hold.renew(&firing.writes).await?;
+    if is_held && is_due {
+        let turn = Turn {
+            source,
+            record: &mut after,
+            timetable: &timetable,
+            hold: &mut hold,
+            is_repeated,
+        };
+        is_held = firing.enqueue_due(turn).await?;
+    }
+    if !is_held {
+        // Redis lists a deleted timer again after a write that had a conflict.
+        if store.read_one(&hold.key).await?.is_none() {
+            editor.spend(hold.key);
         }
+        return Ok(());
     }
 
     // Keeps what others have changed meanwhile. Starting over instead would never end while a

@@ -3,8 +3,9 @@
 //! The store gives a due timer to the worker that asks first, also if that one is too old to read the
 //! schedule. When its hold ends, the same worker is likely to be the first again.
 //!
-//! A worker that fires a timer writes it first. So if a timer keeps its version for a whole hold,
-//! nobody is firing it, and any worker may try. Only one succeeds, since that write is conditional.
+//! A worker writes a timer before it enqueues a job or changes the schedule. So if a timer keeps its
+//! version for a whole hold, nobody is firing it, and any worker may try. Only one succeeds, since that
+//! write is conditional.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use crate::{
     store::{Reading, Versioned},
 };
 
-/// The versions of the due timers that others have held, and since when this worker knows them.
+/// The versions of the due timers that others have held, and when this worker first saw each version.
 #[derive(Default)]
 pub(crate) struct Stuck(BTreeMap<RecordKey, (u64, Instant)>);
 
@@ -34,6 +35,7 @@ impl Stuck {
         }
 
         let timer = Versioned::<Timer>::decode_or_warn(&key, stored)?;
+        // A worker that has begun to fire it may have extended its hold.
         let hold = if timer.value.is_taken {
             LONGEST_HOLD
         } else {
@@ -51,7 +53,8 @@ impl Stuck {
         None
     }
 
-    /// Forgets the timers that are gone. One that is still there would have been taken by now.
+    /// Forgets the timers that it saw long ago. A worker asks again whenever a hold ends, so it would
+    /// have taken a stuck one within two holds.
     pub(super) fn forget_old(&mut self) {
         self.0
             .retain(|_, (_, since)| since.elapsed() < LONGEST_HOLD * 3);
