@@ -215,6 +215,12 @@ fn the_checker_accepts_what_the_guides_allow() {
                 "jobs": [{"label": 7, "form": "NewName"}], "on_first_failure": {"label": 8}}}}"#,
         ),
         (
+            "dozens of silent runs are stopped, each with a warning, beside a program of one job",
+            1_799_551_637_290_404,
+            r#"{"hangs": true}"#,
+            r#"{"Enqueue": {"jobs": [{"label": 1}]}}"#,
+        ),
+        (
             "a child wakes its parent, which sleeps on until its retry",
             911_596,
             r#"{"round_trip": "50ms", "traps": [{"call": "step", "is_after": true}]}"#,

@@ -1,9 +1,15 @@
 //! Calls, failed writes and log lines stay below a bound for each job and worker.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::{Found, at, exceptions::Exception::*, model::Model};
-use crate::history::{Call, Event};
+use crate::{
+    history::{Call, Event},
+    world::hangs,
+};
 
 /// The most calls for each job, delivery and call of an operator.
 const CALLS_PER_JOB: f64 = 50.0;
@@ -24,12 +30,15 @@ const FAILED_BULK_CALLS: usize = 64;
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     let (mut jumped, mut warnings, mut failed) = (Duration::ZERO, Vec::new(), BTreeMap::new());
     let mut jumps = 0;
+    let (hanging, mut of_hanging) = (format!("queue=\"{}", hangs::QUEUES), BTreeSet::new());
     for line in &model.history.lines {
         match &line.event {
             Event::Jumped { to } => {
                 jumped += to.saturating_sub(line.at);
                 jumps += 1;
             }
+            // The jobs of `hangs` are not in the model. Each of their attempts may fail with one warning.
+            Event::Logged(text) if text.contains(&hanging) && of_hanging.insert(text) => {}
             Event::Logged(text) => warnings.push((line.at, text)),
             Event::Started { .. } | Event::BulkCall { has_failed: false } => {
                 failed.remove(&line.pid);

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::World;
 
 /// The start of the names of its queues.
-pub(super) const QUEUES: &str = "hangs";
+pub(crate) const QUEUES: &str = "hangs";
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_mins(1);
 

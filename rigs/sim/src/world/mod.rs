@@ -9,7 +9,7 @@ pub(crate) mod endpoint;
 pub(crate) mod finished;
 mod fleet;
 mod handlers;
-mod hangs;
+pub(crate) mod hangs;
 mod host;
 mod imitation;
 pub(crate) mod journal;
