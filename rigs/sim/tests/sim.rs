@@ -221,6 +221,14 @@ fn the_checker_accepts_what_the_guides_allow() {
             r#"{"Enqueue": {"jobs": [{"label": 1}]}}"#,
         ),
         (
+            "the push of an added job times out, and the retry is killed just after it has pushed the job",
+            1_799_551_637_291_459,
+            r#"{"traps": [{"blow": {"Stall": "25s"}, "call": "push", "skips": 1},
+                {"blow": "Kill", "call": "push", "is_after": true, "skips": 1}]}"#,
+            r#"{"Create": {"batch": {"label": 33, "is_workflow": true,
+                "jobs": [{"label": 34, "adds": [{"label": 35}], "retries": 1, "retry_delay": "1h"}]}}}"#,
+        ),
+        (
             "a child wakes its parent, which sleeps on until its retry",
             911_596,
             r#"{"round_trip": "50ms", "traps": [{"call": "step", "is_after": true}]}"#,

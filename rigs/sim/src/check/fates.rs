@@ -65,11 +65,16 @@ impl Life<'_> {
         let start = self.passes.first().map(|pass| pass.start);
         let is_own_call = self.place == Place::Alone || self.is_requeued;
         let told = self.told.as_ref().filter(|_| is_own_call).into_iter();
-        let answers = told.chain(&self.pushes).map(|(at, _)| *at);
-        answers
-            .filter(|at| start.is_none_or(|start| *at < start))
-            .max()
-            .or(start)
+        let answers = told.chain(&self.pushes);
+        let mut answers = answers.filter(|(at, _)| start.is_none_or(|start| *at < start));
+        let last = answers.clone().map(|(at, _)| *at).max();
+
+        // If all calls have failed, a later one may have stored it, whose process was killed.
+        let have_failed = answers.all(|(_, told)| matches!(told, Told::Failed(_)));
+        if have_failed && last.is_some_and(|last| last < self.offered.1) {
+            return start.or(last);
+        }
+        last.or(start)
     }
 
     pub(super) fn delay(&self) -> Duration {
