@@ -132,8 +132,15 @@ async fn a_parent_gets_the_new_error_of_a_child_that_dies_again_during_its_reque
 async fn a_retried_parent_waits_for_a_child_that_has_died_twice() {
     for can_look_up in [true, false] {
         let (stage, parent, child) = with_dead_child(can_look_up).await;
+        let step_records = async || {
+            let kinds = stage.records().await.into_iter();
+            kinds.filter(|kind| *kind == "step").count()
+        };
+        let before = step_records().await;
         stage.notes.lock().push("no account".into());
         stage.retry(Selection::Ids(vec![child])).await;
+        // A worker of 0.1.8 would take a further record for the result of the call.
+        assert_eq!(step_records().await, before);
 
         stage.notes.lock().push("fixed".into());
         stage.retry(Selection::Ids(vec![parent])).await;

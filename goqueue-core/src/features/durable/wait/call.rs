@@ -17,12 +17,12 @@ use crate::{
     codec::Codecs,
     context::JobContext,
     dead_letter::DeadReason,
-    driver::{JobState, Selection},
+    driver::{JobState, RecordKey, Selection},
     error::{Error, Result, capability},
     job::{CHILD, Envelope, JobId, hash_key, parent::Parent, status::JobStatus},
     queue::{Enqueue, JobScope, Queue, Whereabouts, push},
     step,
-    store::{Write, decode},
+    store::{Store, Write, decode},
 };
 
 /// For how long a run waits for a child to leave its queue, before it is postponed.
@@ -250,15 +250,6 @@ pub(crate) async fn take_up(
     );
 
     if is_dead && let Some(death) = store.read_one(&key).await? {
-        // The child is about to run again, so only a death from now on may end the call.
-        let stored = store.read_one(&second).await?;
-        if let Some(ending) = decode::<Ending>(&second, stored.as_ref())?
-            && let Some(stored) = stored.filter(|_| ending.is_dead())
-        {
-            let deletion = Write::delete_if(second.clone(), stored.version);
-            store.write_one(deletion).await?;
-        }
-
         let moved = queue
             .within_deadline(LOOK_UP, queue.moved_to(&child.queue, child.id))
             .await?;
@@ -280,14 +271,17 @@ pub(crate) async fn take_up(
             return Ok(());
         }
 
-        let deletion = Write::delete_if(key, death.version);
+        // The child may have died again by now, since a requeue takes a second on SQS. Its worker has
+        // then changed the ending, which has to stay. Without lookups, nothing else would end this call.
+        let deletion = Write::delete_if(key.clone(), death.version);
         store
             .write_in_order([vec![caller.write()], vec![deletion]])
             .await?;
+        use_later_failure(store, key).await?;
     }
 
-    // The child may have ended again by now, since a requeue takes a second on SQS. Read this after the
-    // deletion, since its worker writes this record first and then tries the ending once more.
+    // Read this after the deletion, since the worker of the child writes this record first and then
+    // tries the ending once more.
     match store.get::<Ending>(&second).await? {
         Some(ending) if ending.child == Some(child.id) => store
             .write_one(ending.write(caller.job, &caller.step))
@@ -297,4 +291,17 @@ pub(crate) async fn take_up(
         _ if is_dead => family::check(queue, caller).await.map(drop),
         _ => Ok(()),
     }
+}
+
+/// Makes the latest death of a child the result of its call, if the ending has one.
+async fn use_later_failure(store: Store<'_>, key: RecordKey) -> Result<()> {
+    let stored = store.read_one(&key).await?;
+    if let Some(mut ending) = decode::<Ending>(&key, stored.as_ref())?
+        && ending.later_failure.is_some()
+    {
+        ending.failure = ending.later_failure.take();
+        let write = Write::replace(key, stored.as_ref(), &ending);
+        store.write_one(write.expires_in(step::KEEP)).await?;
+    }
+    Ok(())
 }

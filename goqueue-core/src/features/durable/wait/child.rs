@@ -22,7 +22,7 @@ use crate::{
     job::parent::Parent,
     queue::Queue,
     step::{self, KEEP},
-    store::{Clock, Store, Write},
+    store::{Clock, Store, Write, decode},
     telemetry::JobOutcome,
     worker::{
         Decision, Onward, Run, Shared, Tries, add_simultaneous, ask_store,
@@ -219,17 +219,28 @@ pub(super) async fn end_calls(queue: &Queue, ends: &[(Parent, Ending)]) -> Resul
     wake(queue, &parents).await
 }
 
-/// Keeps the end of a child that was dead before, for a [retry of its parent](super::call::take_up).
-/// The first ending stays, since the parent may have gone on with it.
+/// Notes that a child which was dead has ended again, for a
+/// [retry of its parent](super::call::take_up). The first ending stays, since the parent may have gone
+/// on with it. Another death is added to that ending, and so is deleted with it. Any other end leaves
+/// no dead letter that the parent could requeue, so it gets a record of its own.
 async fn note_second_end(store: Store<'_>, parent: &Parent, second: &Ending) -> Result<()> {
     let key = step::key(parent.id, &parent.step);
-    if let Some(first) = store.get::<Ending>(&key).await? {
+    let stored = store.read_one(&key).await?;
+
+    if let Some(mut first) = decode::<Ending>(&key, stored.as_ref())?
+        && let Some(stored) = &stored
+    {
         if !first.is_dead() || first.child != second.child {
             return Ok(());
         }
 
-        let key = step::key(parent.id, &second_chance_name(&parent.step));
-        let note = Write::set(key, second).tagged(&second.tags);
+        let note = if second.is_dead() {
+            first.later_failure.clone_from(&second.failure);
+            Write::replace(key, Some(stored), &first)
+        } else {
+            let key = step::key(parent.id, &second_chance_name(&parent.step));
+            Write::set(key, second).tagged(&second.tags)
+        };
         store.write_one(note.expires_in(KEEP)).await?;
     }
 

@@ -186,6 +186,9 @@ pub(crate) struct Ending {
     encoded: Option<Encoded>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<Failure>,
+    /// The latest death of a child that was retried after `failure`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) later_failure: Option<Failure>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) child: Option<JobId>,
     /// Only set for a step. A wait has its place in its start.
@@ -234,6 +237,7 @@ impl Ending {
             value,
             encoded,
             failure: None,
+            later_failure: None,
             child: None,
             place: None,
             ran: None,
