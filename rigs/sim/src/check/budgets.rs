@@ -30,7 +30,8 @@ const FAILED_BULK_CALLS: usize = 64;
 pub(super) fn check(model: &Model<'_>, found: &mut Found) {
     let (mut jumped, mut warnings, mut failed) = (Duration::ZERO, Vec::new(), BTreeMap::new());
     let mut jumps = 0;
-    let (hanging, mut of_hanging) = (format!("queue=\"{}", hangs::QUEUES), BTreeSet::new());
+    let hanging_queue = format!("queue=\"{}", hangs::QUEUES);
+    let mut seen = BTreeSet::new();
     for line in &model.history.lines {
         match &line.event {
             Event::Jumped { to } => {
@@ -38,7 +39,9 @@ pub(super) fn check(model: &Model<'_>, found: &mut Found) {
                 jumps += 1;
             }
             // The jobs of `hangs` are not in the model. Each of their attempts may fail with one warning.
-            Event::Logged(text) if text.contains(&hanging) && of_hanging.insert(text) => {}
+            Event::Logged(text) if text.contains(&hanging_queue) && !seen.contains(text) => {
+                seen.insert(text);
+            }
             Event::Logged(text) => warnings.push((line.at, text)),
             Event::Started { .. } | Event::BulkCall { has_failed: false } => {
                 failed.remove(&line.pid);

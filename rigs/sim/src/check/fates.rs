@@ -69,7 +69,7 @@ impl Life<'_> {
         let mut answers = answers.filter(|(at, _)| start.is_none_or(|start| *at < start));
         let last = answers.clone().map(|(at, _)| *at).max();
 
-        // If all calls have failed, a later one may have stored it, whose process was killed.
+        // If each answer is a failure, a later call may have stored the job, and been killed before its answer.
         let have_failed = answers.all(|(_, told)| matches!(told, Told::Failed(_)));
         if have_failed && last.is_some_and(|last| last < self.offered.1) {
             return start.or(last);

@@ -159,7 +159,7 @@ async fn fire(
     let mut after = before.clone();
     let due = before.due(name, &timetable);
     let is_due = due.is_some_and(|due| due <= editor.now);
-    let is_repeated = is_due && (std::mem::take(&mut after.is_changed) || timer.is_taken);
+    let is_repeated = before.is_changed || timer.is_taken;
     timer.is_taken = true;
     hold.stored.value = encode(&timer).value;
 
@@ -177,6 +177,7 @@ async fn fire(
     // worker may find the schedule due a moment later.
     let mut is_held = hold.renew(&firing.writes).await?;
     if is_held && is_due {
+        after.is_changed = false;
         let turn = Turn {
             source,
             record: &mut after,

@@ -11,7 +11,7 @@
 //! nothing to run, and moves it.
 
 // `set.rs` creates schedules, `change.rs` writes a record with its timer, `firing.rs` serves the
-// due timers, and `stuck.rs` finds those that another worker holds in vain.
+// due timers, and `stuck.rs` finds those that another worker takes but never fires.
 
 mod change;
 mod firing;

@@ -1,11 +1,11 @@
 //! Takes over the timers that another worker keeps getting, but never fires.
 //!
-//! The store gives a due timer to the worker that asks first, also if that one is too old to read the
+//! The store gives a due timer to the worker that asks first, even if that one is too old to read the
 //! schedule. When its hold ends, the same worker is likely to be the first again.
 //!
-//! A worker writes a timer before it enqueues a job or changes the schedule. So if a timer keeps its
-//! version for a whole hold, nobody is firing it, and any worker may try. Only one succeeds, since that
-//! write is conditional.
+//! A worker updates the timer before it enqueues a job or changes the schedule. So if the timer's version
+//! is unchanged after the hold has expired, no worker is firing it, and any worker may take it over. The
+//! update is conditional on the version, so only one takeover succeeds.
 
 use std::collections::BTreeMap;
 
