@@ -36,9 +36,17 @@ impl Spec {
     }
 }
 
-/// Returns how many slots each queue should use on average: by weight, except that none exceeds its
-/// concurrency.
-fn fair_slots(queues: &[Spec], slots: usize) -> Vec<f64> {
+/// What a worker has done with a backlog.
+struct Started {
+    /// How many jobs of each queue it has started.
+    counts: Vec<usize>,
+    /// How many slots it had for them on average, without those that it keeps for idle queues.
+    usable_slots: f64,
+}
+
+/// Returns how many of the `usable` slots each queue should use on average: by weight, except that
+/// none exceeds its concurrency.
+fn fair_slots(queues: &[Spec], slots: usize, usable: f64) -> Vec<f64> {
     let at = |level: f64| {
         Vec::from_iter(
             queues
@@ -48,16 +56,16 @@ fn fair_slots(queues: &[Spec], slots: usize) -> Vec<f64> {
     };
     let mut level = 0.0;
     for step in (0..40).map(|halvings| slots as f64 / 2_f64.powi(halvings)) {
-        if at(level + step).iter().sum::<f64>() <= slots as f64 {
+        if at(level + step).iter().sum::<f64>() <= usable {
             level += step;
         }
     }
     at(level)
 }
 
-/// Returns how many of the first jobs are from each queue. The jobs of each queue take 1 to
-/// `longest` rounds in turn.
-async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> Vec<usize> {
+/// Runs a worker until `count` jobs have started. The jobs of each queue take 1 to `longest` rounds
+/// in turn.
+async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> Started {
     let queue = Queue::new(MemoryDriver::new());
     let (sender, mut started) = mpsc::unbounded_channel();
     let mut worker = Worker::builder(&queue)
@@ -92,6 +100,7 @@ async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> 
     let most_kept = (slots / 8).min(queues.len() - 1);
     let mut counts = vec![0; queues.len()];
     let mut running = Vec::new();
+    let mut usable_by_round = Vec::new();
     while counts.iter().sum::<usize>() < count {
         // On a paused clock, this waits until the worker has nothing left to do.
         sleep(Duration::from_millis(1)).await;
@@ -103,6 +112,7 @@ async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> 
         let kept = (0..queues.len()).filter(is_idle).count().min(most_kept);
         let usable = wanted.min(slots - kept);
         assert_eq!(running.len(), usable, "a slot is idle: {queues:?}");
+        usable_by_round.push(usable as f64);
         for (at, spec) in queues.iter().enumerate() {
             assert!(
                 running.iter().filter(|(of, ..)| *of == at).count() <= spec.most_running(slots),
@@ -118,7 +128,11 @@ async fn starts(queues: &[Spec], slots: usize, count: usize, longest: usize) -> 
         });
     }
     worker.abort();
-    counts
+
+    Started {
+        counts,
+        usable_slots: usable_by_round.iter().sum::<f64>() / usable_by_round.len() as f64,
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -130,8 +144,27 @@ async fn the_share_of_an_empty_queue_is_divided_by_weight() {
     };
     let queues = [(1, Load::Busy), (3, Load::Busy), (6, Load::Empty)].map(spec);
     for (slots, longest) in [(2, 1), (2, 2), (121, 1)] {
-        assert_eq!(starts(&queues, slots, 120, longest).await, [30, 90, 0]);
+        let started = starts(&queues, slots, 120, longest).await;
+        assert_eq!(started.counts, [30, 90, 0]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kept_slot_takes_nothing_from_a_queue_at_its_concurrency() {
+    let spec = |(weight, load, concurrency)| Spec {
+        weight,
+        load,
+        concurrency,
+    };
+    let queues = [
+        (1, Load::Busy, None),
+        (2, Load::Busy, Some(6)),
+        (1, Load::Paused, None),
+    ];
+
+    // One of the 20 slots is kept for the paused queue, so each round starts 13 + 6 jobs.
+    let started = starts(&queues.map(spec), 20, 10 * 19, 1).await;
+    assert_eq!(started.counts, [10 * 13, 10 * 6, 0]);
 }
 
 async fn check_seed(seed: u64) {
@@ -158,8 +191,9 @@ async fn check_seed(seed: u64) {
     }));
     rng.choice(&mut queues).unwrap().load = Load::Busy;
     let longest = rng.choice([1, 2, 5]).unwrap();
-    let counts = starts(&queues, slots, STARTS, longest).await;
-    let fair = fair_slots(&queues, slots);
+    let started = starts(&queues, slots, STARTS, longest).await;
+    let counts = started.counts;
+    let fair = fair_slots(&queues, slots, started.usable_slots);
     let scale = counts.iter().sum::<usize>() as f64 / fair.iter().sum::<f64>();
     for (count, share) in counts.iter().zip(&fair) {
         let expected = share * scale;
