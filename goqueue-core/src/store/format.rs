@@ -17,10 +17,10 @@ use crate::{
     error::{Error, Result},
 };
 
-/// The format of most records. A record without `v` has this format too.
+/// The format of new records. A record without `v` has this format too.
 const FORMAT: u64 = 1;
-/// The newest format that this program reads. Only the head of a workflow that was rerun has it, and
-/// a schedule that owes runs, or starts a batch or workflow.
+/// The newest format that this program reads. Stored schedules and heads of rerun workflows may have
+/// it. Its fields are those of [`FORMAT`], and a record keeps its format when it is changed.
 const NEWEST: u64 = 2;
 /// The field for the tags of a job, which any record may have.
 const TAGS: &str = "with_tags";
@@ -121,17 +121,6 @@ pub(super) fn has_unknown_fields<T: Serialize + DeserializeOwned>(stored: &Recor
 pub(super) fn add_tags(record: &mut Record, tags: &[String]) {
     let tagged = with_field(record, TAGS, &tags);
     if let Some(value) = tagged.ok().filter(|value| value.len() <= MAX_RECORD) {
-        record.value = value.into();
-    }
-}
-
-/// Sets whether older programs are kept from reading a record. Later changes of the record keep its
-/// format.
-pub(super) fn use_format(record: &mut Record, is_newest: bool) {
-    let format = if is_newest { NEWEST } else { FORMAT };
-    if format_of(record) != Some(format)
-        && let Ok(value) = with_field(record, "v", &format)
-    {
         record.value = value.into();
     }
 }

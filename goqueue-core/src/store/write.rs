@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::format::{add_tags, encode, replace, use_format};
+use super::format::{add_tags, encode, replace};
 use crate::driver::{Record, RecordKey, RecordWrite, WriteCondition};
 
 /// Backends list exactly those records that have no expiry. So a record that should neither be
@@ -93,14 +93,6 @@ impl Write {
     pub(crate) fn tagged(mut self, tags: &[String]) -> Self {
         if let Some(record) = self.write.record.as_mut().filter(|_| !tags.is_empty()) {
             add_tags(record, tags);
-        }
-        self
-    }
-
-    /// Sets whether the record has the newest format, which programs of the last release cannot read.
-    pub(crate) fn in_format(mut self, is_newest: bool) -> Self {
-        if let Some(record) = &mut self.write.record {
-            use_format(record, is_newest);
         }
         self
     }

@@ -10,7 +10,6 @@ use goqueue_core::{
 use goqueue_memory::{MemoryDriver, testing::TestQueue};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -305,17 +304,6 @@ async fn bad_input_is_named_and_changes_nothing() {
         assert_eq!(dead.count().await.unwrap(), 1, "{text}");
     }
     assert!(records(queue, "budget").await.is_empty());
-}
-
-/// A worker of 0.1.8 reads only these two fields, and would take permits for each limit in them.
-#[tokio::test(start_paused = true)]
-async fn the_last_release_does_not_see_a_budget() {
-    let service = Service::on(&Rig::new().queue, "100/30d", "60000/1m").await;
-    let record = records(&service.queue, "limits").await.remove(0).record;
-    let catalog: Value = serde_json::from_slice(&record.unwrap().value).unwrap();
-
-    let known = format!("{} {}", catalog["set"], catalog["declared"]);
-    assert!(known.contains("provider") && !known.contains("tenant"));
 }
 
 #[tokio::test(start_paused = true)]

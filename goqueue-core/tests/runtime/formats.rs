@@ -64,6 +64,20 @@ async fn an_unreadable_schedule_is_left_alone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_schedule_in_format_2_runs_the_times_that_it_owes() {
+    let rig = Rig::new().at_full_hour().await;
+    let schedule = json!({ "every": 3_600_000, "overlap": "allow" });
+    let owed = [3_600_000, 7_200_000];
+    let record = json!({ "v": 2, "schedule": schedule, "last": 7_200_000, "owed": owed });
+    write(&rig, "schedule", "tick", &record).await;
+
+    rig.start(|w| every(3_600, "tick", w));
+    pass(30).await;
+    assert_eq!(rig.runs("tick"), 3, "two owed times, and the present one");
+    assert_eq!(read(&rig, "schedule", "tick").await["v"], 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn other_newer_records_are_left_alone() {
     let (rig, newer) = (Rig::new(), json!({ "v": 3 }));
     let job = rig.queue.enqueue(Task("job".into(), 0));

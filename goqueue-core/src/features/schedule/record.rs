@@ -149,12 +149,6 @@ impl Record {
         owed.into_iter().chain(next).min()
     }
 
-    /// Returns whether a worker of 0.1.8 has to leave the schedule to others. It would forget the
-    /// owed times, or enqueue a packed job that no worker can unpack.
-    pub(crate) fn needs_newest_format(&self) -> bool {
-        !self.owed.is_empty() || self.template.as_ref().is_some_and(|job| job.is_packed())
-    }
-
     /// Returns the write of this record in place of `stored`, which wakes a worker at the next
     /// time.
     pub(crate) fn write(
@@ -166,7 +160,6 @@ impl Record {
     ) -> Write {
         let next = self.due(name, timetable);
         Write::replace(schedule_key(name), stored, self)
-            .in_format(self.needs_newest_format())
             .listed()
             .wakes_in(next.map(|next| Duration::from_millis(next.saturating_sub(now))))
     }

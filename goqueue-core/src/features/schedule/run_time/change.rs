@@ -135,7 +135,6 @@ impl<'a> Editor<'a> {
         }
 
         let write = Write::replace(key.clone(), stored, record).listed();
-        let write = write.in_format(record.needs_newest_format());
         self.writes.write(write, self.since).await
     }
 

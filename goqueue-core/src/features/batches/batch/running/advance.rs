@@ -374,13 +374,8 @@ impl Ledger {
         }
 
         let is_changed = head != *before;
-        // Workers of 0.1.8 would take the jobs of one run for those of another.
-        let is_first_rerun = head.rerun.is_some() && before.rerun.is_none();
         entry.value = head;
-        let mut write = is_changed.then(|| entry.write());
-        if is_first_rerun {
-            write = write.map(|write| write.in_format(true));
-        }
+        let write = is_changed.then(|| entry.write());
         let stored = write.as_ref().map_or(entry.stored(), Write::record);
 
         let decided = Decided {
