@@ -95,8 +95,8 @@ pub struct BatchStatus {
     /// Whether its creator has not stored all jobs: it is still adding them, has failed, or was
     /// killed. The counts lack the jobs that are not stored.
     pub is_incomplete: bool,
-    /// Callbacks and jobs of a workflow that a worker of 0.1.8 has dropped, because an unrelated job
-    /// had their unique key. The jobs also count as `cancelled`.
+    /// Callbacks and jobs of a workflow that were dropped, because an unrelated job had their
+    /// unique key. The jobs also count as `cancelled`. Only old batches and workflows have any.
     pub duplicates: u64,
     /// How often the workflow was rerun. For the dashboard; not part of the public API.
     #[doc(hidden)]

@@ -184,7 +184,7 @@ async fn steps_without_an_index_last_as_long_as_their_job() {
             Some(Record::new(br#"{"v":1,"value":7}"#.to_vec())),
         )
     };
-    // One of an older worker, and many whose worker was lost before it could delete them.
+    // One from before the index, and many whose worker was lost before it could delete them.
     let gone =
         Vec::from_iter((0..300).map(|_| RecordKey::new("step", format!("{}/a", JobId::new()))));
     let writes = gone

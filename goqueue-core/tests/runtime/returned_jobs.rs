@@ -236,7 +236,7 @@ async fn a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back()
     rig.start(|w| w.register::<Waits>());
     pass(5).await;
     let second = next(&rig).replace().await.unwrap().id();
-    // Earlier releases do not store that a running job was replaced.
+    // Stored data may lack the note that a running job was replaced.
     let note = RecordKey::new("ending", format!("{first}/replaced"));
     rig.queue
         .state_store()

@@ -124,7 +124,7 @@ async fn a_time_that_was_about_to_run_does_not_run_after_a_new_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn invalid_bounds_store_nothing_and_valid_ones_hide_the_rule_from_older_workers() {
+async fn invalid_bounds_store_nothing_and_valid_ones_enclose_the_stored_rule() {
     let test = TestQueue::new();
     let (queue, first) = (test.queue(), next_hour(&test));
     let hourly = Schedule::every(HOUR).starting(first);

@@ -12,7 +12,7 @@
 -- search for its jobs. `marks` counts these fields, and `copies` the jobs that have no entry for this reason.
 --
 -- The index only counts while `waiting` has its seal and `ordered` equals the counter. So it is dropped after a
--- change that did not update it, which stored data may have. Version 0.1.8 checks both too.
+-- change that did not update it, which stored data may have.
 
 local function is_indexed()
   return ids and has_seal()

@@ -5,7 +5,7 @@
 -- `old_unique` has one more byte after the id: whether the job is live.
 --
 -- `moving` lists the ordering keys whose first job has moved. Such a key stays in `old_ordering` until its
--- blocked jobs have followed. Version 0.1.8 runs the same steps, and its producers add jobs behind those.
+-- blocked jobs have followed.
 --
 -- ARGV: the maximum number of items.
 -- Returns whether there may be more to move.

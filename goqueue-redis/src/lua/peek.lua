@@ -50,8 +50,8 @@ else
   add(leases, read_leased, '(' .. now, '+inf')
 end
 
--- The number of the first part in a cursor. Version 0.1.8 uses the lower ones for layout 1, and a client may get the
--- pages of one listing from both versions.
+-- The number of the first part in a cursor. The lower ones are unused. During a deploy, a client may get the pages of
+-- one listing from two versions, so other numbers would make it skip or repeat jobs.
 local FIRST_PART = #parts + 1
 
 -- Returns the first and the last index of a part, without the members below a score.

@@ -1,5 +1,5 @@
 //! Issues and verifies the end of a callback URL. The path has the id of one request and a MAC. The
-//! query has the request's ticket and a second MAC. Earlier releases have no ticket, and ignore it.
+//! query has the request's ticket and a second MAC. An old URL has no query, and stays valid.
 //!
 //! A callback may arrive before the 202, when nothing is stored about its request yet. So the token
 //! has to prove itself. Its key is in the state store, so that every process accepts it, also after

@@ -189,7 +189,7 @@ fn the_keys_of_stored_jobs_stay() {
     let map = Value::Map(map.map(|(key, value)| (key.into(), value)).into());
     let list = Value::List(vec![map, Value::Wide(-1, u128::MAX), Value::Patch(None)]);
 
-    // The SHA-256 of the JSON with sorted keys, as 0.1.8 has stored it.
+    // The SHA-256 of the JSON with sorted keys, which stored jobs have as their key.
     assert_eq!(
         Carry(list).options().unique_key.unwrap(),
         "values.carry#~rdCz8_bJrNnKvPY9Z65eNvnnMvD4t68yiCpM1tD97S0"

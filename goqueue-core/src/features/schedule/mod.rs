@@ -124,7 +124,7 @@ enum Rule {
     /// In milliseconds.
     Every(u64),
     /// An interval of this many days on the calendar of the time zone. It is a rule of its own, since
-    /// 0.1.8 has stored `Every` with a zone that has no effect.
+    /// a stored `Every` may have a zone that has no effect.
     Days(u64),
     /// Another rule, with a start or an end.
     Between(Box<bounds::Between>),

@@ -24,7 +24,7 @@ impl Record {
     /// Decides the times up to `now` by the rule for catching up. Returns how many are newly owed;
     /// they are the last of `owed`.
     pub(super) fn decide(&mut self, timetable: &Timetable, now: u64) -> usize {
-        // 0.1.8 has kept at most one such time, in a field of its own.
+        // An old record has at most one such time, in a field of its own.
         self.owed.splice(..0, self.outstanding.take());
 
         let running_until = match self.paused_at {

@@ -64,7 +64,7 @@ pub(crate) struct Record {
     /// When a run was requested by hand.
     #[serde(default)]
     pub(crate) requested: Option<u64>,
-    /// An owed time, as 0.1.8 stores it.
+    /// The one owed time of an old record, which has no `owed`.
     #[serde(default)]
     pub(crate) outstanding: Option<u64>,
     /// Whether it was changed after its last run. A worker may have enqueued a job at that moment,

@@ -157,7 +157,7 @@ fn whole_days_keep_their_time_on_the_clock_of_the_zone() {
     );
 }
 
-/// 0.1.8 has stored an interval with a zone that had no effect.
+/// An old record may have an interval with a zone that has no effect.
 #[test]
 fn a_stored_interval_with_a_zone_keeps_its_times_and_loses_none_to_the_calendar() {
     let week = Duration::from_secs(7 * 24 * 3600);

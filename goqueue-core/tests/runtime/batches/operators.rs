@@ -58,7 +58,7 @@ async fn the_dead_letter_of_a_cancelled_workflow_stays() {
     app.queue.enqueue(tag("plain")).await.unwrap();
     app.drain().await;
     app.retry_dead().await;
-    // The command of an earlier release does not refuse.
+    // The driver does not refuse, as for a retry that was checked just before the cancellation.
     let driver = app.queue.driver().inspect().unwrap();
     assert_eq!(driver.requeue_dead(&name, Selection::All).await.unwrap(), 2);
     app.drain().await;

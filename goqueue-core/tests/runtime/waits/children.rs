@@ -65,7 +65,7 @@ async fn each_way_to_cancel_a_parent_reaches_its_descendants() {
             "name" => stage.queue.cancel_named("top", "role").await.unwrap(),
             "batch" => assert!(batch.cancel().await.unwrap()),
             "purge" => assert_eq!(inspect.purge(&top).await.unwrap(), 1),
-            // As by an earlier release, or by a caller that was lost just afterwards.
+            // As by a caller that was lost just afterwards.
             _ => {
                 let driver = stage.queue.driver().inspect().unwrap();
                 driver.remove(&top, parent).await.unwrap();

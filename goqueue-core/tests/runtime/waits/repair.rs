@@ -139,7 +139,7 @@ async fn a_retried_parent_waits_for_a_child_that_has_died_twice() {
         let before = step_records().await;
         stage.notes.lock().push("no account".into());
         stage.retry(Selection::Ids(vec![child])).await;
-        // A worker of 0.1.8 would take a further record for the result of the call.
+        // The retried parent would take a further record for the result of the call.
         assert_eq!(step_records().await, before);
 
         stage.notes.lock().push("fixed".into());

@@ -145,7 +145,7 @@ impl Batch {
         }
         found.truncate(most);
 
-        // A job that 0.1.8 has retried keeps its mark until it has ended again.
+        // In an old batch, a retried job keeps its mark until it has ended again.
         let mut seen = std::collections::BTreeSet::new();
         found.retain(|(_, id)| seen.insert(*id));
         Ok(found)

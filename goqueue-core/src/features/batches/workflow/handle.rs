@@ -33,7 +33,8 @@ pub struct NodeStatus {
     pub queue: QueueName,
     /// Its state.
     pub state: NodeState,
-    /// Whether a worker of 0.1.8 has dropped it, because another job had its unique key.
+    /// Whether it was dropped, because another job had its unique key. Only old workflows have such
+    /// jobs.
     pub is_duplicate: bool,
     /// The names of the jobs that have to succeed first.
     pub after: Vec<String>,

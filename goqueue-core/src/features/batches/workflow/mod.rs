@@ -40,7 +40,7 @@
 //
 // - `builder.rs` builds and validates a workflow. `wiring.rs` and `input.rs` add the types.
 // - `handle.rs` finds, inspects and cancels one. `result.rs`, `retry.rs` and `rerun.rs` follow its end.
-//   `payloads.rs` finds the payloads for a rerun that 0.1.8 has not kept.
+//   `payloads.rs` finds the payloads for a rerun that an old workflow has not kept.
 // - `selection.rs` finds many workflows, and `repair.rs` changes them.
 // - `context.rs` has the calls of its running jobs.
 

@@ -1,7 +1,7 @@
 //! Checks that a workflow has the payloads that a rerun needs.
 //!
-//! Workers of 0.1.8 delete the payload of a job that has ended. Its dead letter or its finished job
-//! may still have it.
+//! An old workflow has no payload for a job that has ended. The dead letter or the finished job may
+//! still have it.
 
 use super::rerun::Rerun;
 use crate::{
@@ -122,18 +122,17 @@ impl Rerun {
 /// Returns why a job that has run cannot run again. The text follows the name of the job.
 fn why_not_kept(finished: Option<&FinishedJob>) -> String {
     let Some(job) = finished else {
-        return "has no payload: it was erased, or has run on goqueue 0.1.8 and is not among the finished jobs".into();
+        return "has no payload: it was erased, or its workflow has not stored it and it is not among the finished jobs".into();
     };
 
     match &job.unreadable {
         Some(error) => format!("has a payload that this program cannot decode: {error}"),
         None if job.name == BATCH_START => IS_PACKED.into(),
         None if job.is_payload_cut() => format!(
-            "has run on goqueue 0.1.8, which has kept only {MAX_PAYLOAD} of the {} bytes of its payload",
+            "has no stored payload, and its finished job has only {MAX_PAYLOAD} of the {} bytes of its payload",
             job.payload_size
         ),
-        None => {
-            "has run on goqueue 0.1.8, which has not kept all of its payload and headers".into()
-        }
+        None => "has no stored payload, and its finished job lacks some of its payload or headers"
+            .into(),
     }
 }

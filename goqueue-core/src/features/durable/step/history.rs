@@ -176,7 +176,7 @@ pub(crate) struct Death {
     pub(crate) error: String,
     pub(crate) is_permanent: bool,
     /// A step that the handler has given up before a later one succeeded, and that a retry runs
-    /// again. Only 0.1.8 has stored it.
+    /// again. Only old histories have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) given_up: Option<String>,
 }

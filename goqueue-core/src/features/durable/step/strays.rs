@@ -16,8 +16,8 @@ use crate::{
 };
 
 const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The time between two complete searches. It is shorter than the lifetime of the steps of older
-/// releases.
+/// The time between two complete searches. It is shorter than the month after which steps from
+/// before the index expire.
 pub(super) const INTERVAL: Duration = Duration::from_secs(20 * 24 * 3600);
 const PAGE: usize = 100;
 /// Every worker reads this many pages. Only one worker at a time goes on to read the remaining

@@ -3,8 +3,8 @@
 //!
 //! Such steps often undo the earlier ones, as in a saga. A retry keeps the values of both, so it
 //! would go on with work that no longer exists. The command and the dashboard ask for confirmation
-//! first. That only concerns a failure in a `join!`, and the dead letters of 0.1.8: any other failure
-//! is final once a step has followed it (`journal/log/failures.rs`).
+//! first. That only concerns a failure in a `join!`, and old dead letters: any other failure is
+//! final once a step has followed it (`journal/log/failures.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

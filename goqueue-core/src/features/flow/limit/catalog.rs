@@ -46,8 +46,8 @@ pub(super) struct Declared {
 
 /// The stored form of the catalog.
 ///
-/// The units are also in fields of their own, which 0.1.8 reads. A stored catalog may have them only
-/// there. Budgets are apart from the other limits, since 0.1.8 would take permits for them.
+/// Budgets are apart from the other limits. The units of those limits are read from fields of their
+/// own, since an old catalog has them only there.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Stored {

@@ -11,8 +11,8 @@
 //! Whichever of them comes second sees what the other has done, and removes the job.
 //! Test: `a_replaced_job_is_removed_although_its_key_was_free_when_it_went_back`.
 //!
-//! Workers also scan the waiting jobs in regular *passes*. These find the jobs that a lost or older
-//! worker has put back, and the jobs that are cancelled by name.
+//! Workers also scan the waiting jobs in regular *passes*. These find the jobs that a lost worker
+//! has put back, and the jobs that are cancelled by name.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 

@@ -135,7 +135,7 @@ impl Member {
             let in_step = format!("{prefix}{:x}-", hash_of(step));
             let mut identities = identify(&mut attempt.seen, &in_step)?;
 
-            // An earlier build may have added them outside of the step, and so has 0.1.8.
+            // An earlier build may have added them outside of the step, and old keys name no step.
             if !adds_outside {
                 for (own, outside) in identities.iter_mut().zip(identify(all, &prefix)?) {
                     own.former_keys.push(outside.key);

@@ -80,8 +80,8 @@ impl Ledger {
         Ok(false)
     }
 
-    /// Returns whether a job that counts as dead is in a queue: its worker was lost, or 0.1.8 has
-    /// retried it.
+    /// Returns whether a job that counts as dead is in a queue: its worker was lost, or an old
+    /// retry has requeued it and left its mark.
     pub(crate) async fn has_retried_job(&self, head: &Head) -> Result<bool> {
         if !head.has_failure || head.is_final() || !self.has_known_ids(head) {
             return Ok(false);

@@ -33,8 +33,8 @@ const SEARCHED: usize = 100;
 /// How much older than the job's id such a workflow may be, in milliseconds.
 const BUILDING: u64 = 3_600_000;
 
-/// Returns whether a workflow does not run one of its jobs: the job is skipped, or 0.1.8 has dropped
-/// it as a duplicate.
+/// Returns whether a workflow does not run one of its jobs: the job is skipped, or an old
+/// workflow has dropped it as a duplicate.
 ///
 /// No outcome is stored for such a job, since a skipped one runs after all if a dead letter of its
 /// workflow is retried.

@@ -43,7 +43,7 @@ impl Ledger {
         ["first", "last", "discarded"].map(|which| self.key(kinds::FAILURE, which))
     }
 
-    /// Returns the key under which 0.1.8 has stored a packed job that has ended as dead.
+    /// Returns the key under which an old batch keeps a packed job that has ended as dead.
     pub(crate) fn ended_key(&self) -> RecordKey {
         self.key(kinds::FAILURE, "job")
     }

@@ -48,7 +48,7 @@ pub(crate) struct Graph(pub(crate) Vec<Node>);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Node {
     pub(crate) name: String,
-    /// It follows from the id of the workflow, except in some that older releases have stored.
+    /// It follows from the id of the workflow, except in some old workflows.
     pub(crate) id: JobId,
     pub(crate) queue: QueueName,
     pub(crate) after: Vec<usize>,

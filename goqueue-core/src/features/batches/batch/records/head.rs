@@ -121,7 +121,8 @@ pub(crate) struct Head {
     /// Whether its creator was told that it will start, although no job may have been pushed yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_accepted: bool,
-    /// How many callbacks 0.1.8 has dropped as duplicates. Their marks are those of callbacks that were not set.
+    /// How many callbacks an old batch has dropped as duplicates. Their marks are those of
+    /// callbacks that were not set.
     #[serde(default)]
     pub(crate) duplicate_callbacks: u64,
     /// The dependencies of a workflow, if they are known and short enough.
@@ -141,7 +142,7 @@ pub(crate) struct Head {
     /// again does not run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_erased: bool,
-    /// The members on which a batch of 0.1.8 relies for the work of its own duplicates. They also run
+    /// The members on which an old batch relies for the work of its own duplicates. They also run
     /// if the creation of this batch fails.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) spared: BTreeSet<u64>,
@@ -165,8 +166,9 @@ pub(crate) struct Head {
     /// The forms of the types of added members.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) forms: BTreeSet<Form>,
-    /// In a fan-out, why its outputs are wrong: one of the words in `outputs.rs`, or the copy key of a
-    /// part that 0.1.8 has dropped as a duplicate. Such a key does not count once its part is added.
+    /// In a fan-out, why its outputs are wrong: one of the words in `outputs.rs`, or the copy key of
+    /// a part that an old fan-out has dropped as a duplicate. Such a key does not count once its
+    /// part is added.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) displaced: BTreeSet<String>,
     /// In a fan-out, whether parts were added a second time. Their numbers are then not their order,

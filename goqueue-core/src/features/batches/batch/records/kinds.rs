@@ -108,8 +108,8 @@ pub(crate) const PACKED_KEY: RecordKind = RecordKind {
     labels: Labels::Nowhere,
 };
 
-/// The error of a dead or discarded job, for its workflow or its packed job. 0.1.8 has also
-/// stored that packed job here, once it had ended as dead.
+/// The error of a dead or discarded job, for its workflow or its packed job. An old batch also
+/// keeps that packed job here, once it has ended as dead.
 pub(crate) const FAILURE: RecordKind = RecordKind {
     name: "batcherror",
     owner: Owner::Batch,

@@ -21,6 +21,7 @@
 //! - A repeated push stores another *copy* of a job. All copies have the same *copy key*, and a
 //!   record called the *choice* says which one runs.
 //! - A *run* of a workflow is its first one, with the number 0, or a rerun.
+//! - An *old* batch or record has a stored form that is still read, but no longer written.
 
 // The files:
 //

@@ -43,16 +43,17 @@ const BLOCKED_POLL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Retry {
-    /// Its dead letter was retried, so it requeues the dead jobs. 0.1.8 sets this earlier, when it
-    /// stores that dead letter. So a retry of such a letter finds it set already.
+    /// Its dead letter was retried, so it requeues the dead jobs. An old head has this from the
+    /// time at which that dead letter was stored. So a retry of such a letter finds it set already.
     #[serde(rename = "possible")]
     Asked,
-    /// 0.1.8 has requeued dead jobs, and has left the batch failed. The packed job waits for them.
+    /// Only in old heads: dead jobs were requeued, and the batch was left failed. The packed job
+    /// waits for them.
     Begun,
 }
 
-/// The record in which 0.1.8 has kept a packed job that had ended as dead. Its heads lack some of
-/// the job's options.
+/// The record in which an old batch keeps a packed job that has ended as dead. Its head lacks some
+/// of the job's options.
 #[derive(Deserialize)]
 struct Ended {
     packed: Envelope,
@@ -219,7 +220,7 @@ impl Ledger {
         self.update_head(|head| head.retry = None).await
     }
 
-    /// Returns whether the batch is running, or has a job in a queue that 0.1.8 has retried.
+    /// Returns whether the batch is running, or has a job of a [`Retry::Begun`] in a queue.
     pub(super) async fn goes_on(&self, head: &Head) -> Result<bool> {
         if !head.is_retried() {
             return Ok(head.state == BatchState::Running);
@@ -243,7 +244,7 @@ impl Ledger {
 }
 
 impl Head {
-    /// Returns whether the batch has failed, and goes on with jobs that 0.1.8 has retried.
+    /// Returns whether the batch has failed, and goes on with the jobs of a [`Retry::Begun`].
     pub(crate) fn is_retried(&self) -> bool {
         (self.state, self.retry) == (BatchState::Failed, Some(Retry::Begun))
     }
