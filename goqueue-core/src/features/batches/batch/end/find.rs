@@ -152,11 +152,13 @@ impl Ledger {
         let mut pause = Duration::from_millis(2);
 
         loop {
+            // Before the call, since a slow reply shows the job as it was long ago.
+            let is_last = began.elapsed() >= SETTLED_WITHIN;
             let found = self.look_up(queue, id).await?;
             let is_running = found
                 .as_ref()
                 .is_some_and(|job| job.state == JobState::Running);
-            if !is_running || began.elapsed() >= SETTLED_WITHIN {
+            if !is_running || is_last {
                 return Ok(found);
             }
             sleep(pause).await;

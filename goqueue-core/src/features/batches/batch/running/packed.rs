@@ -19,7 +19,7 @@ use super::member::{AT_ONCE, Batches};
 use crate::{
     batch::{
         BatchId, BatchStart, BatchState,
-        end::wake::Caller,
+        end::{find::SETTLED_WITHIN, wake::Caller},
         records::{
             head::{CALLBACKS, Head, ON_END, ON_SUCCESS},
             ledger::Ledger,
@@ -225,7 +225,7 @@ enum FollowUp {
     WakeIfEnded,
     /// This packed job has ended on a backend without lookups, and no longer needs the head.
     Leave(JobId),
-    /// This packed job has died in place. A retry of its batch may have counted on it meanwhile.
+    /// This packed job has died. A retry of its batch may have counted on it meanwhile.
     ReviveIfRetried(JobId),
 }
 
@@ -234,7 +234,10 @@ impl FollowUp {
         let (job, outcome) = (&run.running, run.decision.outcome);
         let unpacked = job.attachments.get()?;
 
-        if job.is_in_place() && matches!(outcome, JobOutcome::Dead(_)) {
+        // The caller of a retry waits for a job with a lease to be settled, but only for so long.
+        let is_unawaited = job.is_in_place() || job.started.elapsed() >= SETTLED_WITHIN;
+
+        if can_wake && is_unawaited && matches!(outcome, JobOutcome::Dead(_)) {
             Some((Self::ReviveIfRetried(job.lease().id), unpacked))
         } else if can_wake {
             (outcome == JobOutcome::Released).then_some((Self::WakeIfEnded, unpacked))

@@ -117,12 +117,19 @@ impl Ledger {
         if found.is_some() {
             return Ok(());
         }
-        self.bring_back(&head, queue, *job).await
+        self.bring_back(&head, queue, *job).await?;
+
+        // The job may have been gone because the batch has ended again. Nothing else would wake it then.
+        // Test: the column `retry_that_fails_again` of the table of operations.
+        match self.head().await? {
+            Some(head) if head.state != BatchState::Running => self.wake_packed_jobs(&head).await,
+            _ => Ok(()),
+        }
     }
 
-    /// Brings back a packed job that has died in place while its batch was retried, and returns
-    /// whether it did. Such a run has no lease, so `check_packed_job` has not waited for it.
-    /// Test: the column `retry_and_finished_job` of the table of operations.
+    /// Brings back a packed job that has died while its batch was retried, and returns whether it
+    /// did. `check_packed_job` does not wait for a run in place, which has no lease, or for a slow one.
+    /// Test: the column `retry_at_once` of the table of operations.
     pub(super) async fn revive_if_retried(&self, id: JobId) -> Result<bool> {
         let retried = [BatchState::Running, BatchState::Succeeded];
         let head = self.head().await?;
