@@ -20,8 +20,6 @@ mod log;
 mod mistakes;
 mod moving;
 mod once;
-#[cfg(all(feature = "memory", feature = "middleware"))]
-mod operations;
 #[cfg(feature = "memory")]
 mod outputs;
 #[cfg(feature = "memory")]

@@ -6,7 +6,8 @@
 //!
 //! [`simulate`] does this on the memory driver and on virtual time, where a seed gives the same
 //! history every time, and where [`shrink`] reduces a failure to a few lines. `goqueue-chaos` runs
-//! the same programs on real servers.
+//! the same programs on real servers, and the table of operations borrows the network through
+//! a [`DelayedBackend`].
 
 mod check;
 mod feature;
@@ -22,7 +23,7 @@ pub use check::{Excused, Violation, check};
 pub use feature::{Feature, Pairs};
 pub use generate::{MOST_REAL_WORKERS, Scenario, Target, generate};
 pub use history::History;
-pub use program::{Program, QUEUES, ServerFault};
+pub use program::{Imitation, Program, QUEUES, ServerFault};
 pub use shrink::shrink;
 pub use simulate::{Options, Outcome, simulate};
-pub use world::{Client, Host, Planted, play};
+pub use world::{Client, DelayedBackend, Host, Planted, play};

@@ -64,6 +64,8 @@ spec! {
         separate_store: bool,
         outbox: bool,
         round_trip: Span,
+        /// Makes some kinds of calls of each process, and some single calls, much slower than others.
+        is_uneven: bool,
         /// Keeps finished jobs, tags all jobs and batches, and erases one tag in the end.
         finished: bool,
         workers: Vec<WorkerSpec>,
@@ -246,9 +248,12 @@ impl fmt::Display for RateSpec {
     }
 }
 
+/// A backend whose capabilities the memory driver takes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Imitation {
+pub enum Imitation {
+    /// Standard queues of SQS.
     Sqs,
+    /// FIFO queues of SQS.
     SqsFifo,
 }
 

@@ -72,6 +72,7 @@ const RULES: &[Rule] = &[
         "goqueue-chaos",
         &["goqueue", "goqueue-conformance", "goqueue-sim"],
     ),
+    ("goqueue-table", &[]),
     ("goqueue-compat", &["goqueue"]),
     ("goqueue-http-tests", &[]),
     ("goqueue-service", &["goqueue"]),

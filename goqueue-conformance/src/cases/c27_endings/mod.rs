@@ -1,7 +1,7 @@
 //! However a waiting job is ended, every feature learns of it.
 //!
 //! The table has a row for each cause. Each row is run on a member of a batch and on a child, in a
-//! queue that is idle, has a backlog or is paused. The table of operations in the crate `goqueue`
+//! queue that is idle, has a backlog or is paused. The table of operations in `rigs/table`
 //! has the ends of whole batches, workflows and parents.
 
 mod erasing;

@@ -4,6 +4,7 @@ mod audit;
 mod callers;
 mod clock;
 mod codecs;
+mod delayed;
 mod deploys;
 pub(crate) mod endpoint;
 pub(crate) mod finished;
@@ -52,6 +53,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub(crate) use clock::{PATIENCE, RECOVERY, REMOVAL};
+pub use delayed::DelayedBackend;
 pub(crate) use fleet::{GRACE, LEASE};
 pub(crate) use handlers::SCRIPTED;
 pub(crate) use host::Memory;

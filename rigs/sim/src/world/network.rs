@@ -13,7 +13,7 @@ use goqueue::{Error, Result, driver::RecordKey};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::{Client, Process, Site};
+use super::{Client, Process, Site, delayed::Leg};
 use crate::{
     history::{Event, Time},
     program::{Effect, Outage, Program, Trap},
@@ -28,7 +28,7 @@ const CALLS_PER_JUMP: u64 = 200;
 const SLOW: Duration = Duration::from_millis(700);
 
 pub(super) struct Network {
-    rng: Mutex<Rng>,
+    pub(super) rng: Mutex<Rng>,
     /// Each with its end.
     outages: Mutex<Vec<(Time, Outage)>>,
     /// Those that have not hit a call yet.
@@ -106,9 +106,19 @@ impl Process {
         is_store: bool,
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
+        self.call_named(is_store, None, call).await
+    }
+
+    /// The same for a call that has a name, or the kind of its first record.
+    pub(super) async fn call_named<T>(
+        &self,
+        is_store: bool,
+        name: Option<&str>,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         if self.client != Client::Observer {
             self.world.network.calls.fetch_add(1, Relaxed);
-            self.travel(is_store).await?;
+            self.travel(is_store, Leg::Request(name)).await?;
         }
         let mut watch = Watch {
             process: self,
@@ -119,18 +129,18 @@ impl Process {
         watch.has_failed = result.as_ref().is_err_and(Error::is_transient);
         drop(watch);
         if self.client != Client::Observer {
-            self.travel(is_store).await?;
+            self.travel(is_store, Leg::Reply(name)).await?;
         }
         result
     }
 
     /// Carries a request or a reply.
-    async fn travel(&self, is_store: bool) -> Result<()> {
+    async fn travel(&self, is_store: bool, leg: Leg<'_>) -> Result<()> {
         let (world, network) = (&self.world, &self.world.network);
         let round_trip = world.program.setup.round_trip.0;
         if !round_trip.is_zero() && !network.is_instant.load(Relaxed) {
             let share = 0.25 + network.rng.lock().f64() / 2.0;
-            sleep(round_trip.mul_f64(share)).await;
+            sleep(round_trip.mul_f64(share) * self.slowdown(is_store, leg)).await;
         }
         let now = world.now();
         let applies = |(until, outage): &&(Time, Outage)| {

@@ -33,7 +33,8 @@ impl Process {
                 }
             }
         };
-        self.call(is_store, call).await
+        self.call_named(is_store, names.first().copied(), call)
+            .await
     }
 
     /// Counts the call for each trap that waits for it, and takes the first one whose turn it is.

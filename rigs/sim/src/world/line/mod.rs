@@ -97,8 +97,20 @@ impl Line {
     }
 
     fn looks_up(&self) -> Result<&dyn Inspect> {
+        self.unless_on_sqs("finding jobs")
+    }
+
+    fn lists_jobs(&self) -> Result<&dyn Inspect> {
+        self.unless_on_sqs("listing jobs")
+    }
+
+    fn wakes(&self) -> Result<&dyn Inspect> {
+        self.unless_on_sqs("running a job now")
+    }
+
+    fn unless_on_sqs(&self, capability: &'static str) -> Result<&dyn Inspect> {
         match self.imitates {
-            Some(_) => Err(self.lacks("finding jobs")),
+            Some(_) => Err(self.lacks(capability)),
             None => self.inspects(),
         }
     }
@@ -341,7 +353,7 @@ forward! {
         inspects.queues() -> Vec<QueueName>;
         inspects.stats(queue: &QueueName) -> QueueStats;
         looks_up.job(queue: &QueueName, id: JobId) -> Option<JobInfo>;
-        looks_up.run_now(queue: &QueueName, ids: &[JobId]) -> u64;
+        wakes.run_now(queue: &QueueName, ids: &[JobId]) -> u64;
         inspects.dead_letters(queue: &QueueName, page: PageRequest) -> Page<DeadLetterInfo>;
         inspects.dead_letter(queue: &QueueName, id: JobId) -> Option<DeadLetterInfo>;
         inspects.delete_dead(queue: &QueueName, which: Selection) -> u64;
@@ -349,13 +361,13 @@ forward! {
     }
 
     async fn peek(&self, queue: &QueueName, state: JobState, page: PageRequest) -> Result<Page<JobInfo>> {
-        let peek = self.looks_up()?.peek(queue, state, page);
+        let peek = self.lists_jobs()?.peek(queue, state, page);
         self.process.list_jobs(Listed::Jobs, peek).await
     }
 
     // The memory driver leaves out no job, so this does what the SQL drivers do.
     async fn peek_containing(&self, queue: &QueueName, state: JobState, text: &str, page: PageRequest) -> Result<FilteredPage> {
-        let peek = self.looks_up()?.peek(queue, state, page);
+        let peek = self.lists_jobs()?.peek(queue, state, page);
         let mut page = self.process.list_jobs(Listed::JobsQuickly, peek).await?;
         let compared = page.items.len();
 

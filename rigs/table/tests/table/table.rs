@@ -1,6 +1,6 @@
-//! Runs the cells of some columns on one backend, and reports all of them.
+//! Runs the cells of some columns on one backend.
 
-use std::{collections::BTreeMap, fmt::Write, panic::AssertUnwindSafe, rc::Rc};
+use std::{panic::AssertUnwindSafe, rc::Rc};
 
 use futures_util::{FutureExt, StreamExt, future::LocalBoxFuture, stream};
 use goqueue::Error;
@@ -10,7 +10,8 @@ use super::{
     backend::{Backend, Driver},
     cell::Cell,
     refusals,
-    rows::{Row, Rows},
+    report::Report,
+    rows::Row,
 };
 
 /// How many cells run at a time, each with its own queues and its own worker. With many more, the
@@ -49,55 +50,50 @@ pub(super) fn only_if(applies: bool) -> Check {
     applies.then_some(()).ok_or(Miss::NotApplicable)
 }
 
-/// Prints the refusals and the counts, and panics with all cells that fail.
-pub(super) async fn run(driver: Driver, part: Rows, columns: &[Column]) {
-    #[cfg(feature = "opentelemetry")]
-    let _subscriber = super::columns::traces::record_spans();
-
-    if driver == Driver::Memory {
-        // Due times have to follow the paused clock, however long the test really takes.
-        goqueue_core::system::simulate(1, std::time::SystemTime::now());
+/// Runs columns on a server. Prints the refusals and the counts, and panics with all cells that fail.
+pub(super) async fn run(driver: Driver, columns: &[Column]) {
+    let mut report = Report::new(driver);
+    for (column, row, result) in check_all(driver, selected(columns)).await {
+        report.add(column, row, result);
     }
+    report.finish();
+}
 
-    let backend = Backend::connect(driver).await;
-    let mut rows = Row::all(backend.database.is_some());
-    rows.retain(|row| part.contains(*row));
-
+/// Returns the columns whose names begin with `GOQUEUE_TEST_COLUMN`.
+pub(super) fn selected(columns: &[Column]) -> impl Iterator<Item = &Column> {
     let wanted = std::env::var("GOQUEUE_TEST_COLUMN").unwrap_or_default();
-    let columns = columns
+    columns
         .iter()
-        .filter(|column| column.name.starts_with(&wanted));
+        .filter(move |column| column.name.starts_with(&wanted))
+}
 
-    let cells = columns.flat_map(|column| {
+/// Runs the cells of some columns on one new backend. Returns the column, row and result of each.
+pub(super) async fn check_all(
+    driver: Driver,
+    columns: impl IntoIterator<Item = &Column>,
+) -> Vec<(&'static str, Row, Check)> {
+    let _subscriber = super::columns::traces::record_spans();
+    let backend = Backend::connect(driver).await;
+    let rows = Row::all(backend.database.is_some());
+
+    let cells = columns.into_iter().flat_map(|column| {
         let (backend, of_column) = (&backend, Rc::default());
-        let cell = move |row: &Row| Cell::new(backend.clone(), Rc::clone(&of_column), *row);
+        let cell = move |row: &Row| Cell::new(backend.for_cell(), Rc::clone(&of_column), *row);
         rows.iter().map(cell).map(move |cell| (column, cell))
     });
-    let results: Vec<_> = stream::iter(cells)
-        .map(async |(column, cell)| (column.name, cell.row, check(column, cell).await))
+    stream::iter(cells)
+        .map(async |(column, cell)| {
+            let row = cell.row;
+            let refusal = refusals::expected(driver, column.name, row);
+            (
+                column.name,
+                row,
+                compare(check(column, cell).await, refusal),
+            )
+        })
         .buffer_unordered(CONCURRENT_CELLS)
         .collect()
-        .await;
-
-    let (mut held, mut not_applicable) = (0, 0);
-    let (mut refused, mut failed) = (Listing::default(), Listing::default());
-    for (column, row, result) in results {
-        match compare(result, refusals::expected(driver, column, row)) {
-            Ok(()) => held += 1,
-            Err(Miss::NotApplicable) => not_applicable += 1,
-            Err(Miss::Refused(error)) => refused.add(column, error, row),
-            Err(Miss::Failed(problem)) => failed.add(column, problem, row),
-        }
-    }
-
-    let (refusals, failures) = (refused.count(), failed.count());
-    let total = held + refusals + failures;
-    print!("{}", refused.lines("refused"));
-    println!(
-        "{driver:?}: of {total} cells, {held} hold, {refusals} are refused and {failures} fail; \
-         {not_applicable} others do not apply"
-    );
-    assert!(failures == 0, "\n{}", failed.lines("failed"));
+        .await
 }
 
 async fn check(column: &Column, mut cell: Cell) -> Check {
@@ -127,30 +123,5 @@ fn compare(result: Check, expected: Option<&str>) -> Check {
         }
         (Ok(()), Some(name)) => Err(Miss::Failed(format!("expected a refusal of `{name}`"))),
         (result, _) => result,
-    }
-}
-
-/// The rows for each column and message.
-#[derive(Default)]
-struct Listing(BTreeMap<(&'static str, String), Vec<String>>);
-
-impl Listing {
-    fn add(&mut self, column: &'static str, message: String, row: Row) {
-        let rows = self.0.entry((column, message)).or_default();
-        rows.push(row.to_string());
-        rows.sort();
-    }
-
-    fn count(&self) -> usize {
-        self.0.values().map(Vec::len).sum()
-    }
-
-    fn lines(&self, label: &str) -> String {
-        let mut text = String::new();
-        for ((column, message), rows) in &self.0 {
-            writeln!(text, "{label}: {column}: {message} [{}]", rows.join(", ")).unwrap();
-        }
-
-        text
     }
 }

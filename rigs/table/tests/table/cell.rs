@@ -18,7 +18,7 @@ use super::{
     rows::{Deploy, Row},
     table::Check,
 };
-use crate::support::unique;
+use crate::backends::unique;
 
 /// The time after which a worker repeats the pushes of a batch that it has seen unfinished.
 const REPAIRED_AFTER: Duration = Duration::from_secs(10);
@@ -66,7 +66,7 @@ impl Cell {
     /// would otherwise read those of hundreds of earlier cells.
     pub(super) async fn leave_other_columns(&mut self) {
         let connect = || Backend::connect(self.backend.driver);
-        self.backend = self.backend_of_column.get_or_init(connect).await.clone();
+        self.backend = self.backend_of_column.get_or_init(connect).await.for_cell();
 
         self.queue = self.backend.queue.clone();
         self.outbox = self.backend.outbox.clone();

@@ -7,7 +7,7 @@ use goqueue::{WorkerBuilder, driver::UniqueCapability};
 use serde::{Deserialize, Serialize};
 
 use super::prelude::*;
-use crate::operations::log::Log;
+use crate::log::Log;
 
 columns![
     total,

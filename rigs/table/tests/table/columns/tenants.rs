@@ -10,7 +10,7 @@ use super::{
     pipelines::{enqueue, has_result},
     prelude::*,
 };
-use crate::operations::jobs::{FollowUp, UNITS, provider_of};
+use crate::jobs::{FollowUp, UNITS, provider_of};
 
 columns![
     follow_up,

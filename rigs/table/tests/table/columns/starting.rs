@@ -25,6 +25,7 @@ columns![
     backfill,
     as_a_child,
     as_a_job_of_a_workflow,
+    fails_as_a_job_of_a_workflow,
 ];
 
 const EVERY_SECOND: Duration = Duration::from_secs(1);
@@ -71,6 +72,10 @@ async fn drain(cell: &mut Cell, moment: Moment) -> Check {
     for stage in [work.kind.tasks(), work.kind.callbacks()].concat() {
         let successes = cell.log.successes(&work.label, stage);
         ensure!(successes == 1, "{successes} successes of {stage:?}");
+    }
+    // Nor does the end of a batch make its packed job due there, so that needs a later worker.
+    if !cell.backend.can_look_up() && cell.row.is_packed() {
+        cell.start()?;
     }
     cell.reaches(&work, State::Succeeded).await?;
 
@@ -322,6 +327,30 @@ async fn as_a_job_of_a_workflow(cell: &mut Cell) -> Check {
     let (mut work, mut follower) = (plan.unidentified(), follower.unidentified());
     (work.batch, follower.batch) = (batch, Some(flow.enqueue().await?.id()));
     waits_for(cell, &work, &follower).await
+}
+
+/// Work that fails lets the outer workflow fail. Its dead job does not run again by itself.
+async fn fails_as_a_job_of_a_workflow(cell: &mut Cell) -> Check {
+    only_if(cell.row.is_one_plain_call())?;
+    let plan = cell.plan("a").conduct(Conduct::Dies);
+    let follower = cell.plain("follower");
+
+    let mut flow = cell.queue.workflow("outer");
+    let inner = flow.add("work", plan.call(&cell.queue)?.0).id();
+    flow.add("follower", follower.call(&cell.queue)?.0)
+        .after(inner);
+    let mut outer = follower.unidentified();
+    outer.batch = Some(flow.enqueue().await?.id());
+
+    // A second run of the dead job would otherwise hang, which says less.
+    cell.release().await?;
+    cell.start()?;
+    cell.reaches(&outer, State::Failed).await?;
+    cell.run_all().await?;
+
+    let runs = cell.log.runs("a", &[Stage::Middle]).len();
+    ensure!(runs == 1, "the dead job runs {runs} times");
+    cell.never_started(&outer, &[Stage::Middle])
 }
 
 /// `enqueue_all` takes the work beside a job of another type, and each keeps its own options.

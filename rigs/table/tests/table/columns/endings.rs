@@ -6,7 +6,7 @@
 use goqueue::{QueueName, batch::BatchStart};
 
 use super::prelude::*;
-use crate::operations::jobs::LastTask;
+use crate::{backend::Driver, jobs::LastTask};
 
 columns![
     cancel_by_handle(NotStarted),
@@ -161,6 +161,8 @@ async fn cancel_in(cell: &mut Cell, moment: Moment) -> Check {
 
 /// A purge cancels the work of a call. A batch or workflow that was enqueued directly fails.
 async fn purge(cell: &mut Cell, moment: Moment) -> Check {
+    // A job that waits for a signal polls there, and the purge is refused while it is delayed.
+    only_if(cell.backend.driver != Driver::LikeSqs || moment == NotStarted)?;
     let work = waiting(cell, cell.plan("a"), moment).await?;
 
     let name = QueueName::new(&cell.name)?;

@@ -8,7 +8,6 @@ use goqueue::{
 use tokio::time::Instant;
 
 use super::prelude::*;
-#[cfg(feature = "opentelemetry")]
 use super::traces::trace_context;
 
 columns![
@@ -27,7 +26,6 @@ columns![
     expires_in,
     own_options_of_jobs,
     enqueue_hook,
-    #[cfg(feature = "opentelemetry")]
     trace_context,
 ];
 

@@ -42,9 +42,9 @@ const REFUSALS: &[Refusal] = &[
         is_on_sqs,
         "unique",
     ),
-    // A mover only sees the ordering key with which this option is stored.
+    // A mover only sees the ordering key with which these options are stored.
     (
-        &["unique_until_started"],
+        &["unique_until_started", "replace", "replace_while_running"],
         |driver, row| is_on_sqs(driver, row) && row.way == Way::Outbox,
         "ordering_key",
     ),
@@ -71,6 +71,7 @@ const REFUSALS: &[Refusal] = &[
             "ordering_key",
             "ordering_key_after_cancel",
             "ordering_key_of_its_jobs_too",
+            "unreadable_payload",
         ],
         is_on_sqs,
         "ordering",
@@ -78,11 +79,11 @@ const REFUSALS: &[Refusal] = &[
 ];
 
 fn is_on_sqs(driver: Driver, _: Row) -> bool {
-    driver == Driver::Sqs
+    driver.is_sqs()
 }
 
 fn is_in_transaction(driver: Driver, row: Row) -> bool {
-    row.way == Way::Transaction || (row.way == Way::Outbox && driver != Driver::Memory)
+    row.way == Way::Transaction || (row.way == Way::Outbox && !driver.is_in_memory())
 }
 
 /// Returns the text that the error of a cell has to contain, if its call is to be refused.

@@ -156,6 +156,8 @@ async fn rerun_with_unique_key(cell: &mut Cell) -> Check {
 
     cell.release().await?;
     has_result(cell, &flow).await?;
+    // The packed job ends a moment after its workflow.
+    cell.run_all().await?;
     ensure!(
         !cell.enqueue(&other).await?.is_duplicate,
         "the key is taken"

@@ -13,6 +13,8 @@ pub(super) const HOUR: Duration = Duration::from_secs(3_600);
 /// The error of a job that dies.
 pub(super) const ERROR: &str = "the card was declined";
 
+pub(super) const SECOND_ERROR: &str = "the account was closed";
+
 /// The real cost of a task that spends units.
 pub(super) const UNITS: u64 = 7;
 
@@ -44,6 +46,8 @@ pub(super) enum Conduct {
     Hangs,
     /// Fails for good in its first run, and hangs after a retry.
     Dies,
+    /// Fails for good in its first two runs, the second time with [`SECOND_ERROR`].
+    DiesTwice,
     /// Like `Dies`, after two effects that the log counts: one in a step, and one behind a receipt if
     /// the backend has transactions.
     ChargesAndDies,
@@ -209,8 +213,13 @@ impl Task {
             | Conduct::FailsOnce
             | Conduct::IsUnreadable => {}
             Conduct::Waits => drop(cx.wait_for::<()>(&self.cell, HOUR).await?),
-            Conduct::Dies | Conduct::ChargesAndDies if is_first_run => {
+            Conduct::Dies | Conduct::DiesTwice | Conduct::ChargesAndDies if is_first_run => {
                 return Err(JobError::permanent(ERROR));
+            }
+            Conduct::DiesTwice => {
+                if cx.state::<Log>()?.runs(&self.work, &[self.stage]).len() == 2 {
+                    return Err(JobError::permanent(SECOND_ERROR));
+                }
             }
             Conduct::Hangs | Conduct::Dies | Conduct::ChargesAndDies => {
                 cx.progress(1, 2, "half done");

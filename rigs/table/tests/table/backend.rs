@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use goqueue::{
-    BoxError, EnqueueHook, Enqueued, JobContext, JobRef, Queue, Result, async_trait,
+    BoxError, EnqueueHook, Enqueued, JobContext, JobId, JobRef, Queue, Result, async_trait,
     batch::BatchEnd,
     driver::InspectCapability,
     queue::Enqueue,
@@ -12,23 +12,40 @@ use goqueue::{
 };
 use goqueue_mysql::sqlx::MySqlPool;
 use goqueue_postgres::sqlx::{self, PgPool, pool::PoolOptions};
+use goqueue_sim::{DelayedBackend, Imitation};
 use goqueue_sqlite::rusqlite::{Connection, params_from_iter};
 use tokio::sync::Mutex;
 
-use crate::support::{self, patient, unique, url};
+use crate::backends::{self, patient, unique, url};
 
 /// How long the application waits for a connection or a lock.
 const LONG: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Driver {
+    /// Its calls take no time.
     Memory,
+    /// Memory behind the network of the simulation.
+    Delayed,
+    /// The same, with the capabilities of SQS.
+    LikeSqs,
     Sqlite,
     Postgres,
     Mysql,
     Redis,
     /// Standard queues, with the state store and the finished jobs in PostgreSQL.
     Sqs,
+}
+
+impl Driver {
+    /// Returns whether it runs on virtual time.
+    pub(super) fn is_in_memory(self) -> bool {
+        matches!(self, Self::Memory | Self::Delayed | Self::LikeSqs)
+    }
+
+    pub(super) fn is_sqs(self) -> bool {
+        matches!(self, Self::Sqs | Self::LikeSqs)
+    }
 }
 
 #[derive(Clone)]
@@ -42,40 +59,71 @@ pub(super) struct Backend {
     pub(super) outbox_database: Option<Database>,
     /// Shared by all cells, since the worker of any cell may store the end of a batch.
     pub(super) ends: Ends,
+    /// What `queue` is connected to, if that is behind the network of the simulation.
+    delayed: Option<DelayedBackend>,
 }
 
 impl Backend {
     pub(super) async fn connect(driver: Driver) -> Self {
         let (url, settings) = settings(driver);
-        let (outbox_driver, outbox_url) = match driver {
-            Driver::Memory => (Driver::Memory, url.clone()),
-            _ => (Driver::Sqlite, support::sqlite(&unique())),
+        let (outbox_driver, outbox_url) = match driver.is_in_memory() {
+            true => (Driver::Memory, url.clone()),
+            false => (Driver::Sqlite, backends::sqlite(&unique())),
         };
         let ends = Ends::default();
 
+        let delayed = delayed(driver).await;
+        let queue = match &delayed {
+            Some(delayed) => delayed.connect(),
+            None => connect(&url, &settings).await,
+        };
+
         Self {
             driver,
-            queue: connect(&url, &settings).await.with_hook(ends.clone()),
+            queue: queue.with_hook(ends.clone()),
             database: Database::open(driver, &url),
             outbox: connect(&outbox_url, &settings).await,
             outbox_database: Database::open(outbox_driver, &outbox_url),
             ends,
+            delayed,
         }
+    }
+
+    /// Returns the same backend for one cell. Behind the network, each cell is a process of its own, so
+    /// that a seed tries as many sets of slow calls as there are cells.
+    pub(super) fn for_cell(&self) -> Self {
+        let mut own = self.clone();
+        if let Some(delayed) = &self.delayed {
+            own.queue = delayed.connect().with_hook(self.ends.clone());
+        }
+        own
     }
 
     /// Returns the limit of a wait, which only a failing cell reaches.
     pub(super) fn patience(&self) -> Duration {
-        Duration::from_secs(if self.driver == Driver::Sqs { 60 } else { 30 })
+        Duration::from_secs(if self.driver.is_sqs() { 60 } else { 30 })
     }
 
     pub(super) fn has_paused_clock(&self) -> bool {
-        self.driver == Driver::Memory
+        self.driver.is_in_memory()
     }
 
     /// Returns whether a job can be found in its queue.
     pub(super) fn can_look_up(&self) -> bool {
         self.queue.capabilities().inspect == InspectCapability::Full
     }
+}
+
+async fn delayed(driver: Driver) -> Option<DelayedBackend> {
+    let imitates = match driver {
+        Driver::Delayed => None,
+        Driver::LikeSqs => Some(Imitation::Sqs),
+        _ => return None,
+    };
+
+    // Ids follow the seed of the run, so each backend gets other delays, and the same in each run.
+    let (_, seed) = JobId::new().as_uuid().as_u64_pair();
+    Some(DelayedBackend::new(seed, imitates).await.unwrap())
 }
 
 async fn connect(url: &str, settings: &str) -> Queue {
@@ -95,15 +143,15 @@ fn settings(driver: Driver) -> (String, String) {
     );
 
     let url = match driver {
-        Driver::Memory => "memory://".into(),
-        Driver::Sqlite => support::sqlite(&own),
+        Driver::Memory | Driver::Delayed | Driver::LikeSqs => "memory://".into(),
+        Driver::Sqlite => backends::sqlite(&own),
         Driver::Postgres => url("GOQUEUE_TEST_POSTGRES_URL"),
         Driver::Mysql => url("GOQUEUE_TEST_MYSQL_URL"),
         Driver::Redis => url("GOQUEUE_TEST_REDIS_URL"),
         Driver::Sqs => {
             let state = url("GOQUEUE_TEST_POSTGRES_URL");
             settings += &format!("state.url = '{state}'\nfinished.url = '{state}'\n");
-            support::sqs(&own, false)
+            backends::sqs(&own, false)
         }
     };
     (url, settings)
@@ -165,7 +213,7 @@ impl Database {
                     .unwrap();
                 Some(Self::Sqlite(Arc::new(Mutex::new(Rusqlite(connection)))))
             }
-            Driver::Memory | Driver::Redis | Driver::Sqs => None,
+            _ => None,
         }
     }
 

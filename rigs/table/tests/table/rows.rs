@@ -96,24 +96,6 @@ pub(super) enum Deploy {
     Hourly,
 }
 
-/// The rows that one test runs.
-#[derive(Clone, Copy)]
-pub(super) enum Rows {
-    All,
-    Transactions,
-    Others,
-}
-
-impl Rows {
-    pub(super) fn contains(self, row: Row) -> bool {
-        match self {
-            Self::All => true,
-            Self::Transactions => row.way == Way::Transaction,
-            Self::Others => row.way != Way::Transaction,
-        }
-    }
-}
-
 #[derive(Clone, Copy, PartialEq)]
 pub(super) struct Row {
     pub(super) kind: Kind,

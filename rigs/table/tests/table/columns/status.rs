@@ -19,8 +19,12 @@ columns![
 /// Runs tracked work until its middle job is dead, and all that follows from it has happened.
 /// Returns the id of that job too.
 pub(super) async fn run_to_failure(cell: &mut Cell, plan: Plan) -> Check<(Work, JobId)> {
-    let plan = plan.conduct(Conduct::Dies).tracked();
-    let work = cell.enqueue(&plan).await?;
+    run_to_death(cell, plan.conduct(Conduct::Dies)).await
+}
+
+/// The same for a plan that has its own way to die.
+pub(super) async fn run_to_death(cell: &mut Cell, plan: Plan) -> Check<(Work, JobId)> {
+    let work = cell.enqueue(&plan.tracked()).await?;
     let middle = cell.run_to_middle(&work).await?;
 
     for stage in work.kind.callbacks() {
@@ -35,7 +39,7 @@ pub(super) async fn run_to_failure(cell: &mut Cell, plan: Plan) -> Check<(Work, 
 }
 
 /// A parent dies of its child, but a packed job leaves no second dead letter.
-fn dead_letters(kind: Kind) -> u64 {
+pub(super) fn dead_letters(kind: Kind) -> u64 {
     if kind == Kind::Parent { 2 } else { 1 }
 }
 

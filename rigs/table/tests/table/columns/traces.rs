@@ -10,7 +10,7 @@ use tracing_subscriber::{filter::filter_fn, prelude::*};
 use super::prelude::*;
 
 /// Gives the spans of this thread trace ids. The cells share it, so none can set it by itself.
-pub(in crate::operations) fn record_spans() -> DefaultGuard {
+pub(crate) fn record_spans() -> DefaultGuard {
     let tracer = SdkTracerProvider::builder().build().tracer("operations");
     let spans = filter_fn(|site| site.is_span() && *site.level() <= Level::INFO);
 

@@ -5,11 +5,17 @@ use goqueue::{
 };
 use tokio::time::sleep;
 
-use super::{prelude::*, status::run_to_failure};
+use super::{
+    prelude::*,
+    status::{dead_letters, run_to_death, run_to_failure},
+};
+use crate::jobs::SECOND_ERROR;
 
 columns![
     retry_by_id,
     retry_by_tag,
+    retry_at_once,
+    retry_that_fails_again,
     retry_at_the_end_of_keep,
     retry_with_unique_key,
     retry_with_taken_key,
@@ -49,6 +55,53 @@ async fn retry_by_tag(cell: &mut Cell) -> Check {
         dead.retry().await?.done > 0,
         "the tag selects no dead letter"
     );
+    cell.succeeds(&work).await
+}
+
+/// A retry need not wait until all that follows from the death has happened. The work succeeds, and the
+/// job of the call is listed so.
+async fn retry_at_once(cell: &mut Cell) -> Check {
+    only_if(cell.row.has_call() && cell.row.kind != Kind::Parent && cell.backend.can_look_up())?;
+    cell.keep_finished_jobs();
+    let plan = cell.plan("a").conduct(Conduct::Dies).tracked();
+    let work = cell.enqueue(&plan).await?;
+    let dead = cell.run_to_middle(&work).await?.id;
+
+    let is_dead = async || Ok(cell.stats().await?.dead > 0);
+    cell.until("the job is dead", is_dead).await?;
+    retry_job(cell, dead).await?;
+
+    cell.release().await?;
+    cell.succeeds_once(&work, Stage::Middle).await?;
+    cell.reaches(&work, State::Succeeded).await?;
+    is_listed_as_succeeded(cell, &work).await
+}
+
+/// Work whose retry fails is dead again, with the new error, and a further retry lets it succeed. The
+/// retry of a parent reaches its child.
+async fn retry_that_fails_again(cell: &mut Cell) -> Check {
+    let plan = cell.plan("a").conduct(Conduct::DiesTwice);
+    let (work, middle) = run_to_death(cell, plan).await?;
+    let dead = match (work.kind, &work.job) {
+        (Kind::Parent, Some(parent)) => parent.id(),
+        _ => middle,
+    };
+    retry_job(cell, dead).await?;
+
+    let is_dead_again = async || {
+        let letter = cell.jobs().state(Selected::Dead).ids([dead]);
+        let has_new_error = letter.error(SECOND_ERROR).count().await? == 1;
+        Ok(has_new_error && cell.stats().await?.dead == dead_letters(work.kind))
+    };
+    cell.until("it is dead with the new error", is_dead_again)
+        .await?;
+    cell.run_all().await?;
+    cell.reaches(&work, State::Failed).await?;
+
+    let runs = cell.log.runs(&work.label, &[Stage::Middle]).len();
+    ensure!(runs == 2, "one retry gives {runs} runs");
+
+    retry_job(cell, dead).await?;
     cell.succeeds(&work).await
 }
 
@@ -149,7 +202,10 @@ async fn retry_and_finished_job(cell: &mut Cell) -> Check {
     let (work, dead) = failed_call(cell, |job| job).await?;
     retry_job(cell, dead).await?;
     cell.finish(&work).await?;
+    is_listed_as_succeeded(cell, &work).await
+}
 
+async fn is_listed_as_succeeded(cell: &Cell, work: &Work) -> Check {
     let id = work.job.as_ref().unwrap().id();
     let has_succeeded = async || {
         let job = cell.queue.finished_job(id).await?;

@@ -6,7 +6,7 @@ use super::prelude::*;
 
 columns![error_is_encrypted, producer_without_keys];
 
-/// Stands for a key, since the table also runs without the feature `encryption`.
+/// Stands for a key.
 struct Reversed;
 
 impl PayloadCodec for Reversed {

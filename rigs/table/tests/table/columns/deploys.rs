@@ -3,7 +3,7 @@
 use tokio::time::sleep;
 
 use super::prelude::*;
-use crate::operations::rows::Deploy;
+use crate::rows::Deploy;
 
 columns![unreadable_payload];
 

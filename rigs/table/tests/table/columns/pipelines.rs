@@ -3,7 +3,7 @@
 use goqueue::{Workflow, limit::Limit};
 
 use super::prelude::*;
-use crate::operations::jobs::UNITS;
+use crate::jobs::UNITS;
 
 columns![spend, result, result_of_a_failure, schedule_with_bounds,];
 

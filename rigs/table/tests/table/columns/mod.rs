@@ -15,7 +15,6 @@ pub(super) mod retries;
 pub(super) mod starting;
 pub(super) mod status;
 pub(super) mod tenants;
-#[cfg(feature = "opentelemetry")]
 pub(super) mod traces;
 
 /// The imports of all columns.
@@ -24,7 +23,7 @@ mod prelude {
 
     pub(super) use goqueue::prelude::*;
 
-    pub(super) use crate::operations::{
+    pub(super) use crate::{
         cell::Cell,
         checks::{
             Moment::{self, HalfDone, NotStarted},
