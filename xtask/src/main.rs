@@ -7,6 +7,7 @@ mod group;
 mod oldest;
 mod package;
 mod recipes;
+mod release;
 mod safeguards;
 mod services;
 mod session;
@@ -84,15 +85,14 @@ enum Task {
         )]
         args: Vec<String>,
     },
-    /// Check formatting, lints, documentation, licences and every feature of the facade
-    Check(CheckArgs),
-    /// Run all checks of `.ci/run` except the tests
+    /// Check formatting, lints, documentation and licences, and builds with other features
     ///
-    /// This runs the checks of `check`, except those of single features. It also builds the first
-    /// program of the guide with the latest version of every dependency, resolves the SQLite driver
-    /// beside other crates that use SQLite, and lints the benchmark's programs for other queues if
-    /// they have changed. These require network access.
-    Ci(CheckArgs),
+    /// The builds are those of the facade with each feature, and of the guide's first program with
+    /// the latest version of every dependency. The SQLite driver is also resolved beside other
+    /// crates that use SQLite. These require network access.
+    Check(CheckArgs),
+    /// Run all checks of a release that `.ci/run` leaves out, or continue an interrupted run
+    Release(release::Options),
     /// Check the code with the stated Rust version, also for other systems
     ///
     /// Checks the facade with its lowest direct dependencies for this system and for Windows, and
@@ -183,20 +183,18 @@ async fn run(task: Task) -> Result<u8, Box<dyn Error>> {
         Task::Arm => check::run(&[oldest::first_program_on_arm(&workspace)?], &workspace).await,
         Task::Recipes => recipes::test(&workspace).await,
         Task::Package(options) => package::check(&options, &workspace).map(|()| 0),
-        Task::Check(ref args) | Task::Ci(ref args) => {
+        Task::Release(options) => release::check(&options, &workspace).await,
+        Task::Check(args) => {
             let mut steps = Vec::new();
             if !args.builds {
                 steps.extend(check::lints(args.advisories, &workspace));
+                steps.extend(check::peers(&workspace));
             }
             if !args.lints {
                 steps.push(check::facade("--no-default-features"));
-                if matches!(task, Task::Check(_)) {
-                    steps.extend(check::features(&workspace));
-                } else {
-                    steps.extend(check::peers(&workspace));
-                    steps.push(check::first_program(&workspace)?);
-                    steps.extend(check::beside_sqlite(&workspace)?);
-                }
+                steps.extend(check::features(&workspace));
+                steps.push(check::first_program(&workspace)?);
+                steps.extend(check::beside_sqlite(&workspace)?);
             }
             check::run(&steps, &workspace).await
         }

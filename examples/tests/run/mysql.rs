@@ -53,6 +53,7 @@ impl Database {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test --extended`"]
 async fn orders_and_jobs_come_and_go_together() {
     let database = Database::new("transactional").await;
     let said = database.output_of("transactional_enqueue").await;
@@ -73,6 +74,7 @@ async fn orders_and_jobs_come_and_go_together() {
 }
 
 #[tokio::test]
+#[ignore = "needs a server: `cargo xtask test --extended`"]
 async fn a_log_group_takes_over_from_a_process_that_is_killed() {
     let database = Database::new("log").await;
     let said = database.output_of("log_groups").await;

@@ -1,11 +1,13 @@
 //! Builds the test programs and lists their tests.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Stdio;
 
-use cargo_metadata::{Artifact, Message, Metadata, Package};
+use cargo_metadata::camino::Utf8Path;
+use cargo_metadata::{Artifact, Message, Metadata, Package, Target};
 use tokio::process::Command;
 
 use crate::cargo;
@@ -24,9 +26,19 @@ const SECOND_TIER: [&str; 2] = [
 /// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
 const NOT_INCREMENTAL: &str = "--config=profile.dev.incremental=false";
 
+/// Optimizes the core. That pays when all tests run, but not for a few after each change.
+const OPTIMIZED: &str = concat!(
+    "--config=build.rustc-workspace-wrapper='",
+    env!("CARGO_MANIFEST_DIR"),
+    "/rustc-wrapper'"
+);
+
+/// The arguments of a build of all crates of a tier.
+const WHOLE: [&str; 3] = [FACADE_FEATURES, NOT_INCREMENTAL, OPTIMIZED];
+
 /// Returns the arguments with which another command of cargo reuses the build of the second tier.
 pub(crate) fn second_tier_args() -> Vec<&'static str> {
-    [&[FACADE_FEATURES, NOT_INCREMENTAL][..], &SECOND_TIER].concat()
+    [&WHOLE[..], &SECOND_TIER].concat()
 }
 
 /// The kinds of tests.
@@ -44,9 +56,11 @@ pub(super) struct Test {
     pub(super) name: String,
     pub(super) package: String,
     pub(super) kind: Kind,
+    /// Whether plain `cargo test` leaves it out, since it needs a server or a tool.
+    pub(super) needs_service: bool,
     /// Whether it repeats a test of the first tier.
     pub(super) is_repetition: bool,
-    /// Whether it takes too much processor time for the first tier.
+    /// Whether it takes too much processor time for the first tier, to run or to build.
     pub(super) is_slow: bool,
     pub(super) dir: PathBuf,
     pub(super) program: OsString,
@@ -60,6 +74,7 @@ impl Test {
             name: name.into(),
             package: package.into(),
             kind,
+            needs_service: true,
             is_repetition: false,
             is_slow: false,
             dir: PathBuf::new(),
@@ -73,35 +88,46 @@ impl Test {
     }
 }
 
-/// Returns the tests of these crates. If none is named, these are the default members of the
-/// workspace, or all members for the second tier. The tests of the documentation count as one.
+/// Which test programs are built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The integration tests of the default members. Unit tests would compile each crate a second time.
+    FirstTier,
+    DefaultMembers,
+    Workspace,
+}
+
+/// Returns the tests of these crates, or those of the scope if none is named. The tests of the
+/// documentation count as one.
 pub(super) async fn tests(
     crates: &[String],
-    is_second_tier: bool,
+    scope: Scope,
     workspace: &Metadata,
 ) -> Result<Vec<Test>, Box<dyn Error>> {
     let mut args = vec!["test".to_owned()];
-    if crates.is_empty() {
-        args.extend([FACADE_FEATURES, NOT_INCREMENTAL].map(String::from));
-        if is_second_tier {
-            args.extend(SECOND_TIER.map(String::from));
-        }
-    } else {
+    let mut packages = workspace.workspace_packages();
+    if !crates.is_empty() {
         args.extend(crates.iter().map(|name| format!("--package={name}")));
         args.push("--all-features".into());
+        packages.retain(|package| crates.contains(&package.name));
+    } else if scope == Scope::Workspace {
+        args.extend(second_tier_args().into_iter().map(String::from));
+    } else {
+        args.extend(WHOLE.map(String::from));
+        packages = workspace.workspace_default_packages();
     }
-    let packages = match (crates, is_second_tier) {
-        ([], false) => workspace.workspace_default_packages(),
-        _ => workspace.workspace_packages(),
+
+    let mut messages = String::new();
+    let named = if scope == Scope::FirstTier {
+        programs(packages, |target| target.required_features.is_empty())
+    } else {
+        messages += &build(&args, &[], workspace).await?;
+        programs_with_servers(packages)
     };
-    let selected = packages
-        .into_iter()
-        .filter(|package| crates.is_empty() || crates.contains(&package.name));
-    let with_servers = programs_with_servers(selected);
-    let mut messages = build(&args, &[], workspace).await?;
-    if !with_servers.is_empty() {
-        messages += &build(&args, &with_servers, workspace).await?;
+    if !named.is_empty() {
+        messages += &build(&args, &named, workspace).await?;
     }
+
     let (mut tests, mut has_documentation) = (Vec::new(), false);
     for message in Message::parse_stream(messages.as_bytes()) {
         if let Message::CompilerArtifact(artifact) = message?
@@ -118,6 +144,7 @@ pub(super) async fn tests(
             name: "documentation".into(),
             package: String::new(),
             kind: Kind::Documentation,
+            needs_service: false,
             is_repetition: false,
             is_slow: false,
             dir: workspace.workspace_root.clone().into(),
@@ -133,9 +160,17 @@ pub(super) async fn tests(
 pub(crate) fn programs_with_servers<'a>(
     packages: impl IntoIterator<Item = &'a Package>,
 ) -> Vec<String> {
+    programs(packages, |target| !target.test)
+}
+
+/// Returns the arguments of cargo that select some programs of integration tests.
+fn programs<'a>(
+    packages: impl IntoIterator<Item = &'a Package>,
+    is_meant: fn(&Target) -> bool,
+) -> Vec<String> {
     let targets = packages.into_iter().flat_map(|package| &package.targets);
-    let left_out = targets.filter(|target| target.is_test() && !target.test);
-    left_out
+    let meant = targets.filter(|target| target.is_test() && is_meant(target));
+    meant
         .map(|target| format!("--test={}", target.name))
         .collect()
 }
@@ -168,14 +203,14 @@ async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<d
     } else {
         Kind::Unit
     };
-    let listed = output(Command::new(program).args(["--list", "--format=terse"])).await?;
-    let paths = listed
-        .lines()
-        .filter_map(|line| line.strip_suffix(": test"));
-    let test = |path: &str| Test {
+    let paths = paths_in(program, &[]).await?;
+    let ignored = paths_in(program, &["--ignored"]).await?;
+
+    let test = |path: &String| Test {
         name: format!("{} {path}", artifact.target.name),
         package: package.name.to_string(),
         kind,
+        needs_service: !artifact.target.test || ignored.contains(path),
         is_repetition: false,
         is_slow: false,
         dir: dir.into(),
@@ -184,7 +219,18 @@ async fn list(artifact: &Artifact, package: &Package) -> Result<Vec<Test>, Box<d
             .map(String::from)
             .into(),
     };
-    Ok(paths.map(test).collect())
+    Ok(paths.iter().map(test).collect())
+}
+
+/// Returns the paths of the tests that these arguments select in a program.
+async fn paths_in(program: &Utf8Path, args: &[&str]) -> Result<BTreeSet<String>, Box<dyn Error>> {
+    let mut list = Command::new(program);
+    let listed = output(list.args(["--list", "--format=terse"]).args(args)).await?;
+
+    let paths = listed
+        .lines()
+        .filter_map(|line| line.strip_suffix(": test"));
+    Ok(paths.map(String::from).collect())
 }
 
 /// Returns the standard output of a command that has to succeed.

@@ -14,7 +14,7 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
 use crate::{services, session};
-use build::Test;
+use build::{Scope, Test};
 pub(crate) use build::{programs_with_servers, second_tier_args};
 use passes::{PASSES, Pass};
 use results::Results;
@@ -22,8 +22,8 @@ use results::Results;
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask test", no_binary_name = true)]
 pub(crate) struct Options {
-    /// Run the second tier instead of the first: repetitions, slow tests, other servers, the rigs,
-    /// the examples and the documentation
+    /// Run the second tier instead of the first: unit tests, repetitions, slow tests, other
+    /// servers, the rigs, the examples and the documentation
     #[arg(long, conflicts_with = "pass")]
     extended: bool,
     /// Run only these passes
@@ -35,7 +35,7 @@ pub(crate) struct Options {
     /// Run each test this many times. Every run has to pass
     #[arg(long, value_name = "N")]
     repeat: Option<NonZeroUsize>,
-    /// Run this many tests at once [default: 12 to 64, depending on the load]
+    /// Run this many tests at once [default: a fixed number for each pass]
     #[arg(short, long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Print a line for each test
@@ -61,14 +61,24 @@ impl Options {
 /// Builds the tests, and returns those of the selected crates and names.
 async fn selected(options: &Options, workspace: &Metadata) -> Result<Vec<Test>, Box<dyn Error>> {
     let is_second_tier = PASSES[1..].iter().any(|pass| options.selects(pass));
-    let mut tests = build::tests(&options.package, is_second_tier, workspace).await?;
     let is_whole = options.package.is_empty() && options.filters.is_empty();
-    if is_whole && let Some(text) = repetitions::outdated(&tests) {
+    let scope = match (is_second_tier, is_whole) {
+        (true, _) => Scope::Workspace,
+        (false, true) => Scope::FirstTier,
+        (false, false) => Scope::DefaultMembers,
+    };
+    let mut tests = build::tests(&options.package, scope, workspace).await?;
+
+    // Only these are all the tests that the lists may name.
+    let has_all = is_second_tier && options.package.is_empty();
+    if has_all && let Some(text) = repetitions::outdated(&tests) {
         return Err(
             format!("`{text}` is listed for the second tier, but no test has that name").into(),
         );
     }
-    // The first tier also runs the repetitions and slow tests that are asked for by crate or name.
+
+    // The first tier also runs the repetitions, slow tests and unit tests that are asked for by crate
+    // or name.
     if is_whole || is_second_tier {
         repetitions::mark(tests.iter_mut().filter(|test| !passes::is_extra(test)));
     }

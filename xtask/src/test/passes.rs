@@ -11,10 +11,19 @@ pub(super) struct Pass {
     /// Pairs of a variable that tests read and the one that gives its value, without
     /// `GOQUEUE_TEST_`.
     pub(super) aliases: &'static [(&'static str, &'static str)],
+    /// How many tests run at once. A number that followed the load would give a test other
+    /// neighbours in each run.
+    pub(super) jobs: usize,
     pub(super) runs: fn(&Test) -> bool,
 }
 
-/// An integration test with one of these words in its name belongs to the pass `extras`.
+/// The servers of the first tier.
+const SERVERS: &[&str] = &["redis", "mariadb", "postgres", "sqs"];
+
+/// Most tests with a server wait for it, or for a lease or a delay.
+const MANY: usize = 16;
+
+/// An integration test with one of these words in its name is not in the first tier.
 const EXTRAS: &[&str] = &[
     "chaos",
     "cluster",
@@ -34,8 +43,7 @@ const EXTRAS: &[&str] = &[
     "::sqs_fifo",
 ];
 
-/// The crates whose tests all belong to the pass `extras`: the rigs, the benchmark, the examples
-/// and the guides.
+/// The crates that are not in the first tier: the rigs, the benchmark, the examples and the guides.
 const EXTRA_CRATES: &[&str] = &[
     "goqueue-bench",
     "goqueue-chaos",
@@ -48,54 +56,75 @@ const EXTRA_CRATES: &[&str] = &[
     "goqueue-service",
     "goqueue-shop",
     "goqueue-sim",
+    "goqueue-table",
 ];
 
-/// The first pass is the first tier, and the others are the second.
-pub(super) const PASSES: [Pass; 7] = [
-    Pass {
-        name: "main",
-        services: &["redis", "mariadb", "postgres", "sqs"],
-        aliases: &[],
-        runs: |test| !is_extra(test) && !test.is_repetition && !test.is_slow,
-    },
-    Pass {
-        name: "extras",
-        services: &[
+/// The starts of the names of the tests that open what releases have stored, or use their settings
+/// and routes.
+const STORED: &[&str] = &[
+    "compat stored_data::",
+    "compat waits::",
+    "compat routes::",
+    "compat settings::",
+];
+
+/// The first pass is the first tier, and the others are the second. `.ci/run` has the first five, and
+/// `cargo xtask release` the rest.
+pub(super) const PASSES: [Pass; 14] = [
+    Pass::usual("main", SERVERS, MANY, |test| home(test) == Some("main")),
+    Pass::usual("unit", SERVERS, MANY, |test| home(test) == Some("unit")),
+    Pass::usual("local", &[], 12, |test| home(test) == Some("local")),
+    Pass::usual("stored", SERVERS, 12, |test| home(test) == Some("stored")),
+    // These run cargo, which would take the processors from any test beside them.
+    Pass::usual("compiling", &[], 1, |test| home(test) == Some("compiling")),
+    Pass::usual("repetitions", SERVERS, MANY, |test| {
+        home(test) == Some("repetitions")
+    }),
+    Pass::usual(
+        "extras",
+        &[
             "redis",
             "redis-cluster",
             "mariadb",
             "postgres",
             "pgbouncer",
-            "schemathesis",
             "sqs",
             "sqs-strict",
-            "chromium",
             "clients",
             "languages",
             "prometheus",
             "promtool",
         ],
-        aliases: &[],
-        runs: |test| (is_extra(test) || test.is_slow) && !test.is_repetition && !needs_mysql9(test),
-    },
-    Pass {
-        name: "repetitions",
-        services: &["redis", "mariadb", "postgres", "sqs"],
-        aliases: &[],
-        runs: |test| test.is_repetition && !repeats_table(test),
-    },
-    // Each of these tests needs about a third of a core. Beside the tests of `extras` and the builds
-    // of `.ci/run`, a slow machine gives them so little that their waits time out.
-    Pass {
-        name: "table",
-        services: &["redis", "mariadb", "postgres", "sqs"],
-        aliases: &[],
-        runs: repeats_table,
-    },
+        16,
+        |test| home(test) == Some("extras"),
+    ),
+    // Each of these has nine workers that poll, and needs about a third of a core.
+    Pass::usual("table", SERVERS, 4, |test| home(test) == Some("table")),
+    Pass::usual("chaos", SERVERS, 6, |test| home(test) == Some("chaos")),
+    Pass::usual(
+        "browsers",
+        &["postgres", "chromium", "schemathesis"],
+        4,
+        |test| home(test) == Some("browsers"),
+    ),
+    Pass::usual(
+        "providers",
+        &[
+            "redis",
+            "redis-cluster",
+            "mariadb",
+            "postgres",
+            "pgbouncer",
+            "sqs",
+        ],
+        12,
+        |test| home(test) == Some("providers"),
+    ),
     Pass {
         name: "oldest",
         services: &["redis-old", "mysql-old"],
         aliases: &[("REDIS_URL", "REDIS_OLD_URL"), ("MYSQL_URL", "MYSQL8_URL")],
+        jobs: MANY,
         runs: |test| is_of(test, &["goqueue-redis", "goqueue-mysql"]) && is_of_a_driver(test),
     },
     Pass {
@@ -107,6 +136,7 @@ pub(super) const PASSES: [Pass; 7] = [
             ("MYSQL_URL", "MYSQL9_URL"),
             ("POSTGRES_URL", "POSTGRES_NEW_URL"),
         ],
+        jobs: MANY,
         runs: |test| {
             let drivers = ["goqueue-redis", "goqueue-mysql", "goqueue-postgres"];
             (is_of(test, &drivers) && !(test.is_repetition && is_of_the_core(test)))
@@ -117,9 +147,51 @@ pub(super) const PASSES: [Pass; 7] = [
         name: "mariadb",
         services: &["mariadb-new"],
         aliases: &[("MYSQL_URL", "MARIADB_NEW_URL")],
+        jobs: MANY,
         runs: |test| is_of(test, &["goqueue-mysql"]) && is_of_a_driver(test),
     },
 ];
+
+impl Pass {
+    /// Returns a pass on the usual versions of its servers.
+    const fn usual(
+        name: &'static str,
+        services: &'static [&'static str],
+        jobs: usize,
+        runs: fn(&Test) -> bool,
+    ) -> Self {
+        Self {
+            name,
+            services,
+            aliases: &[],
+            jobs,
+            runs,
+        }
+    }
+}
+
+/// Returns the one pass in which a test runs on the usual versions of its servers, if it can.
+fn home(test: &Test) -> Option<&'static str> {
+    let is_in_first_tier = !is_extra(test) && !test.is_repetition && !test.is_slow;
+
+    Some(match test.package.as_str() {
+        _ if is_in_first_tier => "main",
+        _ if test.kind == Kind::Documentation => "compiling",
+        _ if test.kind == Kind::Unit => "unit",
+        "goqueue-macros-ui" => "compiling",
+        // A feature keeps these from plain `cargo test`, so they are not marked as ignored.
+        "goqueue-http-tests" => "browsers",
+        // This comes before all that follow, so that the gate has each test of plain `cargo test`.
+        _ if !test.needs_service => "local",
+        _ if needs_mysql9(test) => return None,
+        "goqueue-compat" if STORED.iter().any(|start| test.name.starts_with(start)) => "stored",
+        "goqueue-table" => "table",
+        _ if test.name.contains("chaos") => "chaos",
+        _ if test.name.starts_with("cli providers::") => "providers",
+        _ if is_extra(test) => "extras",
+        _ => "repetitions",
+    })
+}
 
 pub(super) fn is_extra(test: &Test) -> bool {
     let has_word =
@@ -136,15 +208,6 @@ fn is_of_a_driver(test: &Test) -> bool {
     !test.is_repetition && !is_of_the_core(test)
 }
 
-/// Returns whether a test repeats a part of the table of operations on a further backend.
-fn repeats_table(test: &Test) -> bool {
-    test.is_repetition && is_table_on_server(&test.name)
-}
-
-pub(super) fn is_table_on_server(name: &str) -> bool {
-    name.contains("facade operations::") && !name.contains("operations::memory::")
-}
-
 fn needs_mysql9(test: &Test) -> bool {
     is_extra(test) && test.name.contains("mysql9")
 }
@@ -157,9 +220,13 @@ fn is_of(test: &Test, crates: &[&str]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::release::STAGES;
 
     fn passes(package: &str, kind: Kind, name: &str) -> Vec<&'static str> {
-        let mut test = Test::named(package, kind, name);
+        passes_of(Test::named(package, kind, name))
+    }
+
+    fn passes_of(mut test: Test) -> Vec<&'static str> {
         repetitions::mark([&mut test].into_iter());
         let passes = PASSES.iter().filter(|pass| (pass.runs)(&test));
         passes.map(|pass| pass.name).collect()
@@ -168,7 +235,7 @@ mod tests {
     #[test]
     fn a_test_runs_in_the_passes_that_have_its_servers() {
         use Kind::{Integration, Unit};
-        assert_eq!(passes("goqueue-core", Unit, "a_cluster_url"), ["main"]);
+        assert_eq!(passes("goqueue-core", Unit, "a_cluster_url"), ["unit"]);
         assert_eq!(
             passes("goqueue-redis", Integration, "cluster::a"),
             ["extras"]
@@ -186,19 +253,48 @@ mod tests {
     #[test]
     fn a_slow_test_still_runs_on_each_version_of_its_server() {
         let name = "mysql shared::copies_of_rows_are_current_at_read_committed";
-        let expected = ["extras", "oldest", "newest", "mariadb"];
+        let expected = ["repetitions", "oldest", "newest", "mariadb"];
         assert_eq!(passes("goqueue-mysql", Kind::Integration, name), expected);
     }
 
+    /// Returns the passes that `.ci/run` names, and the one of `cargo xtask test` alone.
+    fn gate() -> Vec<&'static str> {
+        let lines = include_str!("../../../.ci/run").lines();
+        let named = lines.filter_map(|line| line.strip_prefix("run cargo xtask test --pass "));
+        named.chain([PASSES[0].name]).collect()
+    }
+
     #[test]
-    fn each_part_of_the_table_runs_in_one_pass() {
-        for (backend, expected) in [
-            ("memory", "main"),
-            ("transactions", "table"),
-            ("postgres", "table"),
+    fn the_gate_has_each_test_that_needs_no_service() {
+        for (package, name) in [
+            (
+                "goqueue-core",
+                "runtime shares::busy_queues_get_their_weights",
+            ),
+            ("goqueue-sqlite", "sqlite conformance::one_handle::c02::a"),
+            ("goqueue-cli", "cli providers::a"),
+            ("goqueue-macros-ui", "compile_errors a"),
+            ("goqueue-table", "table like_sqs::keys"),
+            ("goqueue-sim", "sim a"),
         ] {
-            let name = format!("facade operations::{backend}::keys");
-            assert_eq!(passes("goqueue", Kind::Integration, &name), [expected]);
+            let mut test = Test::named(package, Kind::Integration, name);
+            test.needs_service = false;
+
+            let passes = passes_of(test);
+            assert!(gate().contains(&passes[0]), "{name}: {passes:?}");
+        }
+    }
+
+    #[test]
+    fn each_pass_is_in_the_gate_or_in_the_checks_of_a_release() {
+        for pass in PASSES {
+            let args = ["test", "--pass", pass.name];
+            let is_in_release = STAGES.iter().any(|stage| stage.args == args);
+            assert!(
+                gate().contains(&pass.name) != is_in_release,
+                "{}",
+                pass.name
+            );
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use super::build::Test;
+use super::build::{Kind, Test};
 
 /// A test with one of these texts in its name is a repetition.
 const REPETITIONS: &[&str] = &[
@@ -88,13 +88,6 @@ const REPETITIONS: &[&str] = &[
     "sweeps::the_count_may_be_too_high",
     // On each backend, after it has run in memory.
     "facade plain::pairs::no_job_disappears_on_any_backend",
-    // The table of operations, after it has run in memory.
-    "facade operations::mysql::",
-    "facade operations::postgres::",
-    "facade operations::redis::",
-    "facade operations::sqlite::",
-    "facade operations::sqs::",
-    "facade operations::transactions::",
     // At the other isolation levels, and through an outbox.
     "shared::copies_of_rows_are_current_at_repeatable_read",
     "shared::copies_of_rows_are_current_at_serializable",
@@ -134,7 +127,7 @@ pub(super) fn mark<'a>(tests: impl Iterator<Item = &'a mut Test>) {
     let mut alike = HashMap::<String, Vec<&mut Test>>::new();
     for test in tests {
         test.is_repetition = REPETITIONS.iter().any(|text| test.name.contains(text));
-        test.is_slow = slow().any(|start| test.name.starts_with(start));
+        test.is_slow = test.kind == Kind::Unit || slow().any(|start| test.name.starts_with(start));
         if let Some(subject) = subject(&test.name) {
             alike.entry(subject.into()).or_default().push(test);
         }
@@ -166,7 +159,6 @@ pub(super) fn outdated(tests: &[Test]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::build::Kind;
     use super::*;
 
     fn kept(names: &[&str]) -> usize {

@@ -3,37 +3,28 @@
 //! `cargo test` runs one program after the other, and the processors are idle while its tests wait
 //! for leases and delays.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::num::NonZeroUsize;
-use std::ops::RangeInclusive;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, io};
 
 use tokio::process::Command;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::build::{Kind, Test};
-use super::passes::{Pass, is_table_on_server};
+use super::passes::Pass;
 use super::results::{Outcome, Results};
 use crate::services;
 use crate::session::Session;
 
-/// How many tests run at once, depending on the load. Most of them wait.
-const JOBS: RangeInclusive<usize> = 12..=64;
-/// A machine is busy with more runnable threads than this for each processor.
-const BUSY: usize = 3;
-/// How many parts of the table of operations run at once on servers. Each has nine workers that
-/// poll, and lasts for minutes. Without a limit they would collect in all slots, and on a slow
-/// machine their polls would leave no time for their jobs.
-const TABLES: usize = 4;
-/// The pause before another test starts, in which the last one adds to the load.
-const TICK: Duration = Duration::from_millis(20);
+/// How long the runner waits for the end of a test before it may print its progress.
+const TICK: Duration = Duration::from_secs(1);
 /// A test that runs longer than this hangs.
 const LONGEST: Duration = Duration::from_secs(20 * 60);
 /// A test that passes and prints a line with this start had nothing to check on its backend.
@@ -53,29 +44,16 @@ pub(super) async fn run(
     tests.sort_by_cached_key(|test| {
         let waits = services::ALL.iter().any(|service| test.needs(service))
             || test.package == "goqueue-sqlite";
-        (
-            test.kind != Kind::Documentation,
-            !waits,
-            hasher.hash_one(&test.name),
-        )
+        (!waits, hasher.hash_one(&test.name))
     });
     let (all, failed_before) = (tests.len(), results.failures());
-    let processors = thread::available_parallelism().map_or(1, usize::from);
-    let mut waiting: VecDeque<_> = tests.into_iter().enumerate().collect();
+    let jobs = jobs.map_or(pass.jobs, usize::from);
+    let mut waiting = tests.into_iter().enumerate();
     let mut running = JoinSet::new();
     let mut names = BTreeMap::new();
-    loop {
-        let room = jobs.map_or_else(
-            || room(running.len(), processors),
-            |jobs| jobs.get() - running.len(),
-        );
-        for _ in 0..room {
-            let others = waiting.iter().map(|(_, test)| test.name.as_str());
-            let next = next_to_start(others, names.values().map(String::as_str));
-            let Some((number, test)) = next.and_then(|at| waiting.remove(at)) else {
-                break;
-            };
 
+    loop {
+        for (number, test) in waiting.by_ref().take(jobs - running.len()) {
             let command = command(test, pass, &session);
             let log = session.dir.join(format!("test-{number}.log"));
             names.insert(number, format!("[{}] {}", pass.name, test.name));
@@ -94,37 +72,10 @@ pub(super) async fn run(
     }
 }
 
-/// Returns the position of the first waiting test that may start beside the running ones.
-fn next_to_start<'a>(
-    mut waiting: impl Iterator<Item = &'a str>,
-    running: impl Iterator<Item = &'a str>,
-) -> Option<usize> {
-    let tables = running.filter(|name| is_table_on_server(name)).count();
-    waiting.position(|name| tables < TABLES || !is_table_on_server(name))
-}
-
-/// Returns how many tests may start beside those that are running. Only Linux tells its load.
-fn room(running: usize, processors: usize) -> usize {
-    let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let runnable: Option<usize> = load
-        .split([' ', '/'])
-        .nth(3)
-        .and_then(|count| count.parse().ok());
-    let wanted = match runnable {
-        Some(runnable) => running + usize::from(runnable <= BUSY * processors),
-        None => JOBS.end() / 2,
-    };
-    wanted.clamp(*JOBS.start(), *JOBS.end()) - running
-}
-
 fn command(test: &Test, pass: &Pass, session: &Session<'_>) -> Command {
     // Tests have a lower priority than the servers, of which one thread serves dozens of tests. A
     // test of the table of operations keeps the servers' priority: its thread runs nine workers.
-    let niceness = if is_table_on_server(&test.name) {
-        "0"
-    } else {
-        "4"
-    };
+    let niceness = if pass.name == "table" { "0" } else { "4" };
     let mut command = Command::new("nice");
     command.args(["-n", niceness]).arg(&test.program);
     command.args(&test.args).current_dir(&test.dir);
@@ -181,22 +132,6 @@ async fn outcome(mut command: Command, log: PathBuf) -> io::Result<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn other_tests_overtake_a_table_while_enough_tables_run() {
-        let waiting = [
-            "facade operations::redis::keys",
-            "facade operations::memory::keys",
-        ];
-        let next = |waiting: &[&str], tables| {
-            let running = std::iter::repeat_n("[main] facade operations::postgres::keys", tables);
-            next_to_start(waiting.iter().copied(), running)
-        };
-
-        assert_eq!(next(&waiting, TABLES - 1), Some(0));
-        assert_eq!(next(&waiting, TABLES), Some(1));
-        assert_eq!(next(&waiting[..1], TABLES), None);
-    }
 
     #[tokio::test]
     async fn only_a_successful_exit_passes() {
