@@ -73,7 +73,19 @@ fn with_own_version(manifest: &str, commit: &str) -> Result<String> {
     let version = version.ok_or("the manifest of the release has no version")?;
     let exact = version.replacen('"', "\"=", 1);
     let own = format!("version = \"0.0.0-r{commit}\"");
-    Ok(manifest.replace(version, &own).replace(&exact, &own))
+
+    // A dependency may happen to have the same version.
+    let mut renumbered = String::new();
+    for line in manifest.split_inclusive('\n') {
+        if line.starts_with(version) {
+            renumbered += &line.replace(version, &own);
+        } else if line.starts_with("goqueue") {
+            renumbered += &line.replace(&exact, &own);
+        } else {
+            renumbered += line;
+        }
+    }
+    Ok(renumbered)
 }
 
 #[cfg(test)]
@@ -86,6 +98,16 @@ mod tests {
         assert_eq!(
             with_own_version(manifest, "abc").unwrap(),
             "version = \"0.0.0-rabc\"\ngoqueue = { version = \"0.0.0-rabc\" }"
+        );
+    }
+
+    #[test]
+    fn other_crates_keep_the_same_version() {
+        let others = "a = { version = \"0.2.0\" }\nb = { version = \"=0.2.0\" }";
+        let manifest = format!("version = \"0.2.0\"\n{others}");
+        assert_eq!(
+            with_own_version(&manifest, "abc").unwrap(),
+            format!("version = \"0.0.0-rabc\"\n{others}")
         );
     }
 }
