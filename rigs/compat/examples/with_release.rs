@@ -36,7 +36,15 @@ struct Release {
 /// Returns the parts of the scenario that a backend supports. The name of a part is also its
 /// directory among the fixtures of a release.
 fn parts(backend: Backend) -> Vec<&'static str> {
-    let mut parts = vec!["", "features", "suspended", "packed", "wired"];
+    let mut parts = vec![
+        "",
+        "features",
+        "suspended",
+        "packed",
+        "wired",
+        "repairs",
+        "owed",
+    ];
     if backend != Backend::SqsFifo {
         parts.extend(["journals", "restarts", "stops"]);
     }
@@ -74,10 +82,7 @@ impl Release {
     }
 
     async fn run(&self, step: &str, part: &str, settings: &str) -> Result {
-        Self::run_as(Command::new(&self.program), step, part, settings).await
-    }
-
-    async fn run_as(mut command: Command, step: &str, part: &str, settings: &str) -> Result {
+        let mut command = Command::new(&self.program);
         command.args([step, part, settings]);
         let status = spawn_blocking(move || command.status()).await??;
         if !status.success() {
@@ -111,9 +116,7 @@ impl Release {
         } else {
             scenario::write_part(part, &written.settings()).await?;
         }
-        let mut reader = Command::new(&self.program);
-        reader.env(scenario::NEWER_WRITER, "1");
-        Self::run_as(reader, "read", part, &written.settings()).await?;
+        self.run("read", part, &written.settings()).await?;
 
         let migrated = Store::restore(backend, &self.dir(part)).await?;
         let config = scenario::config(&migrated.settings())?;

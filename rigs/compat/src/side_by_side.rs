@@ -4,12 +4,12 @@ use std::{
     collections::{BTreeMap, HashMap},
     env, fs,
     process::{Command, Stdio},
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use goqueue::{
     BatchState, BatchStatus, JobId, Priority, Queue, QueueName, Schedule,
-    driver::{Feature, PageRequest},
+    driver::{Feature, PageRequest, Selection},
     limit::Limit,
     schedule::{CatchUp, Overlap},
 };
@@ -18,10 +18,11 @@ use tokio::{task::spawn_blocking, time::sleep};
 use crate::scenario::{
     PATIENCE, Result, config,
     mixed::{
-        Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, STOPS, SUCCESSOR, UNITS, WAITS,
-        create, enqueue_hanging, enqueue_parents, job, run_steps, side, worker,
+        BUDGET, Entry, LENGTH, Ledger, MEETING, Mixed, QUEUE, SLOTS, STEPS, STOPS, SUCCESSOR,
+        UNITS, WAITS, create, enqueue_hanging, enqueue_parents, job, run_steps, side, worker,
     },
     mixed_packed::{PARTS, Packed, enqueue_packed, unpack_for_other},
+    mixed_repairs::{self, BACKFILLED, Daily, Repair, create_workflow, enqueue_doomed},
     packed::are_empty,
     until,
 };
@@ -47,6 +48,8 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     let limit = Limit::new([QUEUE]).concurrency(LIMIT);
     let limit = limit.units("1000/5m".parse()?);
     queue.set_limit(QUEUE, limit.clone()).await?;
+    let budget = Limit::new([QUEUE]).budget("1000/30d".parse()?);
+    queue.set_limit(BUDGET, budget.clone()).await?;
     let ledger = Ledger {
         path: env::temp_dir().join(format!("goqueue-ledger-{}", JobId::new())),
         is_old_worker: false,
@@ -83,6 +86,8 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
         enqueue_hanging(&queue).await?;
         jobs.extend(STOPS.iter().flat_map(|kind| [job(kind, 0), job(kind, 1)]));
         create(&queue, side(false)).await?;
+        enqueue_doomed(&queue, side(false)).await?;
+        jobs.extend(backfill(&queue).await?);
         enqueue_packed(&queue, &ledger).await?;
         jobs.extend(Packed::all().into_iter().flat_map(Packed::stages).flatten());
         jobs.extend(enqueue(&queue).await?);
@@ -93,11 +98,16 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
                 ("added to", LENGTH),
                 ("chain of", LENGTH),
                 ("callback of", 2),
+                ("doomed of", 2),
+                ("follow-up of doomed of", 2),
             ] {
                 jobs.extend((0..count).map(|n| job(&format!("{kind} {creator}"), n)));
             }
         }
         ledger.until(|all| have_ended(&jobs, all)).await?;
+
+        jobs.extend(rerun(&queue).await?);
+        delete_doomed(&queue).await?;
 
         repeat_packed(&queue).await?;
         // A packed job stays in its queue until its batch has ended, so it still needs a worker.
@@ -116,7 +126,10 @@ pub async fn side_by_side(settings: &str, program: &str) -> Result {
     check(jobs?, &ledger.read()?);
     // The release has rewritten the stored limits, and has had time to run past the end.
     let limits = queue.limits().await?;
-    assert!(limits.len() == 2 && limits.iter().any(|info| info.limit == limit));
+    assert_eq!(limits.len(), 3);
+    for expected in [limit, budget] {
+        assert!(limits.iter().any(|info| info.limit == expected));
+    }
     let ticks = queue.inspect()?.stats(&QueueName::new(TICKS)?).await?.ready;
     assert!(ticks <= 2, "{ticks} jobs of a schedule with two times");
 
@@ -187,6 +200,52 @@ async fn edit_schedule(queue: &Queue) -> Result {
     Ok(queue.delete_schedule(EDITED).await?)
 }
 
+/// Backfills a daily schedule, whose next time is half a day away. Returns the jobs.
+async fn backfill(queue: &Queue) -> Result<Vec<Mixed>> {
+    const DAY: Duration = Duration::from_hours(24);
+    const DAYS: u32 = 4;
+
+    let seconds = (UNIX_EPOCH.elapsed()? - DAY * DAYS + DAY / 2).as_secs();
+    let start = UNIX_EPOCH + Duration::from_secs(seconds);
+    let daily = Schedule::every(DAY).starting(start).catch_up(CatchUp::None);
+    queue.set_schedule("daily", daily, Daily(seconds)).await?;
+    queue.backfill_schedule("daily", start, queue.now()).await?;
+
+    Ok((0..DAYS as usize).map(|n| job(BACKFILLED, n)).collect())
+}
+
+/// Runs a workflow, and lets each worker rerun it once. Returns the parts of all three runs.
+async fn rerun(queue: &Queue) -> Result<Vec<Mixed>> {
+    let workflow = create_workflow(queue).await?;
+    let mut jobs = Vec::new();
+
+    for run in 0..3 {
+        if run > 0 {
+            queue.enqueue(Repair).queue(side(run == 1)).await?;
+            let has_begun = async || Ok(workflow.status().await?.reruns as usize == run);
+            until("the rerun", has_begun).await?;
+        }
+
+        let sum: usize = workflow.result("sum", PATIENCE).await?;
+        assert_eq!(sum, mixed_repairs::PARTS * (run + 1), "sum of run {run}");
+        let kind = format!("part of run {run}");
+        jobs.extend((0..mixed_repairs::PARTS).map(|n| job(&kind, n)));
+    }
+    Ok(jobs)
+}
+
+/// Deletes the dead letters of the jobs that had to die: one from each creator for each worker.
+async fn delete_doomed(queue: &Queue) -> Result {
+    let inspect = queue.inspect()?;
+    for name in [true, false].map(side) {
+        let name = QueueName::new(name)?;
+        let have_died = async || Ok(inspect.stats(&name).await?.dead == 2);
+        until("two dead letters", have_died).await?;
+        inspect.delete_dead(&name, Selection::All).await?;
+    }
+    Ok(())
+}
+
 /// Lets both workers run jobs of one kind at the same time, for each kind that the backend
 /// supports. Returns the jobs.
 async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
@@ -212,6 +271,10 @@ async fn meet(queue: &Queue, ledger: &Ledger) -> Result<Vec<Mixed>> {
             let limits = queue.limits().await?;
             let used: u64 = limits.iter().map(|info| info.units_used).sum();
             assert_eq!(used, UNITS * new.len() as u64, "spent units");
+        }
+        if *kind == "group" {
+            let used = queue.budget(BUDGET, MEETING).await?.used;
+            assert_eq!(used, UNITS * new.len() as u64, "spent budget");
         }
         jobs.extend(new);
     }

@@ -15,16 +15,7 @@ pub(super) struct Break {
     replacements: &'static [(&'static str, &'static str)],
 }
 
-pub(super) const BREAKS: &[Break] = &[Break {
-    step: "`goqueue::sqlite::store_in(&tx, queue.enqueue(job).unique_by(7))`",
-    replacements: &[
-        ("use goqueue_sqlite::{EnqueueIn, ", "use goqueue_sqlite::{"),
-        (
-            "queue.enqueue_in(&tx, job).unique_by(7).store()",
-            "goqueue::sqlite::store_in(&tx, queue.enqueue(job).unique_by(7))",
-        ),
-    ],
-}];
+pub(super) const BREAKS: &[Break] = &[];
 
 /// Applies the upgrade steps to the texts of these files.
 ///

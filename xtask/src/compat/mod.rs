@@ -16,9 +16,9 @@ use clap::ValueEnum;
 use tokio::time::Instant;
 
 /// The commit of the last release. No other release is ever built.
-pub(crate) const LAST_RELEASE: &str = "f667c7e4";
+pub(crate) const LAST_RELEASE: &str = "5d815bab";
 /// Its version, as the changelog's heading "Upgrading from" has it.
-const LAST_VERSION: &str = "0.1.8";
+const LAST_VERSION: &str = "0.2.0";
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 

@@ -21,6 +21,7 @@ use tokio::{
 use super::{
     Output, PATIENCE, Result, config,
     mixed_packed::{self, PACKED, enqueue_packed, unpack_for_other},
+    mixed_repairs::enqueue_doomed,
     suspended::work,
 };
 
@@ -52,6 +53,8 @@ const STOPPER: &str = "stopper";
 pub(crate) const SUCCESSOR: &str = "ordered by a unique key";
 /// The units that each job of a [`MEETING`] spends.
 pub(crate) const UNITS: u64 = 7;
+/// The limit with a budget. The jobs of a [`MEETING`] that have a group also spend from it.
+pub(crate) const BUDGET: &str = "budget";
 /// The number of jobs in a batch or workflow.
 pub(crate) const LENGTH: usize = 6;
 
@@ -263,6 +266,9 @@ impl OutputHandler for Mixed {
             };
             ledger.until(|all| all.iter().any(of_other)).await?;
             cx.spend(QUEUE, UNITS).await?;
+            if self.kind.ends_with("group") {
+                cx.spend(BUDGET, UNITS).await?;
+            }
             pause *= 30;
         } else if let Some(creator) = self.kind.strip_prefix("member of ") {
             cx.batch()?
@@ -387,6 +393,7 @@ pub async fn serve(settings: &str, ledger: &Path) -> Result {
     let limit = limit.units("9/1m".parse()?);
     queue.set_limit("of-the-release", limit).await?;
     create(&queue, side(true)).await?;
+    enqueue_doomed(&queue, side(true)).await?;
     enqueue_packed(&queue, &ledger).await?;
     worker(&queue, ledger)?.run_until(input_closed()).await?;
     Ok(queue.close().await?)

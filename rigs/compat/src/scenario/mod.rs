@@ -16,8 +16,12 @@ mod log;
 pub mod mixed;
 pub mod mixed_log;
 pub(crate) mod mixed_packed;
+pub(crate) mod mixed_repairs;
 mod moved_and_extra;
+pub mod owed;
+mod owed_times;
 pub mod packed;
+pub mod repairs;
 mod requeued_log;
 pub mod restarts;
 mod state;
@@ -43,9 +47,6 @@ type Output<T> = std::result::Result<T, JobError>;
 const DECADES: Duration = Duration::from_secs(30 * 365 * 86_400);
 /// How long to wait for something that must happen.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Set for the release while it reads data of this version, whose errors it cannot decrypt.
-pub const NEWER_WRITER: &str = "GOQUEUE_COMPAT_NEWER_WRITER";
 
 /// Runs the step that the first argument names. This is the `main` of the release's program.
 ///
@@ -77,7 +78,9 @@ pub async fn write_part(part: &str, settings: &str) -> Result {
         "" => Box::pin(write(settings)).await,
         "features" => Box::pin(features::write(settings)).await,
         "journals" => Box::pin(journals::write(settings)).await,
+        "owed" => Box::pin(owed::write(settings)).await,
         "packed" => Box::pin(packed::write(settings, true)).await,
+        "repairs" => Box::pin(repairs::write(settings)).await,
         "restarts" => Box::pin(restarts::write(settings)).await,
         "stops" => Box::pin(stops::write(settings)).await,
         "suspended" => Box::pin(suspended::write(settings)).await,
@@ -92,7 +95,9 @@ async fn read_part(part: &str, settings: &str) -> Result {
         "" => Box::pin(read(settings, true)).await,
         "features" => Box::pin(features::read(settings)).await,
         "journals" => Box::pin(journals::read(settings)).await,
+        "owed" => Box::pin(owed::read(settings)).await,
         "packed" => Box::pin(packed::read(settings)).await,
+        "repairs" => Box::pin(repairs::read(settings)).await,
         "restarts" => Box::pin(restarts::read(settings)).await,
         "stops" => Box::pin(stops::read(settings)).await,
         "suspended" => Box::pin(suspended::read(settings)).await,

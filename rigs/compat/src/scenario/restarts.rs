@@ -241,10 +241,8 @@ async fn write_payment(side: &Side) -> Result {
 
 async fn read_payment(side: &Side) -> Result {
     side.queue.signal(side.name("paid"), ()).await?;
-    let [failing, slow] =
-        ["declined", "step `slow` timed out after 10ms"].map(|error| side.shown(error));
-    let output = format!("{failing}, {slow}, given up, given up, writer");
-    finish(side, "payment", &[], ("order", &output)).await
+    let output = "declined, step `slow` timed out after 10ms, given up, given up, writer";
+    finish(side, "payment", &[], ("order", output)).await
 }
 
 /// Has a step that fails twice: once for the writer, and once for the reader.

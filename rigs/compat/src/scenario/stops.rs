@@ -127,7 +127,7 @@ async fn read_jobs(side: &Side) -> Result {
         ("dying", "out of stock"),
         ("hanging", "the run was stopped by an operator"),
     ] {
-        assert_eq!(deaths[job], format!("dead: {}", side.shown(error)));
+        assert_eq!(deaths[job], format!("dead: {error}"));
     }
 
     let queue = QueueName::new(&name)?;

@@ -23,14 +23,11 @@ use goqueue::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{NEWER_WRITER, Output, PATIENCE, Result, callbacks, config, until};
+use super::{Output, PATIENCE, Result, callbacks, config, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// A time that has not passed when the reader runs.
 pub(super) const WEEKS: Duration = Duration::from_secs(20 * 86_400);
-
-/// How an encrypted error begins.
-const ENCRYPTED: &str = "encrypted:key.compat.";
 
 /// The jobs that the writer leaves in a wait, and what that returns to the reader.
 const WAITS: [(&str, &str); 6] = [
@@ -55,12 +52,20 @@ pub(super) struct Side {
 impl Side {
     pub(super) async fn connect(settings: &str, role: &'static str) -> Result<[Self; 2]> {
         let mut finished = String::from("finished.keep = '30d'\n");
-        let mut state_url = config(settings)?.driver.expose().to_owned();
         if let Some(url) = config(settings)?.state {
-            state_url = url.expose().into();
-            finished += &format!("finished.url = '{state_url}'\n");
+            finished += &format!("finished.url = '{}'\n", url.expose());
         }
-        let queue = Queue::connect(&config(&(finished + settings))?).await?;
+        Self::connect_as_set(&(finished + settings), role).await
+    }
+
+    /// Connects with only these settings, so by default no finished jobs are kept.
+    pub(super) async fn connect_as_set(settings: &str, role: &'static str) -> Result<[Self; 2]> {
+        let config = config(settings)?;
+        let state_url = match &config.state {
+            Some(url) => url.expose().to_owned(),
+            None => config.driver.expose().to_owned(),
+        };
+        let queue = Queue::connect(&config).await?;
         let keys = || Keys::new("compat", [7; 32]);
         // Any worker may fire the schedules of both forms.
         let plain = queue.with_codec(keys().read_only());
@@ -84,8 +89,13 @@ impl Side {
         self.queue.capabilities().release_without_attempt
     }
 
-    fn has_receipts(&self) -> bool {
+    pub(super) fn has_receipts(&self) -> bool {
         !self.state_url.starts_with("redis")
+    }
+
+    /// Commits a receipt, and returns whether it is new.
+    pub(super) async fn once(&self, cx: &JobContext, name: &str) -> Output<bool> {
+        once(cx, &self.state_url, name).await
     }
 
     fn job(&self, kind: &str, to: &str) -> Enqueue {
@@ -117,29 +127,16 @@ impl Side {
             .ok_or("a note is lost")?)
     }
 
-    /// Returns what this side sees of an error that the writer has stored.
-    pub(super) fn shown<'a>(&self, error: &'a str) -> &'a str {
-        if self.form == "encrypted" && std::env::var_os(NEWER_WRITER).is_some() {
-            return ENCRYPTED;
-        }
-        error
-    }
-
-    /// Returns the output or the error of the finished jobs with a tag, by their payload. Errors
-    /// that are still encrypted are cut to [`ENCRYPTED`].
+    /// Returns the output or the error of the finished jobs with a tag, by their payload.
     pub(super) async fn results(&self, tag: &str) -> Result<BTreeMap<String, String>> {
         let mut results = BTreeMap::new();
         for job in self.queue.finished().tag(tag).await?.items {
             let kind = serde_json::from_str(&job.payload.ok_or("a payload is unreadable")?)?;
-            let result: String = match job.output {
+            let result = match job.output {
                 Some(output) => serde_json::from_str(output.get())?,
                 None => format!("{}: {}", job.outcome, job.error.unwrap_or_default()),
             };
-            let cut = |part: &str| match part.split_once(ENCRYPTED) {
-                Some((before, _)) => format!("{before}{ENCRYPTED}"),
-                None => part.to_owned(),
-            };
-            results.insert(kind, Vec::from_iter(result.split(", ").map(cut)).join(", "));
+            results.insert(kind, result);
         }
         Ok(results)
     }
@@ -204,7 +201,7 @@ impl Side {
     async fn read_jobs(&self) -> Result {
         let mut expected = BTreeMap::from([
             ("done".to_owned(), "writer, done, writer".to_owned()),
-            ("dead".into(), format!("dead: {}", self.shown("as planned"))),
+            ("dead".into(), "dead: as planned".into()),
         ]);
         assert_eq!(self.results(self.form).await?, expected);
         if self.has_receipts() {
@@ -347,9 +344,9 @@ impl OutputHandler for Suspended {
                 cx.call("child", side.job("done", &side.name(kind))).await?
             }
             "receipt" => {
-                let of_writer = once(&cx, &side.state_url, "writer").await?;
+                let of_writer = side.once(&cx, "writer").await?;
                 // A run may ask for each name only once.
-                let own = side.role == "writer" || once(&cx, &side.state_url, side.role).await?;
+                let own = side.role == "writer" || side.once(&cx, side.role).await?;
                 format!("{of_writer} {own}")
             }
             _ => {

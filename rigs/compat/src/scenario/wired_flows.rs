@@ -30,8 +30,6 @@ use super::{
 const SECOND: Duration = Duration::from_secs(1);
 /// The result of a workflow whose job `fail` has failed for the writer.
 const REPEATED: &str = "last by reader (fail by reader (first by writer))";
-/// Noted in place of the id of a rerun that is not left to the reader.
-const ENDED: &str = "ended";
 
 /// A job of a workflow, which acts as its name says.
 #[derive(Serialize, Deserialize, Job)]
@@ -389,16 +387,7 @@ pub(super) async fn write_reruns(side: &Side) -> Result {
     .await?;
 
     let rerun = original.rerun_from("middle").await?;
-    if rerun.id() != original.id() {
-        return side.leave_note("rerun", rerun.id().to_string()).await;
-    }
-
-    // 0.1.8 cannot read a workflow that was rerun in place, so the writer ends it.
-    let mut reader = side.clone();
-    reader.role = "reader";
-    let both = worker(&reader, &["early", "late"], &Effects::default());
-    work(both, check(&rerun, REPEATED)).await?;
-    side.leave_note("rerun", ENDED.into()).await
+    side.leave_note("rerun", rerun.id().to_string()).await
 }
 
 pub(super) async fn read_reruns(side: &Side) -> Result {
@@ -407,18 +396,15 @@ pub(super) async fn read_reruns(side: &Side) -> Result {
         return Err("the workflow has not failed".into());
     };
     let error = status.error.unwrap_or_default();
-    assert!(error.contains(side.shown("out of stock")), "{error}");
+    assert!(error.contains("out of stock"), "{error}");
 
     let of_reader = failed.rerun_from("middle").await?;
-    let of_writer = side.note("rerun").await?;
+    let of_writer = side.note("rerun").await?.parse()?;
     work(
         worker(side, &["early", "late"], &Effects::default()),
         async {
             check(&of_reader, REPEATED).await?;
-            if of_writer != ENDED {
-                check(&side.queue.workflow_by_id(of_writer.parse()?), REPEATED).await?;
-            }
-            Ok(())
+            check(&side.queue.workflow_by_id(of_writer), REPEATED).await
         },
     )
     .await

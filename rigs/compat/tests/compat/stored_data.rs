@@ -100,6 +100,16 @@ fixtures! {
     sqs_fifo_of_f667c7e4: SqsFifo,
 }
 
+fixtures! {
+    "5d815bab", has_state: true,
+    redis_of_5d815bab: Redis,
+    mysql_of_5d815bab: Mysql,
+    postgres_of_5d815bab: Postgres,
+    sqlite_of_5d815bab: Sqlite,
+    sqs_of_5d815bab: Sqs,
+    sqs_fifo_of_5d815bab: SqsFifo,
+}
+
 macro_rules! features {
     ($dir:literal, $scenario:ident, $($test:ident: $backend:ident,)+) => {$(
         #[tokio::test]
@@ -376,4 +386,91 @@ features! {
     sqlite_wired_of_f667c7e4: Sqlite,
     sqs_wired_of_f667c7e4: Sqs,
     sqs_fifo_wired_of_f667c7e4: SqsFifo,
+}
+
+features! {
+    "5d815bab/features", features,
+    redis_features_of_5d815bab: Redis,
+    mysql_features_of_5d815bab: Mysql,
+    postgres_features_of_5d815bab: Postgres,
+    sqlite_features_of_5d815bab: Sqlite,
+    sqs_features_of_5d815bab: Sqs,
+    sqs_fifo_features_of_5d815bab: SqsFifo,
+}
+
+features! {
+    "5d815bab/suspended", suspended,
+    redis_suspended_of_5d815bab: Redis,
+    mysql_suspended_of_5d815bab: Mysql,
+    postgres_suspended_of_5d815bab: Postgres,
+    sqlite_suspended_of_5d815bab: Sqlite,
+    sqs_suspended_of_5d815bab: Sqs,
+    sqs_fifo_suspended_of_5d815bab: SqsFifo,
+}
+
+features! {
+    "5d815bab/journals", journals,
+    redis_journals_of_5d815bab: Redis,
+    mysql_journals_of_5d815bab: Mysql,
+    postgres_journals_of_5d815bab: Postgres,
+    sqlite_journals_of_5d815bab: Sqlite,
+    sqs_journals_of_5d815bab: Sqs,
+}
+
+features! {
+    "5d815bab/restarts", restarts,
+    redis_restarts_of_5d815bab: Redis,
+    mysql_restarts_of_5d815bab: Mysql,
+    postgres_restarts_of_5d815bab: Postgres,
+    sqlite_restarts_of_5d815bab: Sqlite,
+    sqs_restarts_of_5d815bab: Sqs,
+}
+
+features! {
+    "5d815bab/stops", stops,
+    redis_stops_of_5d815bab: Redis,
+    mysql_stops_of_5d815bab: Mysql,
+    postgres_stops_of_5d815bab: Postgres,
+    sqlite_stops_of_5d815bab: Sqlite,
+    sqs_stops_of_5d815bab: Sqs,
+}
+
+features! {
+    "5d815bab/packed", packed,
+    redis_packed_of_5d815bab: Redis,
+    mysql_packed_of_5d815bab: Mysql,
+    postgres_packed_of_5d815bab: Postgres,
+    sqlite_packed_of_5d815bab: Sqlite,
+    sqs_packed_of_5d815bab: Sqs,
+    sqs_fifo_packed_of_5d815bab: SqsFifo,
+}
+
+features! {
+    "5d815bab/wired", wired,
+    redis_wired_of_5d815bab: Redis,
+    mysql_wired_of_5d815bab: Mysql,
+    postgres_wired_of_5d815bab: Postgres,
+    sqlite_wired_of_5d815bab: Sqlite,
+    sqs_wired_of_5d815bab: Sqs,
+    sqs_fifo_wired_of_5d815bab: SqsFifo,
+}
+
+features! {
+    "5d815bab/repairs", repairs,
+    redis_repairs_of_5d815bab: Redis,
+    mysql_repairs_of_5d815bab: Mysql,
+    postgres_repairs_of_5d815bab: Postgres,
+    sqlite_repairs_of_5d815bab: Sqlite,
+    sqs_repairs_of_5d815bab: Sqs,
+    sqs_fifo_repairs_of_5d815bab: SqsFifo,
+}
+
+features! {
+    "5d815bab/owed", owed,
+    redis_owed_of_5d815bab: Redis,
+    mysql_owed_of_5d815bab: Mysql,
+    postgres_owed_of_5d815bab: Postgres,
+    sqlite_owed_of_5d815bab: Sqlite,
+    sqs_owed_of_5d815bab: Sqs,
+    sqs_fifo_owed_of_5d815bab: SqsFifo,
 }

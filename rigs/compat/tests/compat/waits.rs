@@ -125,3 +125,13 @@ async fn a_workflow_of_f667c7e4_waits_for_a_delay_of_30_days_on_redis() -> Resul
 async fn a_half_made_workflow_of_f667c7e4_never_starts_on_redis() -> Result {
     never_starts("f667c7e4", &["stored"]).await
 }
+
+#[tokio::test]
+async fn a_workflow_of_5d815bab_waits_for_a_delay_of_30_days_on_redis() -> Result {
+    waits_for_its_delay("5d815bab").await
+}
+
+#[tokio::test]
+async fn a_half_made_workflow_of_5d815bab_never_starts_on_redis() -> Result {
+    never_starts("5d815bab", &["stored"]).await
+}
