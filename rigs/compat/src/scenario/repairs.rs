@@ -401,10 +401,24 @@ async fn write_half_done(side: &Side) -> Result {
 
         if can_look_up(side) {
             until_dead(side, 4).await?;
+            // An effect precedes the end of its job, which a worker that stops may give up.
+            let are_settled = || async { Ok(running(side).await? == 0) };
+            until("the ends of the jobs", are_settled).await?;
         }
         Ok(())
     })
-    .await
+    .await?;
+
+    if can_look_up(side) {
+        assert_eq!(running(side).await?, 0, "the writer has left leased jobs");
+    }
+    Ok(())
+}
+
+/// Returns the number of leased jobs in the queue `early`.
+async fn running(side: &Side) -> Result<u64> {
+    let early = QueueName::new(side.name("early"))?;
+    Ok(side.queue.inspect()?.stats(&early).await?.running)
 }
 
 /// Makes the calls of an operator. No worker runs afterwards.
