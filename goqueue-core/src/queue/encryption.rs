@@ -47,7 +47,11 @@ fn key() -> RecordKey {
 pub(super) async fn learn_demand(driver: &dyn Driver, setup: &Setup) -> Result<()> {
     let config = &setup.config;
     let demand = &driver.dispatcher().demand;
-    if demand.reads.set(Pace::new()).is_err() || config.encryption.codecs.has_keys() {
+
+    // `Queue::connect` asks after the driver has, which it gave no `state.url`. So the driver's answer
+    // only counts if the mark is in its own store.
+    let has_asked = demand.reads.set(Pace::new()).is_err();
+    if (has_asked && driver.state().is_some()) || config.encryption.codecs.has_keys() {
         return Ok(());
     }
 

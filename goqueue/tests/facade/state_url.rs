@@ -95,3 +95,34 @@ async fn mysql_lends_its_store() {
 async fn sqlite_lends_its_store() {
     lends_its_store(&sqlite(&unique())).await;
 }
+
+#[cfg(feature = "encryption")]
+#[tokio::test]
+#[ignore = "needs a server: `cargo xtask test`"]
+async fn a_producer_without_keys_is_refused_from_its_first_job() {
+    for is_fifo in [false, true] {
+        let name = unique();
+        let settings = format!("state.url = '{}'", sqlite(&name));
+        let config = patient(&sqs(&name[8..], is_fifo), &settings);
+        let connect = async || Queue::connect(&config).await.unwrap();
+        let first_job = async || connect().await.enqueue(Double(1)).await;
+        first_job().await.expect("no program encrypts yet");
+
+        let keys = goqueue::codec::Keys::new("key", [1; 32]);
+        let with_keys = connect().await.with_codec(keys);
+        with_keys.enqueue(Double(2)).await.unwrap();
+        let is_marked = async {
+            while !with_keys.requires_encryption().await.unwrap() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(PATIENCE, is_marked).await.unwrap();
+
+        let error = first_job().await.unwrap_err().to_string();
+        assert!(error.contains("this one has no keys"), "{error}");
+        with_keys.enqueue(Double(3)).await.unwrap();
+
+        with_keys.stop_requiring_encryption().await.unwrap();
+        first_job().await.expect("encryption is off again");
+    }
+}

@@ -89,8 +89,8 @@ pub async fn read(settings: &str) -> Result {
     Ok(plain.queue.close().await?)
 }
 
-/// Checks that the backend still refuses a program without keys. On SQS, such a program does not read
-/// that record as it connects.
+/// Checks that the backend still refuses a program without keys. The last release runs this too, and on
+/// SQS it does not read that record as it connects.
 async fn check_refusal(settings: &str) -> Result {
     let keyless = Queue::connect(&config(settings)?).await?;
     if !is_sqs(&keyless) {
