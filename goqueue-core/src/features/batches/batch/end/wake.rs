@@ -12,7 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     batch::{
         BatchId, BatchState,
-        records::{head::Head, ledger::Ledger, marks::Mark},
+        records::{
+            head::{Head, ON_END, ON_SUCCESS},
+            ledger::Ledger,
+            marks::Mark,
+        },
         running::advance::{End, NO_REPAIR},
     },
     codec::StoredValue,
@@ -64,6 +68,26 @@ impl Ledger {
             }
             Ok(())
         })
+    }
+
+    /// Wakes the packed jobs if the batch has ended. This follows each way in which one comes to wait,
+    /// since an end just before that has found no job to wake.
+    pub(crate) async fn wake_if_ended(&self) -> Result<()> {
+        let Some(head) = self.head().await? else {
+            return Ok(());
+        };
+        // The caller that has ended the batch is still pushing a callback, and wakes the job afterwards.
+        // A job that came back now would push a second copy of that callback.
+        let is_unpushed = |callback| head.dependents.get(callback) == Mark::Released;
+        if is_unpushed(ON_SUCCESS) || is_unpushed(ON_END) {
+            return Ok(());
+        }
+
+        // Waking it during a retry would only bring it back here, in a loop.
+        if !self.goes_on(&head).await? {
+            self.wake_packed_jobs(&head).await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the job was found.

@@ -21,7 +21,7 @@ use crate::{
         BatchId, BatchStart, BatchState,
         end::{find::SETTLED_WITHIN, wake::Caller},
         records::{
-            head::{CALLBACKS, Head, ON_END, ON_SUCCESS},
+            head::{CALLBACKS, Head},
             ledger::Ledger,
             marks::Mark,
             pages::FIRST_ADDED,
@@ -234,7 +234,8 @@ impl FollowUp {
         let (job, outcome) = (&run.running, run.decision.outcome);
         let unpacked = job.attachments.get()?;
 
-        // The caller of a retry waits for a job with a lease to be settled, but only for so long.
+        // A retry that finds the job running waits `SETTLED_WITHIN` for its end, and then brings it
+        // back. A run that has lasted longer may have outlasted that wait, and one in place is not seen.
         let is_unawaited = job.is_in_place() || job.started.elapsed() >= SETTLED_WITHIN;
 
         if can_wake && is_unawaited && matches!(outcome, JobOutcome::Dead(_)) {
@@ -257,21 +258,7 @@ impl FollowUp {
             return Ok(());
         }
 
-        let Some(head) = ledger.head().await? else {
-            return Ok(());
-        };
-        // The caller that has ended the batch is still pushing a callback, and wakes the job afterwards.
-        // A job that came back now would push a second copy of that callback.
-        let is_unpushed = |callback| head.dependents.get(callback) == Mark::Released;
-        if self == Self::WakeIfEnded && (is_unpushed(ON_SUCCESS) || is_unpushed(ON_END)) {
-            return Ok(());
-        }
-
-        // Waking it during a retry would only bring it back here, in a loop.
-        if !ledger.goes_on(&head).await? {
-            ledger.wake_packed_jobs(&head).await?;
-        }
-        Ok(())
+        ledger.wake_if_ended().await
     }
 }
 

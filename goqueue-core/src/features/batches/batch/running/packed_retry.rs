@@ -119,12 +119,9 @@ impl Ledger {
         }
         self.bring_back(&head, queue, *job).await?;
 
-        // The job may have been gone because the batch has ended again. Nothing else would wake it then.
+        // The lookup may have missed the job because the batch had ended again by then.
         // Test: the column `retry_that_fails_again` of the table of operations.
-        match self.head().await? {
-            Some(head) if head.state != BatchState::Running => self.wake_packed_jobs(&head).await,
-            _ => Ok(()),
-        }
+        self.wake_if_ended().await
     }
 
     /// Brings back a packed job that has died while its batch was retried, and returns whether it
@@ -228,7 +225,7 @@ impl Ledger {
     }
 
     /// Returns whether the batch is running, or has a job of a [`Retry::Begun`] in a queue.
-    pub(super) async fn goes_on(&self, head: &Head) -> Result<bool> {
+    pub(crate) async fn goes_on(&self, head: &Head) -> Result<bool> {
         if !head.is_retried() {
             return Ok(head.state == BatchState::Running);
         }
