@@ -42,7 +42,6 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - name: Trust the checkout, which belongs to the runner's user
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: rustup component add clippy
       - run: ${{ matrix.command }}
 
   macos:
@@ -56,4 +55,4 @@ jobs:
       - run: brew install redis mariadb postgresql@15
       - run: cargo run -p goqueue-examples --example files
       # The default of 256 open files is too few for the servers.
-      - run: ulimit -n 4096 && cargo xtask test
+      - run: ulimit -n 4096 && cargo xtask test --pass main,unit

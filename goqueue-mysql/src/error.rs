@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "needs a server: `cargo xtask test`"]
+    #[ignore = "needs a server: `cargo xtask test --pass unit`"]
     async fn every_number_is_told_apart() {
         for (number, is_transient, is_contention, is_unconnected) in [
             (1205, true, true, false),
@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "needs a server: `cargo xtask test`"]
+    #[ignore = "needs a server: `cargo xtask test --pass unit`"]
     async fn a_failover_of_vitess_is_transient() {
         let error = "1105, MESSAGE_TEXT = 'target: shop.0.primary: primary is not serving'";
         assert!(reported(error).await.is_transient());

@@ -138,7 +138,7 @@ fn uses(plan: &[[String; 4]], key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn every_statement_of_a_busy_queue_uses_its_index() {
     every_statement_uses_its_index("GOQUEUE_TEST_MYSQL_URL").await;
 }

@@ -90,8 +90,9 @@ pub(crate) async fn check(options: &Options, workspace: &Metadata) -> Result<u8>
             continue;
         }
 
-        let mut command = Command::new(crate::cargo());
-        command.arg("xtask").args(stage.args).current_dir(root);
+        let mut command = Command::new(root.join(".ci/with-tools"));
+        command.arg(crate::cargo()).arg("xtask").args(stage.args);
+        command.current_dir(root);
         if stage.name == TABLE_SEEDS {
             let first = UNIX_EPOCH.elapsed()?.as_millis().to_string();
             command.env("GOQUEUE_TEST_FIRST_SEED", first);

@@ -45,6 +45,7 @@ pub(crate) const ALL: &[Service] = &[
             "goqueue-chaos",
             "goqueue-cli",
             "goqueue-compat",
+            "goqueue-http-tests",
             "goqueue-redis",
             "goqueue-table",
         ],

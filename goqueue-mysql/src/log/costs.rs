@@ -135,7 +135,7 @@ impl Counted {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn partitions_are_found_without_reading_messages() {
     let counted = Counted::new().await;
     counted.publish(3_000, 30).await;
@@ -172,7 +172,7 @@ async fn partitions_are_found_without_reading_messages() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn a_batch_takes_a_constant_number_of_statements() {
     let counted = Counted::new().await;
     counted.publish(1_212, 1).await;
@@ -271,7 +271,7 @@ async fn idle_rows(keys: usize, keep: Duration, has_slow_group: bool) -> i64 {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn finished_keys_are_not_read_again() {
     for (keep, has_slow_group) in [
         (Duration::ZERO, false),
@@ -346,7 +346,7 @@ async fn rows_beside(kept: usize) -> i64 {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn kept_messages_are_not_read_again() {
     let beside_none = rows_beside(0).await;
     for kept in [500, 5_000] {

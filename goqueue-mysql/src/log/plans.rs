@@ -187,7 +187,7 @@ impl Tables {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn every_statement_of_a_busy_log_uses_its_index() {
     every_statement_uses_its_index("GOQUEUE_TEST_MYSQL_URL").await;
 }

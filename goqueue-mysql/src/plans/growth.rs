@@ -41,7 +41,7 @@ async fn reading<T>(driver: &MysqlDriver, call: impl Future<Output = T>) -> (T, 
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_backlog() {
     let tables = Tables::on(SERVER).await;
     let queue = queue();
@@ -92,7 +92,7 @@ async fn ordered_jobs_are_claimed_acked_found_and_removed_without_reading_the_ba
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn one_call_removes_the_jobs_of_an_ordering_key() {
     let tables = Tables::on(SERVER).await;
     let driver = &tables.driver;
@@ -117,7 +117,7 @@ async fn one_call_removes_the_jobs_of_an_ordering_key() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn() {
     let mut tables = Tables::on(SERVER).await;
     tables.fill(4_000, "n DIV 700").await;
@@ -162,7 +162,7 @@ async fn among_other_workers_a_claim_begins_behind_their_jobs_and_ends_its_turn(
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
     let tables = Tables::on(SERVER).await;
     let driver = &tables.driver;
@@ -198,7 +198,7 @@ async fn jobs_join_and_leave_groups_without_reading_the_backlog() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn a_listing_passes_a_bounded_number_of_other_jobs() {
     let mut tables = Tables::on(SERVER).await;
     let queue = queue();
@@ -231,7 +231,7 @@ async fn a_listing_passes_a_bounded_number_of_other_jobs() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn a_search_returns_the_matches_of_one_window_per_call() {
     let mut tables = Tables::on(SERVER).await;
     // All are due at the same time, so a window ends between two row numbers.
@@ -258,7 +258,7 @@ async fn a_search_returns_the_matches_of_one_window_per_call() {
 }
 
 #[tokio::test]
-#[ignore = "needs a server: `cargo xtask test`"]
+#[ignore = "needs a server: `cargo xtask test --pass unit`"]
 async fn an_estimate_reads_as_many_rows_in_any_backlog() {
     let mut tables = Tables::on(SERVER).await;
     let mut reads = Vec::new();

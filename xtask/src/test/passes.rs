@@ -103,7 +103,7 @@ pub(super) const PASSES: [Pass; 14] = [
     Pass::usual("chaos", SERVERS, 6, |test| home(test) == Some("chaos")),
     Pass::usual(
         "browsers",
-        &["postgres", "chromium", "schemathesis"],
+        &["redis", "postgres", "chromium", "schemathesis"],
         4,
         |test| home(test) == Some("browsers"),
     ),
@@ -181,7 +181,7 @@ fn home(test: &Test) -> Option<&'static str> {
         "goqueue-macros-ui" => "compiling",
         // A feature keeps these from plain `cargo test`, so they are not marked as ignored.
         "goqueue-http-tests" => "browsers",
-        // This comes before all that follow, so that the gate has each test of plain `cargo test`.
+        // Before the passes of a release, so that the gate has each test of plain `cargo test`.
         _ if !test.needs_service => "local",
         _ if needs_mysql9(test) => return None,
         "goqueue-compat" if STORED.iter().any(|start| test.name.starts_with(start)) => "stored",

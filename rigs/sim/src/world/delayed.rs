@@ -1,8 +1,8 @@
 //! A backend whose calls take very uneven times, for tests that bring their own jobs and workers.
 //!
-//! Most races need one task to make many calls while another makes one. With times that are drawn
-//! for each call alone, the same call would rarely be late twice, and two particular calls hardly
-//! ever. So each process also has a few kinds of calls that are always slow.
+//! Most races need one or two particular calls to be slow while all others are fast. That hardly ever
+//! happens if each call draws its time alone. So each process also has a few kinds of calls that are
+//! always slow.
 
 use std::{
     collections::BTreeSet,
@@ -100,7 +100,8 @@ impl Process {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
         let mut of_kind = Rng::with_seed(hasher.hash_one(kind));
 
-        // The store's calls without a name are its reads. They are so many that all else would be as slow.
+        // The store's calls without a name are its reads. Every task makes them, so slow reads would
+        // delay all tasks alike, and none would overtake another.
         let is_read = is_store && matches!(leg, Leg::Request(None) | Leg::Reply(None));
         let mut doublings = 0;
         if of_kind.f64() < SLOW_KINDS && !is_read {
