@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::fs;
+use std::path::Path;
 use std::process::ExitStatus;
 
 use cargo_metadata::Metadata;
@@ -50,14 +51,24 @@ fn step(arguments: &str) -> Step {
 pub(crate) fn lints(advisories: bool, workspace: &Metadata) -> Vec<Step> {
     // `--all-targets` leaves these out.
     let with_servers = crate::test::programs_with_servers(workspace.workspace_packages()).join(" ");
+    let clippy = format!(
+        "clippy --workspace --all-targets {with_servers} --all-features --keep-going \
+         --config=build.warnings='deny'"
+    );
+
+    // rustdoc needs each crate checked. With an example, and with the settings of `cargo clippy`, cargo
+    // reuses what clippy has checked. If those settings change, this only takes longer.
+    let mut doc = step("doc --workspace --no-deps --all-features --lib --example quickstart");
+    let driver = Path::new(&cargo()).with_file_name("clippy-driver");
+    doc.extend([
+        format!("--config=build.rustc-workspace-wrapper={driver:?}"),
+        "--config=env.CLIPPY_ARGS=''".into(),
+    ]);
+
     let mut steps = vec![
         step("fmt --all --check"),
-        step("clippy --workspace --all-targets --all-features -- --deny warnings"),
-        step(&format!(
-            "clippy --workspace {with_servers} --all-features -- --deny warnings"
-        )),
-        // With an example, dependencies have the features with which clippy has checked them.
-        step("doc --workspace --no-deps --all-features --lib --example quickstart"),
+        step(&clippy),
+        doc,
         step("deny --all-features check licenses bans sources"),
     ];
     if advisories {

@@ -20,7 +20,21 @@ const FACADE_FEATURES: &str = "--features=goqueue/metrics,goqueue/opentelemetry"
 /// that they build quickly.
 const SECOND_TIER: [&str; 2] = [
     "--workspace",
-    "--features=goqueue-http-tests/extended,goqueue-examples/mysql,goqueue-examples/sqlite,goqueue-guides/mysql",
+    "--features=goqueue-examples/mysql,goqueue-examples/sqlite,goqueue-guides/mysql",
+];
+
+/// Adds the tests in a browser. Their crate is always selected, so that dependencies have the same
+/// features in every build.
+const BROWSERS: &str = "--features=goqueue-http-tests/extended";
+
+/// The gate only lints these crates. Few of their tests run without a server, and they take minutes
+/// to build.
+pub(super) const ONLY_FOR_RELEASES: [&str; 5] = [
+    "goqueue-bench",
+    "goqueue-chaos",
+    "goqueue-documents",
+    "goqueue-examples-observability",
+    "goqueue-service",
 ];
 
 /// Makes the first build of all crates shorter. `CARGO_INCREMENTAL=1` overrides it.
@@ -38,7 +52,7 @@ const WHOLE: [&str; 3] = [FACADE_FEATURES, NOT_INCREMENTAL, OPTIMIZED];
 
 /// Returns the arguments with which another command of cargo reuses the build of the second tier.
 pub(crate) fn second_tier_args() -> Vec<&'static str> {
-    [&WHOLE[..], &SECOND_TIER].concat()
+    [&WHOLE[..], &SECOND_TIER, &[BROWSERS]].concat()
 }
 
 /// The kinds of tests.
@@ -94,6 +108,7 @@ pub(super) enum Scope {
     /// The integration tests of the default members. Unit tests would compile each crate a second time.
     FirstTier,
     DefaultMembers,
+    Gate,
     Workspace,
 }
 
@@ -112,6 +127,10 @@ pub(super) async fn tests(
         packages.retain(|package| crates.contains(&package.name));
     } else if scope == Scope::Workspace {
         args.extend(second_tier_args().into_iter().map(String::from));
+    } else if scope == Scope::Gate {
+        args.extend(WHOLE.into_iter().chain(SECOND_TIER).map(String::from));
+        args.extend(ONLY_FOR_RELEASES.map(|name| format!("--exclude={name}")));
+        packages.retain(|package| !ONLY_FOR_RELEASES.contains(&package.name.as_str()));
     } else {
         args.extend(WHOLE.map(String::from));
         packages = workspace.workspace_default_packages();

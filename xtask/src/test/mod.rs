@@ -16,7 +16,7 @@ use clap::builder::PossibleValuesParser;
 use crate::{services, session};
 use build::{Scope, Test};
 pub(crate) use build::{programs_with_servers, second_tier_args};
-use passes::{PASSES, Pass};
+use passes::{IN_GATE, PASSES, Pass};
 use results::Results;
 
 #[derive(Debug, Parser)]
@@ -62,8 +62,10 @@ impl Options {
 async fn selected(options: &Options, workspace: &Metadata) -> Result<Vec<Test>, Box<dyn Error>> {
     let is_second_tier = PASSES[1..].iter().any(|pass| options.selects(pass));
     let is_whole = options.package.is_empty() && options.filters.is_empty();
+    let is_for_release = PASSES[IN_GATE..].iter().any(|pass| options.selects(pass));
     let scope = match (is_second_tier, is_whole) {
-        (true, _) => Scope::Workspace,
+        _ if is_for_release => Scope::Workspace,
+        (true, _) => Scope::Gate,
         (false, true) => Scope::FirstTier,
         (false, false) => Scope::DefaultMembers,
     };

@@ -1,6 +1,6 @@
 //! Which tests run on which servers.
 
-use super::build::{Kind, Test};
+use super::build::{Kind, ONLY_FOR_RELEASES, Test};
 use super::repetitions;
 
 /// A run of some tests with one set of servers.
@@ -68,13 +68,16 @@ const STORED: &[&str] = &[
     "compat settings::",
 ];
 
-/// The first pass is the first tier, and the others are the second. `.ci/run` has the first five, and
-/// `cargo xtask release` the rest.
+/// `.ci/run` has this many of the first passes, and `cargo xtask release` the rest.
+pub(super) const IN_GATE: usize = 5;
+
+/// The first pass is the first tier, and the others are the second.
 pub(super) const PASSES: [Pass; 14] = [
     Pass::usual("main", SERVERS, MANY, |test| home(test) == Some("main")),
     Pass::usual("unit", SERVERS, MANY, |test| home(test) == Some("unit")),
     Pass::usual("local", &[], 12, |test| home(test) == Some("local")),
-    Pass::usual("stored", SERVERS, 12, |test| home(test) == Some("stored")),
+    // Those on SQS sleep for up to a minute, since nothing wakes a job there.
+    Pass::usual("stored", SERVERS, 24, |test| home(test) == Some("stored")),
     // These run cargo, which would take the processors from any test beside them.
     Pass::usual("compiling", &[], 1, |test| home(test) == Some("compiling")),
     Pass::usual("repetitions", SERVERS, MANY, |test| {
@@ -173,16 +176,17 @@ impl Pass {
 /// Returns the one pass in which a test runs on the usual versions of its servers, if it can.
 fn home(test: &Test) -> Option<&'static str> {
     let is_in_first_tier = !is_extra(test) && !test.is_repetition && !test.is_slow;
+    let is_in_gate = !ONLY_FOR_RELEASES.contains(&test.package.as_str());
 
     Some(match test.package.as_str() {
         _ if is_in_first_tier => "main",
         _ if test.kind == Kind::Documentation => "compiling",
-        _ if test.kind == Kind::Unit => "unit",
+        _ if is_in_gate && test.kind == Kind::Unit => "unit",
         "goqueue-macros-ui" => "compiling",
         // A feature keeps these from plain `cargo test`, so they are not marked as ignored.
         "goqueue-http-tests" => "browsers",
         // Before the passes of a release, so that the gate has each test of plain `cargo test`.
-        _ if !test.needs_service => "local",
+        _ if is_in_gate && !test.needs_service => "local",
         _ if needs_mysql9(test) => return None,
         "goqueue-compat" if STORED.iter().any(|start| test.name.starts_with(start)) => "stored",
         "goqueue-table" => "table",
@@ -287,7 +291,9 @@ mod tests {
 
     #[test]
     fn each_pass_is_in_the_gate_or_in_the_checks_of_a_release() {
-        for pass in PASSES {
+        for (number, pass) in PASSES.iter().enumerate() {
+            assert_eq!(gate().contains(&pass.name), number < IN_GATE);
+
             let args = ["test", "--pass", pass.name];
             let is_in_release = STAGES.iter().any(|stage| stage.args == args);
             assert!(

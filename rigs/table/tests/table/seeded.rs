@@ -24,12 +24,14 @@ const SEEDS: u64 = 2;
 
 /// The columns that watch the moment in which work ends, or runs again. Several workers and callers
 /// change the same records then, and some races show in only one seed of twenty.
-const CONTENDED: [&str; 5] = [
-    "fails_as_a_job_of_a_workflow",
-    "hook_sees_stored_jobs",
-    "metrics",
-    "retry_at_once",
-    "retry_that_fails_again",
+const CONTENDED: [(Driver, &str); 6] = [
+    (Driver::Delayed, "fails_as_a_job_of_a_workflow"),
+    (Driver::Delayed, "hook_sees_stored_jobs"),
+    (Driver::Delayed, "metrics"),
+    (Driver::Delayed, "retry_at_once"),
+    (Driver::Delayed, "retry_that_fails_again"),
+    // The other races need a packed job that is woken, which none is there.
+    (Driver::LikeSqs, "retry_that_fails_again"),
 ];
 /// How many times as many seeds these get.
 const MORE_IF_CONTENDED: u64 = 20;
@@ -58,7 +60,7 @@ fn seeds(driver: Driver, column: &Column) -> Range<u64> {
     let number = |variable: &str| Some(std::env::var(variable).ok()?.parse().unwrap());
     let first = number("GOQUEUE_TEST_FIRST_SEED").unwrap_or(1);
 
-    let usual = match CONTENDED.contains(&column.name) {
+    let usual = match CONTENDED.contains(&(driver, column.name)) {
         true => MORE_IF_CONTENDED * SEEDS,
         false => SEEDS,
     };
@@ -81,7 +83,7 @@ fn check(driver: Driver, column: &Column, seed: u64) -> Vec<(&'static str, Row, 
 
         runtime.block_on(async {
             goqueue_core::system::simulate(of_column, UNIX_EPOCH + START);
-            table::check_all(driver, [column]).await
+            table::check_all(driver, &[column]).await
         })
     };
 

@@ -53,30 +53,34 @@ pub(super) fn only_if(applies: bool) -> Check {
 /// Runs columns on a server. Prints the refusals and the counts, and panics with all cells that fail.
 pub(super) async fn run(driver: Driver, columns: &[Column]) {
     let mut report = Report::new(driver);
-    for (column, row, result) in check_all(driver, selected(columns)).await {
+    for (column, row, result) in check_all(driver, &selected(columns)).await {
         report.add(column, row, result);
     }
     report.finish();
 }
 
 /// Returns the columns whose names begin with `GOQUEUE_TEST_COLUMN`.
-pub(super) fn selected(columns: &[Column]) -> impl Iterator<Item = &Column> {
+pub(super) fn selected(columns: &[Column]) -> Vec<&Column> {
     let wanted = std::env::var("GOQUEUE_TEST_COLUMN").unwrap_or_default();
     columns
         .iter()
-        .filter(move |column| column.name.starts_with(&wanted))
+        .filter(|column| column.name.starts_with(&wanted))
+        .collect()
 }
 
 /// Runs the cells of some columns on one new backend. Returns the column, row and result of each.
 pub(super) async fn check_all(
     driver: Driver,
-    columns: impl IntoIterator<Item = &Column>,
+    columns: &[&Column],
 ) -> Vec<(&'static str, Row, Check)> {
-    let _subscriber = super::columns::traces::record_spans();
+    // Spans take much of a cell's time, and only one column reads them.
+    let reads_spans = columns.iter().any(|column| column.name == "trace_context");
+    let _subscriber = reads_spans.then(super::columns::traces::record_spans);
+
     let backend = Backend::connect(driver).await;
     let rows = Row::all(backend.database.is_some());
 
-    let cells = columns.into_iter().flat_map(|column| {
+    let cells = columns.iter().flat_map(|column| {
         let (backend, of_column) = (&backend, Rc::default());
         let cell = move |row: &Row| Cell::new(backend.for_cell(), Rc::clone(&of_column), *row);
         rows.iter().map(cell).map(move |cell| (column, cell))
