@@ -2,7 +2,8 @@
 //!
 //! The [rows](rows::Row) are the kinds of work, and the ways to enqueue them. Each of the
 //! [`columns`] is an option or an operation, and has one expectation for all rows. A cell holds, is
-//! one of the [`refusals`], or does not apply.
+//! one of the [`refusals`], or does not apply. The same cells run on servers, and [`seeded`] on
+//! virtual time.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests too")]
 

@@ -30,7 +30,7 @@ const CONTENDED: [(Driver, &str); 6] = [
     (Driver::Delayed, "metrics"),
     (Driver::Delayed, "retry_at_once"),
     (Driver::Delayed, "retry_that_fails_again"),
-    // The other races need a packed job that is woken, which none is there.
+    // The other races need the wake of a packed job, which SQS does not have.
     (Driver::LikeSqs, "retry_that_fails_again"),
 ];
 /// How many times as many seeds these get.
