@@ -1,7 +1,10 @@
 //! Limits and rates of groups with many workers, 10 ms from their backend. On a paused clock.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use async_trait::async_trait;
 use goqueue_core::{
@@ -41,6 +44,11 @@ impl Handler for Call {
     }
 }
 
+/// Fixes the random values and the wall clock, with which the rate of a fleet varies from run to run.
+fn seed() {
+    goqueue_core::system::simulate(1, UNIX_EPOCH + Duration::from_secs(1_893_456_000));
+}
+
 /// Starts workers at the same instant, each as a process of its own.
 fn start(rig: &Rig, workers: usize) -> Starts {
     start_with(rig, workers, |worker| worker)
@@ -63,6 +71,7 @@ fn start_with(rig: &Rig, workers: usize, set: fn(WorkerBuilder) -> WorkerBuilder
 }
 
 async fn limited(limit: impl FnOnce(Limit) -> Limit) -> (Rig, Arc<Meter>) {
+    seed();
     let (rig, meter) = Meter::rig();
     let limit = limit(Limit::new(["default"]));
     rig.queue.set_limit("api", limit).await.unwrap();
@@ -82,6 +91,7 @@ async fn rate_of(starts: &Starts, most: usize) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn the_rate_of_a_group_is_reached() {
+    seed();
     let mut rates = Vec::new();
     for (workers, millis) in [(1, 0), (3, 50), (30, 0), (30, 300), (100, 0)] {
         let rig = Rig::new();
